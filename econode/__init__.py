@@ -11,7 +11,9 @@ On asyncio and trio it is `async with`, and `await node.run(...)`.
 import os
 from typing import TYPE_CHECKING
 
+from econode.actor import Actor
 from econode.errors import (
+    ActorFailed,
     Error,
     GraphFailed,
     LeaseLost,
@@ -27,6 +29,8 @@ if TYPE_CHECKING:
     from econode.offering import capability
 
 __all__ = [
+    "Actor",
+    "ActorFailed",
     "Error",
     "GraphFailed",
     "LeaseLost",

@@ -6,6 +6,8 @@ from contextlib import AbstractAsyncContextManager, aclosing
 from typing import Any, Literal, Unpack
 
 from econode import graphs, work
+from econode.actor import ActorRef
+from econode.actor_calls import CALL_S, refer
 from econode.caller import Caller
 from econode.graphs import GraphResult, Job
 from econode.lease import LEASE_S, Lease, hold
@@ -174,6 +176,11 @@ class AsyncNode:
         return await self.ask(
             "POST", "/v1/tasks/plan", body={**body, "duration_ms": round(seconds * 1000)}
         )
+
+    def actor(self, address: str, *, seconds: float = CALL_S, key: str | None = None) -> ActorRef:
+        """The actor NAME[/KEY][@OWNER]: `await node.actor("counter").add(3)`. Its methods raise
+        ActorFailed, and NoAnswer after so many `seconds`."""
+        return refer(self._caller, address, seconds, key)
 
     async def transfer(self, to: str, amount: int, *, key: str | None = None) -> Document:
         """Pay credits to another account, a PeerId."""

@@ -59,6 +59,14 @@ class LeaseLost(Error):
         self.name = name
 
 
+class ActorFailed(Error):
+    """An actor's method raised, or could not run. It changed nothing."""
+
+    def __init__(self, actor: str, detail: str) -> None:
+        super().__init__("actor-failed", detail, where=f"actor {actor}")
+        self.actor = actor
+
+
 class GraphFailed(Error):
     """A graph of tasks ended without its results. `graph` is its id."""
 

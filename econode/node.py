@@ -5,6 +5,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from typing import Any, Unpack
 
+from econode.actor import ActorRef
+from econode.actor_calls import CALL_S, refer
 from econode.async_node import AHEAD, AsyncNode, Document, Subject, Topic
 from econode.caller import Caller
 from econode.graphs import GraphResult, Job
@@ -105,6 +107,9 @@ class Node:
         seconds: float = SECONDS,
     ) -> Document:
         return finish(self._node.plan(capability, count=count, budget=budget, seconds=seconds))
+
+    def actor(self, address: str, *, seconds: float = CALL_S, key: str | None = None) -> ActorRef:
+        return refer(self._caller, address, seconds, key, finish)
 
     def transfer(self, to: str, amount: int, *, key: str | None = None) -> Document:
         return finish(self._node.transfer(to, amount, key=key))

@@ -13,6 +13,7 @@ import trio
 from crdt.exchange import AntiEntropyMessage
 from identity import schema
 from identity.keys import PrivateKey, compute_peer_id
+from node.actors.driver import Actors
 from node.agents.bid_book import BidBook
 from node.agents.card_writer import CardWriter
 from node.agents.offers import Offers, list_capabilities
@@ -49,6 +50,7 @@ from node.watch.span_settings import open_sender
 from node.watch.spans import TaskSpans
 from node.watch.versions import list_outdated
 from node.work.executor import Executor, read_limits
+from protocols.actors.messages import AboutActors
 from protocols.blob_messages import BlobChunk, BlobHave, BlobMissing, BlobOffer, BlobWant
 from protocols.economy.state import EconomyState
 from protocols.evidence import TellEvidence
@@ -80,7 +82,8 @@ class Node(Means):
         super().__init__(home, config, key, genesis, ledger, vote_log, _make_executor(home, config))
         self.driver.set_other(self)
         self.disk = DiskWatch(home.path)
-        self.telemetry = Telemetry(self, self.disk)
+        self.actors = Actors(self, home.path / SCRATCH_NAME, self.update_peers)
+        self.telemetry = Telemetry(self, self.disk, self.actors)
         self.docket = Docket(self)
         self.bids = BidBook(ledger)
         self.offers = Offers(config, self.executor, key.public, self._list_states)
@@ -118,6 +121,7 @@ class Node(Means):
             list_shifts,
             self.blobs.store.store.spare.list_alarms,
             self.disk.list_alarms,
+            self.actors.list_alarms,
         )
 
     @property
@@ -190,6 +194,8 @@ class Node(Means):
                 place = self.places.get(message.committee)
                 if place is not None:
                     place.receipts.handle(peer, message)
+            case AboutActors():
+                self.actors.handle(peer, message)
             case TellEvidence():
                 self.docket.handle(peer, message)
             case _ if isinstance(message, AntiEntropyMessage):
@@ -202,7 +208,7 @@ class Node(Means):
 
     def update_peers(self) -> None:
         """Have the links follow `list_peers`, where that has changed."""
-        wanted = self.list_peers()
+        wanted, self.transport.guests = self.list_peers(), self.list_guests()
         if wanted != self._peers:
             self._peers = wanted
             self.transport.set_peers(wanted)
@@ -255,6 +261,7 @@ async def open_node(
                     await nursery.start(node.executor.run)
                     await nursery.start(node.transport.run)
                     node.update_peers()
+                    await nursery.start(node.actors.run)
                     nursery.start_soon(node.run)
                     yield node
                     nursery.cancel_scope.cancel()

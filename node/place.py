@@ -70,6 +70,8 @@ class Means:
         """By committee; the founding one's is there once the node has started."""
         self.alarms: list[Callable[[], Iterable[str]]] = []
         """Each gives what one part knows that the owner must know at once, in words."""
+        self.actor_peers: dict[bytes, bool] = {}
+        """Hosts of actors, which this node dials, too, and whether it hosts a group with them."""
         self.started_ms = read_timer_ms()
         self.ledger = ledger
         self.transport = Transport(
@@ -127,12 +129,17 @@ class Means:
         told = {parse_peer_id(member.peer): member.address for member in self.genesis.members}
         chosen = {parse_peer_id(peer): at for peer, at in self.config.network.peers.items()}
         later = (member for place in self.places.values() for member in place.committee.members)
-        known = list(dict.fromkeys([*told, *chosen, *later]))[:PEERS_MAX]
+        known = list(dict.fromkeys([*told, *chosen, *later, *self.actor_peers]))[:PEERS_MAX]
         return [
             PeerAddress(key, address)
             for key in sorted(known)
             for address in self._list_addresses(key, chosen.get(key), told.get(key))
         ]
+
+    def list_guests(self) -> frozenset[bytes]:
+        """Those of `list_peers` whose actors this node only calls."""
+        called = (peer for peer, is_fellow in self.actor_peers.items() if not is_fellow)
+        return frozenset(peer for peer in called if not self._is_called(peer))
 
     def _is_called(self, peer: bytes) -> bool:
         """Whether it is a member, or the config names it."""

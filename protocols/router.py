@@ -13,6 +13,7 @@ from identity import cbor, envelope, schema
 from identity.certificate import Certificate
 from identity.envelope import Statement
 from identity.errors import ForgedSignature, InvalidBytes, InvalidSchema
+from protocols.actors.messages import AboutActors
 from protocols.blob_messages import Message as BlobMessage
 from protocols.economy.semantics import SUPPORTED
 from protocols.evidence import TellEvidence
@@ -338,7 +339,13 @@ class Router:
 
 
 AnyHop = (
-    CommitteeMessage | WantReceipt | GiveReceipt | BlobMessage | AntiEntropyMessage | TellEvidence
+    CommitteeMessage
+    | WantReceipt
+    | GiveReceipt
+    | BlobMessage
+    | AntiEntropyMessage
+    | TellEvidence
+    | AboutActors
 )
 """All hop messages there are."""
 
@@ -362,7 +369,9 @@ def decode_frame(frame: bytes) -> AnyHop:
     return schema.convert(value, kind)
 
 
-def encode_frame(message: Hop | BlobMessage | AntiEntropyMessage | TellEvidence) -> bytes:
+def encode_frame(
+    message: Hop | BlobMessage | AntiEntropyMessage | TellEvidence | AboutActors,
+) -> bytes:
     return schema.encode(message)
 
 

@@ -21,7 +21,7 @@ PURE_LAYERS = ("identity", "crdt", "protocols")
 NODE_ORDER = (
     *("problem", "version", "pages", "machine", "text", "home", "logger", "answers", "client"),
     *("ledger", "links", "nearby", "consensus", "replication", "work", "place"),
-    *("grants", "hooks"),
+    *("actors", "grants", "hooks"),
     *("invitations", "watch"),
     *(
         "agents",

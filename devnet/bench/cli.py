@@ -293,6 +293,34 @@ def tasks(
     _show(report, json)
 
 
+@app.command("actors")
+def actors(
+    seconds: Annotated[float, typer.Option(min=0.05, max=10, help="Of one measurement.")] = 3,
+    repetitions: Annotated[int, typer.Option(min=1, max=100, help="Measurements of each.")] = 3,
+    sleeping: Annotated[
+        int, typer.Option(min=1, max=10_000_000, help="Actors that are made, and then sleep.")
+    ] = 100_000,
+    ray: Annotated[
+        Path | None,
+        typer.Option(metavar="PYTHON", exists=True, help="One that has Ray: measure that, too."),
+    ] = None,
+    directory: DirectoryOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Measure calls of actors, beside a plain HTTP server with SQLite.
+
+    \b
+    Example:
+      econode bench actors --sleeping 1000
+    """
+    from devnet.bench.actors.calls import measure_actors
+
+    report = measure_actors(
+        seconds, repetitions, sleeping, ray, directory, lambda text: hint(f"... {text}", json)
+    )
+    _show(report, json)
+
+
 @app.command("combinatorial")
 def combinatorial(
     instances: Annotated[

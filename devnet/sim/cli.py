@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from devnet.sim.actors.command import actors
 from devnet.sim.market.command import market
 from devnet.sim.market.years_command import years
 from node.commands.common import JsonOption, make_app, render_pairs, render_table, show
@@ -200,6 +201,7 @@ def defects(
 
 app.command("market")(market)
 app.command("years")(years)
+app.command("actors")(actors)
 
 
 class open_progress:

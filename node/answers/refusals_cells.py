@@ -9,6 +9,10 @@ EXPLAINED = {
         "the cell has another revision by now: somebody else has written it",
         "look with `econode cell get NAME`, and decide again",
     ),
+    "reserved_cell": (
+        "cells under actors/ and prepaid/ are written by `econode actor` alone",
+        "choose another name",
+    ),
     "unknown_cell": ("there is no such cell, or its time is over", "see `econode cell list`"),
     "nothing_to_change": ("that account may, or may not, already", "see `econode cell list`"),
     "too_many_cells": (

@@ -40,6 +40,7 @@ PROBLEMS = {
     431: "The head of the request is too large.",
     500: "A fault of the node; its log has the details.",
     503: "The node cannot do it now: it is stopping, halted, or lacks connected peers.",
+    504: "An actor's hosts did not answer in time; what was asked may still be done.",
 }
 _EVERYWHERE = (400, 413, 414, 421, 429, 500, 503)
 

@@ -27,6 +27,8 @@ CONTENT_ADDRESSED = frozenset({"/v1/blobs"})
 """Here the answer follows from the body alone, so a repetition changes nothing without a key."""
 UNKEPT = CONTENT_ADDRESSED | {"/v1/hooks", "/v1/tokens"}
 """Where a key has no effect. A new secret must not be kept with the answer."""
+OF_ACTORS = frozenset(f"/v1/actors{end}" for end in ("", "/call", "/send", "/move", "/stop"))
+"""An actor's hosts remember its calls themselves, and the rest may be asked for twice."""
 RENEWED = "/v1/offers"
 """Here, and below, neither: it is asked each second, and would push out answers to payments."""
 NOTHING_BEGUN, BEGUN = "nothing-begun", "begun"
@@ -45,7 +47,7 @@ class Idempotent:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Raises Problem for a key that cannot be used."""
-        key = _read_key(scope)
+        key = _read_kept_key(scope)
         if key is None:
             await self._app(scope, receive, send)
             return
@@ -157,11 +159,16 @@ class _Answer:
         return KeptAnswer(request, self._head["status"], media, bytes(self._body))
 
 
-def _read_key(scope: Scope) -> str | None:
+def _read_kept_key(scope: Scope) -> str | None:
     if scope["type"] != "http" or scope["method"] not in CHANGES:
         return None
     if scope["path"] in UNKEPT or scope["path"].startswith(RENEWED):
         return None
+    return None if scope["path"] in OF_ACTORS else read_key(scope)
+
+
+def read_key(scope: Scope) -> str | None:
+    """The request's key, if it has one. Raises Problem."""
     name = KEY_HEADER.lower().encode()
     values = [bytes(value) for key, value in scope["headers"] if bytes(key).lower() == name]
     if not values:

@@ -19,6 +19,8 @@ RIGHTS: dict[Right, tuple[str, ...]] = {
     "read": (
         "GET /metrics",
         "GET /openapi.json",
+        "GET /v1/actors",
+        "GET /v1/actors/state",
         "GET /v1/anomalies",
         "GET /v1/auctions",
         "GET /v1/auctions/{prefix}",  # without what the node has sealed: that needs `trade`
@@ -80,6 +82,9 @@ RIGHTS: dict[Right, tuple[str, ...]] = {
     "trade": (
         "DELETE /v1/cells/value",
         "DELETE /v1/data",
+        "POST /v1/actors/call",
+        "POST /v1/actors/payments",
+        "POST /v1/actors/send",
         "POST /v1/auctions",
         "POST /v1/auctions/{prefix}/acceptances",
         "POST /v1/auctions/{prefix}/bids",
@@ -103,6 +108,7 @@ RIGHTS: dict[Right, tuple[str, ...]] = {
     ),
     "operate": (
         "DELETE /v1/offers/{name}",
+        "POST /v1/actors/move",
         "POST /v1/bonds",
         "POST /v1/cells/writers",
         "POST /v1/committees",
@@ -125,6 +131,9 @@ RIGHTS: dict[Right, tuple[str, ...]] = {
         "GET /v1/invitations",
         "GET /v1/invitations/{id}",
         "GET /v1/tokens",
+        "POST /v1/actors",  # these two run any code on this machine
+        "POST /v1/actors/owners",
+        "POST /v1/actors/stop",
         "POST /v1/hooks",  # the node calls any address that it is given here
         "POST /v1/invitations",
         "POST /v1/shutdown",

@@ -22,6 +22,7 @@ from starlette.types import ASGIApp
 from crdt.items import VALUE_BYTES_MAX
 from econode.address import make_url
 from identity.envelope import STATEMENT_OVERHEAD_BYTES
+from node.answers.actors import BODY_BYTES_MAX as ACTOR_BYTES_MAX
 from node.answers.evidence import EVIDENCE_BODY_BYTES_MAX
 from node.answers.graphs import GRAPH_BYTES_MAX
 from node.api.contract import Contract
@@ -31,6 +32,7 @@ from node.api.http import HttpRules
 from node.api.idempotency import Idempotent
 from node.api.problems import answer_problems
 from node.api.rights import Gate
+from node.api.routes.actors import ActorRoutes
 from node.api.routes.auctions import AuctionRoutes
 from node.api.routes.cells import CellRoutes
 from node.api.routes.crossings import CrossingRoutes
@@ -96,6 +98,8 @@ def compute_body_bytes_max(method: str, path: str) -> int:
         return EVIDENCE_BODY_BYTES_MAX
     if path == "/v1/graphs":
         return GRAPH_BYTES_MAX
+    if path in ("/v1/actors", "/v1/actors/call", "/v1/actors/send"):
+        return ACTOR_BYTES_MAX
     if path == MCP_PATH:
         return MCP_BYTES_MAX
     return JSON_BYTES_MAX
@@ -142,6 +146,7 @@ def make_app(
     add = Contract(app).add
     for routes in (
         NodeRoutes(node),
+        ActorRoutes(node),
         OfferRoutes(node),
         TaskRoutes(node),
         GraphRoutes(node),

@@ -20,6 +20,7 @@ from node.answers.crossings import (
 )
 from node.answers.evidence import EvidenceItem, EvidenceList
 from node.answers.task_options import PLAIN, TaskOptions
+from node.client.actors import ActorClient
 from node.client.auctions import AuctionClient
 from node.client.cells import CellClient
 from node.client.graphs import GraphClient
@@ -80,6 +81,10 @@ class NodeClient(HttpClient):
     @property
     def auctions(self) -> AuctionClient:
         return AuctionClient(self)
+
+    @property
+    def actors(self) -> ActorClient:
+        return ActorClient(self)
 
     @property
     def cells(self) -> CellClient:

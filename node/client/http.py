@@ -29,7 +29,7 @@ ADDING = frozenset(
     f"/v1/{name}"
     for name in (
         *("auctions", "bonds", "crossings", "fundings", "graphs", "invitations", "tasks"),
-        *("transfers", "unbondings"),
+        *("actors/payments", "transfers", "unbondings"),
     )
 )
 """What comes on top each time that it is asked for. Other changes may be made twice: the second
@@ -121,6 +121,12 @@ class HttpClient:
         """Have something done. `body` is sent as JSON, unless it is bytes."""
         content = body or b"" if isinstance(body, bytes | None) else msgspec.json.encode(body)
         return decode(self._send(method, path, params, content), kind)
+
+    def post_once(self, path: str, kind: type[T], body: Any, key: str) -> T:
+        """`change` under the caller's own idempotency key."""
+        sending = self._caller.send("POST", path, content=msgspec.json.encode(body), key=key)
+        with _explain():
+            return decode(finish(sending), kind)
 
     def _send(
         self, method: str, path: str, params: Mapping[str, Any], content: bytes = b""

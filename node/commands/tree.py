@@ -7,6 +7,7 @@ import typer
 
 from node.commands import (
     a2a,
+    actor,
     anomalies,
     auction,
     backup,
@@ -51,7 +52,7 @@ _TITLES = {
     "Run a node": "init join id start dashboard status peers doctor config token hook completion",
     "Buy and sell": "run task graph serve auction market variable mcp a2a",
     "Credits and members": "stake invite member committee genesis upgrade",
-    "Share with others": "data cell lock",
+    "Share with others": "actor data cell lock",
     "Know your peers": "directory reputation",
     "Check and prove": "ledger proof evidence trace anomalies debug",
     "Develop": "devnet bench sim soak vectors",
@@ -161,6 +162,7 @@ app.add_typer(evidence.app, name="evidence")
 app.add_typer(reputation.app, name="reputation")
 app.add_typer(directory.app, name="directory")
 app.add_typer(data.app, name="data")
+app.add_typer(actor.app, name="actor")
 app.add_typer(cell.app, name="cell")
 app.command("lock")(lock.lock)
 app.add_typer(member.app, name="member")

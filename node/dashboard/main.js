@@ -8,6 +8,7 @@ import { morph } from "./morph.js";
 import { Store } from "./store.js";
 import { reveal } from "./text.js";
 import { accountDetail, accounts } from "./view_accounts.js";
+import { actors } from "./view_actors.js";
 import { auctionDetail } from "./view_auction.js";
 import { consensus } from "./view_consensus.js";
 import { evidence, evidenceDetail } from "./view_evidence.js";
@@ -16,7 +17,7 @@ import { entryDetail, overview } from "./view_network.js";
 import { taskDetail, tasks } from "./view_tasks.js";
 
 const NAV = [["", "Network", overview], ["tasks", "Tasks", tasks], ["market", "Market", market],
-  ["accounts", "Accounts", accounts], ["consensus", "Consensus", consensus],
+  ["actors", "Actors", actors], ["accounts", "Accounts", accounts], ["consensus", "Consensus", consensus],
   ["evidence", "Evidence", evidence]];
 const DETAILS = { task: taskDetail, auction: auctionDetail, account: accountDetail, market: marketDetail,
   variable: variableDetail, evidence: evidenceDetail, entry: entryDetail, find: findView };

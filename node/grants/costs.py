@@ -13,7 +13,12 @@ from protocols.economy.auctions.terms import (
     compute_seller_deposit,
     count_awards_max,
 )
-from protocols.economy.cells.rules import RECORD_DEPOSIT, compute_deposit
+from protocols.economy.cells.rules import (
+    PREPAID_DEPOSIT,
+    RECORD_DEPOSIT,
+    compute_deposit,
+    count_prepaid,
+)
 from protocols.economy.market_model import compute_variable_id, find_right
 from protocols.economy.members.fees import ANSWERS, SINCE
 from protocols.economy.model import compute_task_id
@@ -23,7 +28,7 @@ from protocols.economy.operations.auctions import (
     OpenAuction,
     PlaceBid,
 )
-from protocols.economy.operations.cells import NameWriter, WriteCell
+from protocols.economy.operations.cells import NameWriter, Prepay, WriteCell
 from protocols.economy.operations.operation import (
     AnyBody,
     Bond,
@@ -76,6 +81,9 @@ def _list_more(place: Place, body: AnyBody) -> list[Part]:
             former = state.books.cells.get(body.owner, body.name, state.time_ms)
             own = former.deposit if former and former.holder == place.node.key.public else 0
             return [Part("sum", max(0, compute_deposit(value) - own))]
+        case Prepay():
+            paid = count_prepaid(state.books.cells, place.node.key.public, body.to, body.purpose)
+            return [Part("sum", body.amount + (0 if paid else PREPAID_DEPOSIT))]
         case NameWriter(may_write=True):
             return [Part("sum", RECORD_DEPOSIT)]
         case OpenVariable():

@@ -75,6 +75,7 @@ class Home:
         self.token_path = path / "api.token"
         self.grants_path = path / "grants.sqlite3"
         self.hooks_path = path / "hooks.sqlite3"
+        self.actors_path = path / "actors.sqlite3"
         self.invitations_path = path / "invitations.json"
         self.info_path = path / "node.json"
         self.port_path = path / "api.port"
@@ -157,7 +158,9 @@ class Home:
     def list_secrets(self) -> list[Path]:
         """The files that nobody else may read, those that are there."""
         secrets = (self.key_path, self.token_path, self.grants_path, self.hooks_path)
-        return [path for path in (*secrets, self.invitations_path) if path.exists()]
+        return [
+            path for path in (*secrets, self.invitations_path, self.actors_path) if path.exists()
+        ]
 
     # --- the key
 

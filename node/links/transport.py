@@ -142,6 +142,8 @@ class Transport:
         self._nursery: trio.Nursery | None = None
         self.on_link: OnLink = lambda _peer, _is_up: None
         """Called when a link is there or broke; must not block."""
+        self.guests: frozenset[bytes] = frozenset()
+        """Those named by `set_peers` that are only dialled, and else treated as any account."""
         self.unknown_drops = 0  # frames for peers we have no link to
         self.violations = 0  # streams ended for breaking the framing
         self.faults.on_fault = self._on_fault
@@ -267,7 +269,7 @@ class Transport:
 
     def _is_configured(self, peer: bytes) -> bool:
         link = self._links.get(peer)
-        return link is not None and bool(link.addresses)
+        return link is not None and bool(link.addresses) and peer not in self.guests
 
     def is_member(self, peer: bytes) -> bool:
         """Whether it is one of those on whom this node depends."""
@@ -275,7 +277,9 @@ class Transport:
 
     def _list_members(self) -> dict[bytes, str]:
         """The peers named by `set_peers`, and where each is dialled first."""
-        return {link.peer: link.addresses[0] for link in self._links.values() if link.addresses}
+        return {
+            peer: x.addresses[0] for peer, x in self._links.items() if self._is_configured(peer)
+        }
 
     def _on_connected(self, peer: bytes) -> None:
         """A peer connected to us: worth a link of its own, or an attempt at once."""

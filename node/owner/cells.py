@@ -7,7 +7,9 @@ import trio
 
 from crdt.facts import CellEnded, CellWritten, Fact, WriterNamed
 from identity.keys import compute_peer_id, parse_peer_id
+from node.actors.registry import PREFIX as ACTORS_PREFIX
 from node.answers import cells as service
+from node.answers.refusals import explain_reason
 from node.answers.service import Executed
 from node.owner.log_news import LogNews
 from node.owner.orders import order, order_fact, require_rules
@@ -75,6 +77,8 @@ class CellService:
         """Write a value or (None) delete the cell; see the operation `write_cell`. Problems:
         rules-too-old, and the reasons in docs/protocol-operations.md with - for _."""
         require_rules(self._place, SINCE, "accounts write cells")
+        if name.startswith(ACTORS_PREFIX):
+            raise explain_reason("reserved_cell")
         key = self._parse(owner)
         ordered = await order(self._place, WriteCell(key, name, value, expected, lasts_ms))
         return service.CellWritten(

@@ -9,8 +9,10 @@ from node.answers import service
 from node.ledger.kept_answers import AnswerStore
 from node.node import Node
 from node.opener import PLACES_MAX
+from node.owner.actors import ActorService
 from node.owner.committee import CommitteeService
 from node.owner.data import DataService
+from node.owner.deployments import DeploymentService
 from node.owner.evidence import EvidenceService
 from node.owner.invitations import InvitationService
 from node.owner.offers import OfferService
@@ -51,6 +53,8 @@ class NodeService:
         """Where events are sent."""
         self.invitations = InvitationService(node)
         """Credits for newcomers."""
+        self.actors = ActorService(node, node.actors)
+        self.deployments = DeploymentService(node, node.actors, self.actors)
 
     @property
     def peer_id(self) -> str:

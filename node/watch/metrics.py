@@ -16,6 +16,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from crdt.facts import Settled
 from crdt.reputation import PPM
 from identity.keys import compute_peer_id
+from node.actors.driver import Actors
 from node.place import Means, Place
 from node.version import get_version
 from node.watch.alarms import list_alarms
@@ -133,6 +134,10 @@ METRICS = (
         ("committee", "kind"),
         "Anomalies as of the last look, every 30 s: docs/anomalies.md tells each.",
     ),
+    Metric("econode_actor_groups", "gauge", (), "Groups of actors that this node has a copy of."),
+    Metric("econode_actor_groups_held", "gauge", (), "Those of them that it runs."),
+    Metric("econode_actor_backlog", "gauge", (), "Calls and mail that wait for actors here."),
+    Metric("econode_actor_messages_total", "counter", (), "Messages that actors ran here."),
     Metric("econode_blobs_bytes", "gauge", (), "Bytes of blobs that are stored."),
     Metric("econode_ledger_bytes", "gauge", (), "Size of ledger.sqlite3."),
     Metric("econode_disk_free_bytes", "gauge", (), "Free bytes of the disk that the home is on."),
@@ -178,8 +183,8 @@ class PlaceMeter:
 class Telemetry:
     """The metrics of one node; `render` gives them as text. All in the node's own task."""
 
-    def __init__(self, node: Means, disk: DiskWatch) -> None:
-        self._node, self._disk = node, disk
+    def __init__(self, node: Means, disk: DiskWatch, actors: Actors) -> None:
+        self._node, self._disk, self._actors = node, disk, actors
         self._meters: dict[bytes, PlaceMeter] = {}
         self._anomalies: dict[bytes, AnomalyDesk] = {}
         self._registry = CollectorRegistry()
@@ -227,12 +232,21 @@ class Telemetry:
                 yield "econode_anomalies", (place.name, kind), counts[kind]
             yield from _read_meter(place.name, self._meters.get(place.id))
         yield from _read_links(node)
+        yield from _read_actors(self._actors)
         yield "econode_faults_total", (), node.transport.faults.total
         yield "econode_alarms", (), len(list_alarms(node))
         yield "econode_blobs_bytes", (), node.blobs.store.store.bytes_used
         yield "econode_ledger_bytes", (), node.home.ledger_path.stat().st_size
         yield "econode_disk_free_bytes", (), self._disk.look()
         yield "econode_disk_left_seconds", (), self._disk.compute_left_s()
+
+
+def _read_actors(actors: Actors) -> Iterator[Sample]:
+    held = [group.mailroom for group in actors.groups.values() if group.mailroom]
+    yield "econode_actor_groups", (), len(actors.groups)
+    yield "econode_actor_groups_held", (), len(held)
+    yield "econode_actor_backlog", (), sum(mailroom.count_backlog() for mailroom in held)
+    yield "econode_actor_messages_total", (), actors.messages
 
 
 def _read_consensus(place: Place) -> Iterator[Sample]:

@@ -166,6 +166,16 @@ class WorkerProcess:
             raise OutputFlood(f"more than {output_bytes_max} bytes")
         return bytes(output), complaint.decode(errors="replace"), await self._ended()
 
+    async def send(self, data: bytes) -> None:
+        """To a command that stays. Raises trio.BrokenResourceError."""
+        await self._stdin.send_all(data)
+
+    async def receive(self) -> bytes:
+        """What a command that stays writes next. Raises WorkerEnded."""
+        if data := await self._stdout.receive_some(_READ_BYTES):
+            return bytes(data)
+        raise WorkerEnded(await self._ended())
+
     async def _read_exactly(self, size: int) -> bytes:
         data = bytearray()
         while len(data) < size:

@@ -25,7 +25,7 @@ from protocols.economy.model import (
 )
 from protocols.economy.operations.body import Body
 from protocols.economy.operations.borders import ReopenBorder
-from protocols.economy.operations.cells import NameWriter, WriteCell
+from protocols.economy.operations.cells import NameWriter, Prepay, WriteCell
 from protocols.economy.operations.members import TakePlace, VoteMember
 from protocols.economy.operations.operation import (
     Accuse,
@@ -133,7 +133,7 @@ def execute(books: Books, ordered: OrderedOperation) -> list[tuple[int, str]]:
             outputs.accept_work(books, ordered.signer, body)
         case CancelTask() as body:
             leases.cancel(books, ordered, body)
-        case WriteCell() | NameWriter():
+        case WriteCell() | NameWriter() | Prepay():
             cell_rules.execute(books, ordered)
         case Inventory() as body:
             return lifecycle.record_inventories(books, ordered, body)

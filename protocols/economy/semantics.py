@@ -11,7 +11,7 @@ import msgspec
 
 from identity.errors import InvalidSchema
 from protocols.economy.operations.borders import ReopenBorder
-from protocols.economy.operations.cells import NameWriter, WriteCell
+from protocols.economy.operations.cells import NameWriter, Prepay, WriteCell
 from protocols.economy.operations.members import TakePlace, VoteMember
 from protocols.economy.operations.operation import Offer, OpenTasks, Operation
 from protocols.economy.operations.payments import PayAll
@@ -62,6 +62,7 @@ ADDED: tuple[Added, ...] = (
     Added(GiveKeys, None, 3),
     Added(WriteCell, None, 3),
     Added(NameWriter, None, 3),
+    Added(Prepay, None, 3),
     Added(PayAll, None, 3),
     Added(SealAnswers, None, 3),
     Added(AskVoters, None, 3),

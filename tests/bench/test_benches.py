@@ -6,6 +6,7 @@ import math
 
 import pytest
 
+from devnet.bench.actors.calls import measure_actors
 from devnet.bench.cli import app
 from devnet.bench.consensus import PHASES, compute_signature_ceiling, evaluate, measure_consensus
 from devnet.bench.crowd import assign, make_account_key
@@ -133,6 +134,13 @@ def test_both_ways_do_the_tasks(tmp_path):
     check_figures(report)
     ratio = report.get("batches") / report.get("map")
     assert report.get("time_of_map") == pytest.approx(ratio, rel=1e-3)
+
+
+@pytest.mark.full
+def test_actors_are_called_in_every_way(tmp_path):
+    report = measure_actors(0.1, 1, 10, None, tmp_path, lambda _: None)
+    ways = ("local", "remote", "replicated", "many", "api", "plain_http")
+    assert all(0 < report.get(f"{way}_p50") <= report.get(f"{way}_p99") for way in ways)
 
 
 @pytest.mark.full

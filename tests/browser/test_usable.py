@@ -38,7 +38,16 @@ def list_routes(scene):
 
 def test_everything_has_a_name_and_headings_have_an_order(open_page, scene):
     page = open_page()
-    for route in ["", "tasks", "market", "accounts", "consensus", "evidence", *list_routes(scene)]:
+    for route in [
+        "",
+        "tasks",
+        "market",
+        "actors",
+        "accounts",
+        "consensus",
+        "evidence",
+        *list_routes(scene),
+    ]:
         go(page, route)
         assert page.evaluate(NAMELESS) == [], route
         levels = page.evaluate(HEADINGS)

@@ -2,12 +2,13 @@
 
 write NAME OWNER/CELL VALUE [expected=N lasts_ms=N]    VALUE `-`: delete it
 writer OWNER NAME [no]                                 may write the owner's cells, or no longer
+prepay NAME TO AMOUNT
 cells
 """
 
 from typing import Any
 
-from protocols.economy.operations.cells import NameWriter, WriteCell
+from protocols.economy.operations.cells import NameWriter, Prepay, WriteCell
 
 
 class CellCommands:
@@ -32,6 +33,9 @@ class CellCommands:
 
     def do_writer(self, owner: str, name: str, change: str = "") -> list[str]:
         return self.submit(owner, NameWriter(self.world.keys[name], change != "no"))
+
+    def do_prepay(self, name: str, to: str, amount: str) -> list[str]:
+        return self.submit(name, Prepay(self.world.keys[to], bytes(16), int(amount)))
 
     def do_cells(self) -> list[str]:
         return [

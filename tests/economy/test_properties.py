@@ -26,7 +26,7 @@ from identity.schema import U63_MAX
 from identity.sealing import BOX_BYTES
 from protocols.agents.keys import list_wanted_keys
 from protocols.economy.cells.rules import RECORD_DEPOSIT
-from protocols.economy.operations.cells import NameWriter, WriteCell
+from protocols.economy.operations.cells import NameWriter, Prepay, WriteCell
 from protocols.economy.operations.members import TakePlace, VoteMember
 from protocols.economy.operations.operation import (
     BidCommitment,
@@ -239,6 +239,7 @@ def bodies(world: World) -> st.SearchStrategy[Any]:
             lambda each: PayAll(tuple(each))
         ),
         st.builds(NameWriter, key, st.booleans()),
+        st.builds(Prepay, key, st.just(bytes(16)), st.integers(1, (1 << 63) - 1)),
         st.builds(
             WriteCell,
             key,

@@ -46,7 +46,7 @@ from protocols.votes.answers import InvalidAnswers, parse_form, unpack
 from protocols.votes.fold import Vote, count_votes
 from tests.crdt.logs import NETWORK as LOGS_NETWORK
 from tests.crdt.logs import record_frames
-from tests.fuzz import cores, economy, links, seeds
+from tests.fuzz import actors, cores, economy, links, seeds
 from tests.fuzz.vectors import load_vectors
 
 Kinds = tuple[type[Exception], ...]
@@ -184,7 +184,9 @@ TARGETS: dict[str, Target] = {
     "blobs": hear(
         cores.hear_blobs, lambda: seeds.list_parts(seeds.list_vectors("hop-blob-*")), NETWORK
     ),
+    "actors": Target(actors.hear_calls, (FrameViolation,), actors.make_calls, is_stream=True),
     # What frames hold.
+    "deployment": Target(actors.read_deployment, (), actors.make_deployments),
     "statement": Target(
         read_statement,
         (InvalidBytes,),

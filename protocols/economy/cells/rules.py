@@ -8,12 +8,14 @@ An owner names who may write its cells, since each of its machines has an accoun
 cell takes of the state is paid by a deposit of its writer, which is free again with the next value.
 """
 
-from crdt.facts import Move
+import hashlib
+
+from crdt.facts import Move, Paid
 from crdt.facts_cells import CellEnded, CellWritten, WriterNamed
 from protocols.economy.books import Books, compute_moves
-from protocols.economy.cells.store import Cell
+from protocols.economy.cells.store import Cell, Cells
 from protocols.economy.model import OrderedOperation, Refused
-from protocols.economy.operations.cells import NameWriter, WriteCell
+from protocols.economy.operations.cells import NameWriter, Prepay, WriteCell
 
 SINCE = 3
 """The version of the semantics that these rules came with."""
@@ -22,6 +24,10 @@ RECORD_DEPOSIT = 256
 DEPOSITS_MAX = 16 * 1024 * 1024
 """For all cells and writers of a committee: the state that a newcomer fetches stays small, however
 many credits there are."""
+PREPAID = "prepaid/"
+"""So begin the names of the cells that `prepay` alone writes."""
+PREPAID_DIGITS = 32
+PREPAID_DEPOSIT = RECORD_DEPOSIT + PREPAID_DIGITS
 ENDED_MAX = 256
 """Cells that end in one batch; others whose time is over wait for the next ones."""
 
@@ -29,7 +35,12 @@ ENDED_MAX = 256
 def execute(books: Books, ordered: OrderedOperation) -> None:
     """An operation about cells. Raises Refused."""
     match ordered.operation.body:
+        case Prepay() as body:
+            _prepay(books, ordered, body)
         case WriteCell() as body:
+            is_own_deletion = body.value is None and body.owner == ordered.signer
+            if body.name.startswith(PREPAID) and not is_own_deletion:
+                raise Refused("reserved_cell")
             _write(books, ordered, body)
         case NameWriter() as body:
             _name_writer(books, ordered, body)
@@ -92,6 +103,27 @@ def _name_writer(books: Books, ordered: OrderedOperation, body: NameWriter) -> N
     books.emit(
         WriterNamed(account=signer, writer=body.writer, may_write=body.may_write, moves=moves)
     )
+
+
+def _prepay(books: Books, ordered: OrderedOperation, body: Prepay) -> None:
+    signer = ordered.signer
+    if not books.stake.has(body.to):
+        raise Refused("unknown_account")
+    before = count_prepaid(books.cells, signer, body.to, body.purpose)
+    books.require_free(signer, body.amount + (0 if before else PREPAID_DEPOSIT))
+    total = b"%0*d" % (PREPAID_DIGITS, before + body.amount)
+    _write(books, ordered, WriteCell(signer, _name_prepaid(body.to, body.purpose), total, None, 0))
+    moves = compute_moves((signer, "free", body.to, "free", body.amount))
+    books.emit(Paid(account=signer, to=body.to, amount=body.amount, moves=moves))
+
+
+def count_prepaid(cells: Cells, payer: bytes, to: bytes, purpose: bytes) -> int:
+    cell = cells.get(payer, _name_prepaid(to, purpose))
+    return 0 if cell is None else int(cell.value)
+
+
+def _name_prepaid(to: bytes, purpose: bytes) -> str:
+    return PREPAID + hashlib.sha256(to + purpose).hexdigest()[:56]
 
 
 def compute_deposit(value: bytes) -> int:

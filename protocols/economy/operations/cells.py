@@ -1,7 +1,11 @@
 """Operations of cells: small named values that a committee orders."""
 
+from typing import Annotated
+
+import msgspec
+
 from crdt.facts_cells import CellName, CellValue
-from identity.schema import U63, Key
+from identity.schema import U63, Key, Positive
 from protocols.economy.operations.body import Body
 
 
@@ -24,3 +28,12 @@ class NameWriter(Body, frozen=True, tag="name_writer"):
 
     writer: Key
     may_write: bool
+
+
+class Prepay(Body, frozen=True, tag="prepay"):
+    """Pay `amount` to `to`, and add it to a cell of the signer that only this operation writes: the
+    sum of all that it has paid that account for `purpose`."""
+
+    to: Key
+    purpose: Annotated[bytes, msgspec.Meta(min_length=16, max_length=16)]
+    amount: Positive

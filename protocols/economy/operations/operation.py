@@ -25,7 +25,7 @@ from protocols.economy.operations.auctions import (
 )
 from protocols.economy.operations.body import Body as Body
 from protocols.economy.operations.borders import ReopenBorder
-from protocols.economy.operations.cells import NameWriter, WriteCell
+from protocols.economy.operations.cells import NameWriter, Prepay, WriteCell
 from protocols.economy.operations.members import TakePlace, VoteMember
 from protocols.economy.operations.payments import PayAll
 from protocols.economy.operations.solutions import SubmitSolution
@@ -320,6 +320,7 @@ AnyBody = (
     | GiveKeys
     | WriteCell
     | NameWriter
+    | Prepay
     | PayAll
     | SealAnswers
     | AskVoters

@@ -1,0 +1,1 @@
+"""`econode bench actors`: calls of actors on real nodes, beside other ways to keep a counter."""

@@ -1,0 +1,107 @@
+"""Calls a second, their latency, and the memory of actors that sleep."""
+
+import json
+import subprocess
+import sys
+import tempfile
+from collections import defaultdict
+from collections.abc import Callable, Sequence
+from functools import partial
+from pathlib import Path
+
+import econode
+from devnet.bench.actors import others, programs
+from devnet.bench.auctions import open_village, read_cpu_ms, wait_connected
+from devnet.bench.limits import add_links, add_syncs
+from devnet.bench.report import Recorder, Report
+from econode.actor import ActorRef
+from node.answers.actors import ActorOrder
+from node.client.client import NodeClient
+from node.home.folder import Home
+from node.problem import Problem
+
+NODES = 4
+MANY = 256
+HOSTS = {"local": (0,), "remote": (1,), "replicated": (0, 1, 2)}
+"""Calls come from node 0, and the first host runs the actors."""
+_MIB = 1 << 20
+
+
+def measure_actors(
+    seconds: float,
+    repetitions: int,
+    sleeping: int,
+    ray: Path | None,
+    directory: Path | None,
+    progress: Callable[[str], None],
+) -> Report:
+    """`ray`: a Python that has Ray. Raises Problem when a node or a call fails."""
+    settings = {"seconds": seconds, "many": MANY, "sleeping": sleeping}
+    recorder = Recorder("actors", {**settings, "ray": "measured" if ray else "skipped: no --ray"})
+    floor_ms = (add_links(recorder, seconds) + add_syncs(recorder, seconds, directory)) / 1000
+    found: dict[str, list[list[float]]] = defaultdict(list)
+    progress(f"starting {NODES} nodes")
+    with open_village(NODES, directory) as homes:
+        clients = [wait_connected(home, NODES - 1) for home in homes]
+        _deploy(clients)
+        with econode.connect(homes[0].path) as node:
+            caller, cpu_us = node.actor("caller"), []
+            for number in range(repetitions):
+                progress(f"round {number + 1} of {repetitions}")
+                for name in HOSTS:
+                    node.actor(name).add(1)  # starts its worker
+                    found[name].append(caller.measure(name, 1, seconds))
+                before_ms = read_cpu_ms(homes)
+                found["many"].append(many := caller.measure("replicated", MANY, seconds))
+                cpu_us.append(1000 * (read_cpu_ms(homes) - before_ms) / (many[0] * seconds))
+                found["api"].append(others.measure(partial(node.actor(name).add, 1), seconds))
+                for name, figures in _measure_others(ray, seconds, directory).items():
+                    found[name].append(figures)
+            progress(f"making {sleeping} actors")
+            _add_sleepers(recorder, caller, sleeping, clients[0], homes[0])
+        for client in clients:
+            client.close()
+    for name, rounds in found.items():
+        for place, (end, unit) in enumerate((("rate", "calls/s"), ("p50", "ms"), ("p99", "ms"))):
+            recorder.add(f"{name}_{end}", unit, [figures[place] for figures in rounds])
+    recorder.add("many_cpu_per_call", "us", cpu_us)
+    ratios = [p50 / floor_ms for _, p50, _ in found["replicated"]]
+    recorder.add("replicated_over_link_and_sync", "ratio", ratios)
+    return recorder.finish()
+
+
+def _deploy(clients: Sequence[NodeClient]) -> None:
+    peers, source = [client.info.peer_id for client in clients], Path(programs.__file__).read_text()
+    for client in clients[1:]:
+        client.actors.consent(peers[0])
+    actors = clients[0].actors
+    actors.deploy(ActorOrder("caller", source, class_name="Caller"))
+    for name, numbers in HOSTS.items():
+        hosts = tuple(peers[number] for number in numbers)
+        actors.deploy(ActorOrder(name, source, class_name="Counter", hosts=hosts))
+        actors.move(name, hosts[0])
+
+
+def _measure_others(
+    ray: Path | None, seconds: float, directory: Path | None
+) -> dict[str, list[float]]:
+    found: dict[str, list[float]] = {}
+    for kind, python in {"http": sys.executable, **({"ray": str(ray)} if ray else {})}.items():
+        with tempfile.TemporaryDirectory(prefix="econode-bench-", dir=directory) as folder:
+            command = [python, "-P", others.__file__, kind, str(seconds), folder]
+            done = subprocess.run(command, capture_output=True, text=True, check=False)
+        if done.returncode:
+            raise Problem("bench-actors", f"{kind} failed: {done.stderr[-300:]}", where=python)
+        found |= json.loads(done.stdout.splitlines()[-1])
+    return found
+
+
+def _add_sleepers(
+    recorder: Recorder, caller: ActorRef, count: int, client: NodeClient, home: Home
+) -> None:
+    memory, disk = client.status().rss_bytes, home.actors_path.stat().st_size
+    for first in range(0, count, MANY):
+        caller.wake("local", first, min(count, first + MANY))
+    recorder.add("rss_before_sleepers", "MiB", [memory / _MIB])
+    recorder.add("rss_with_sleepers", "MiB", [client.status().rss_bytes / _MIB])
+    recorder.add("disk_per_sleeper", "bytes", [(home.actors_path.stat().st_size - disk) / count])

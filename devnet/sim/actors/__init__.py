@@ -1,0 +1,1 @@
+"""`econode sim actors`: hosts of actors in a simulated world in which everything fails."""

@@ -1,0 +1,88 @@
+"""The simulated actors' program, and what must hold of them.
+
+Each actor's state is the list of the messages that it got. So the final states tell what took
+effect, how often and in which order, and every answer can be compared with them.
+"""
+
+import json
+from collections import Counter
+
+from devnet.sim.actors.store import MemoryStore
+from protocols.actors.deployment import ActorAddress
+from protocols.actors.messages import GroupEntry, GroupRow
+from protocols.actors.records import Effect, Letter, Run, Timer
+
+KEYS = ("a", "b", "sink")
+METHODS = ("note", "note", "forward", "delay", "large")
+_PADDING = b" " * 120_000
+"""Makes replies so large that copies need several pages."""
+
+
+def run_program(run: Run) -> Effect:
+    """Note the message, and reply with its place. `forward` sends it on, `delay` sets a timer."""
+    method, word = run.message.method, run.message.arguments.decode()
+    notes = [*json.loads(run.state), word]
+    sink = ActorAddress(run.actor.owner, run.actor.name, "sink")
+    again = f"{word}+".encode()
+    return Effect(
+        "done",
+        b"%d" % len(notes) + (_PADDING if method == "large" else b""),
+        state=json.dumps(notes).encode(),
+        letters=(Letter(sink, "send", "note", again),) if method == "forward" else (),
+        timers={word: Timer(700, 0, again)} if method == "delay" else {},
+    )
+
+
+class Judge:
+    def __init__(self) -> None:
+        self.violations: list[str] = []
+        self._proposed: dict[tuple[bytes, int, int], GroupEntry] = {}
+        self._applied: dict[tuple[bytes, int], dict[bytes, GroupRow]] = {}
+        self.answered: dict[str, tuple[str, int | None]] = {}
+        """By message: its actor, and the place that the reply gave it."""
+        self.known = dict.fromkeys(KEYS, 0)
+        """The most notes of each actor that an answer has shown."""
+        self._read: list[tuple[str, list[str]]] = []
+
+    def require(self, holds: bool, what: str) -> None:
+        if not holds:
+            self.violations.append(what)
+
+    def see_entry(self, group: bytes, entry: GroupEntry) -> None:
+        first = self._proposed.setdefault((group, entry.fence, entry.head.index), entry)
+        self.require(first == entry, "two effects under one fence")
+
+    def see_store(self, store: MemoryStore) -> None:
+        for group, standing in store.standings.items():
+            index, rows = standing.head.index, store.rows[group]
+            if self._applied.get((group, index)) != rows and not store.scan(group, index):
+                first = self._applied.setdefault((group, index), dict(rows))
+                self.require(first == rows, "two hosts differ after the same entry")
+
+    def see_answer(self, key: str, word: str, place: int | None, known: int) -> None:
+        """`known`: what `self.known` said when the call began."""
+        self.answered[word] = (key, place)
+        if place is not None:
+            self.require(place > known, "a call went before one that was answered earlier")
+            self.known[key] = max(self.known[key], place)
+
+    def see_state(self, key: str, notes: list[str], known: int) -> None:
+        self.require(len(notes) >= known, "a read missed what was answered before it")
+        self.known[key] = max(self.known[key], len(notes))
+        self._read.append((key, notes))
+
+    def see_end(self, states: dict[str, list[str]]) -> None:
+        counts = Counter(word for notes in states.values() for word in notes)
+        self.require(max(counts.values(), default=1) == 1, "a message took effect twice")
+        for word, (key, place) in self.answered.items():
+            noted = states[key] if place is None else states[key][place - 1 : place]
+            self.require(word in noted, "an acknowledged effect is lost")
+        for key, notes in self._read:
+            self.require(states[key][: len(notes)] == notes, "a read showed what never held")
+        due = {f"{word}+" for word in counts if word.endswith(("forward", "delay"))}
+        followed = {word for word in counts if word.endswith("+")}
+        self.require(due == followed, "a letter or timer is lost, or has no cause")
+        for notes in states.values():
+            sent = [f"{word}+" for word in notes if word.endswith("forward")]
+            arrived = [word for word in states["sink"] if word in sent]
+            self.require(sent == arrived, "letters arrived out of order")

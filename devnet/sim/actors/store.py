@@ -1,0 +1,58 @@
+"""A host's store in memory, which loses in a crash what was not synced."""
+
+from collections import defaultdict
+from collections.abc import Iterable
+from copy import copy
+
+from protocols.actors.messages import GroupRow
+from protocols.actors.step import Standing
+
+
+class MemoryStore:
+    """See `protocols.actors.step.Store`."""
+
+    def __init__(self) -> None:
+        self.standings: dict[bytes, Standing] = {}
+        self.rows: dict[bytes, dict[bytes, GroupRow]] = defaultdict(dict)
+        self.sync()
+
+    def sync(self) -> None:
+        self._synced = dict(self.standings), {group: dict(x) for group, x in self.rows.items()}
+
+    def crash(self) -> None:
+        self.standings, self.rows = self._synced[0], defaultdict(dict, self._synced[1])
+        self.sync()
+
+    def has_vote(self, group: bytes) -> bool:
+        """Also after a crash."""
+        both = (self.standings, self._synced[0])
+        return all(group in standings and standings[group].has_vote for standings in both)
+
+    def list_standings(self) -> dict[bytes, Standing]:
+        return {group: copy(standing) for group, standing in self.standings.items()}
+
+    def save(self, group: bytes, standing: Standing) -> None:
+        self.standings[group] = copy(standing)
+
+    def get(self, group: bytes, key: bytes) -> bytes | None:
+        row = self.rows[group].get(key)
+        return None if row is None else row.value
+
+    def put(self, group: bytes, rows: Iterable[GroupRow]) -> None:
+        self.rows[group].update((row.key, row) for row in rows)
+
+    def scan(self, group: bytes, after: int) -> list[GroupRow]:
+        later = (row for row in self.rows[group].values() if row.index > after)
+        return sorted(later, key=lambda row: row.index)
+
+    def list_due(self, group: bytes, date_ms: int, count_max: int) -> list[bytes]:
+        due = [(row.due_ms, row.key) for row in self.rows[group].values() if row.due_ms]
+        return [key for due_ms, key in sorted(due) if due_ms <= date_ms][:count_max]
+
+    def forget(self, group: bytes, age_ms: int) -> None:
+        rows = self.rows[group].items()
+        self.rows[group] = {key: row for key, row in rows if not 0 < row.ends_ms <= age_ms}
+
+    def delete(self, group: bytes) -> None:
+        self.standings.pop(group, None)
+        self.rows.pop(group, None)

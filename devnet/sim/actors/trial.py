@@ -1,0 +1,26 @@
+"""Runs seeds, as the product is and with a defect put in."""
+
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from devnet.sim.actors.world import World
+from devnet.sim.defects.patch import Defect, applied
+
+
+class Verdict(NamedTuple):
+    seed: int
+    violation: str
+    """The first; empty if all held."""
+    counts: dict[str, int]
+
+
+def run_seed(seed: int) -> Verdict:
+    world = World(seed).run()
+    counts = {"answered": len(world.judge.answered), "fences": world.fence, **world.faults}
+    return Verdict(seed, next(iter(world.judge.violations), ""), counts)
+
+
+def find_defect(seeds: Iterable[int], defect: Defect) -> Verdict | None:
+    """The first seed that shows it."""
+    with applied(defect):
+        return next((verdict for verdict in map(run_seed, seeds) if verdict.violation), None)

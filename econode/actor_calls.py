@@ -1,0 +1,41 @@
+"""Calls of actors through a node's local API."""
+
+import uuid
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from functools import partial
+from typing import Any
+
+from econode.actor import ActorRef
+from econode.caller import Caller
+from econode.errors import ActorFailed, NoAnswer, Refused
+
+CALL_S = 30.0
+
+
+def refer(
+    caller: Caller,
+    address: str,
+    seconds: float,
+    key: str | None,
+    finish: Callable[[Awaitable[Any]], Any] = lambda asking: asking,
+) -> ActorRef:
+    """`finish` turns a request into what the program gets."""
+
+    def deliver(
+        verb: str, actor: str, method: str, arguments: Sequence[Any], keywords: Mapping[str, Any]
+    ) -> Any:
+        body = {"actor": actor, "method": method, "arguments": arguments, "keywords": keywords}
+        return finish(_ask(caller, verb, {**body, "seconds": seconds}, key or uuid.uuid4().hex))
+
+    return ActorRef(address, partial(deliver, "call"), partial(deliver, "send"))
+
+
+async def _ask(caller: Caller, verb: str, body: dict[str, Any], key: str) -> Any:
+    try:
+        return (await caller.ask_json("POST", f"/v1/actors/{verb}", body=body, key=key))["reply"]
+    except Refused as refusal:
+        if refusal.type == "actor-failed":
+            raise ActorFailed(body["actor"], refusal.detail) from None
+        if refusal.type == "no-answer":
+            raise NoAnswer(refusal.detail, refusal.where, key, is_late=True) from None
+        raise

@@ -1,0 +1,351 @@
+"""Inside a worker: an actor's program, a Python class or a URL, run for one message.
+
+The object is made anew from its state for each message. So a method that raises changes nothing,
+and a worker holds nothing that could be lost.
+"""
+
+import inspect
+import linecache
+import sys
+import traceback
+import types
+from collections.abc import Awaitable, Callable, Coroutine
+from contextvars import ContextVar
+from copy import deepcopy
+from functools import cache, lru_cache
+from typing import Any, ClassVar, get_origin, get_type_hints
+
+import msgspec
+
+from econode.actor import Actor
+from identity.keys import compute_peer_id, parse_peer_id
+from protocols.actors.deployment import ActorAddress, split_address
+from protocols.actors.effects import TOPIC_BYTES_MAX
+from protocols.actors.messages import METHOD_CHARS_MAX
+from protocols.actors.records import Arguments, Effect, Letter, Program, Run, Timer
+
+PRINTED_CHARS_MAX = 32_000
+TIMER_S_MAX = 100 * 366 * 86_400
+EVERY_S_MIN = 0.1
+
+_name_peer = lru_cache(1_024)(compute_peer_id)
+
+
+class Mistake(Exception):
+    """Of the caller or of the program's form; a traceback would say nothing more."""
+
+
+class Unavailable(Exception):
+    """The message may succeed later, or on another host."""
+
+
+class Turn:
+    """What one run does beside changing the state; see `econode.actor.Turn`."""
+
+    def __init__(self, run: Run, ask: Callable[[Letter], Awaitable[bytes]]) -> None:
+        self._run, self._ask = run, ask
+        self.key, self.fence = run.actor.key, run.fence
+        self.caller = _name_peer(run.message.caller)
+        self.printed = ""
+        self.letters: list[Letter] = []
+        self.published: list[tuple[str, bytes]] = []
+        self.timers: dict[str, Timer | None] = {}
+        self._calls = 0
+        self._unawaited: dict[Letter, Coroutine[Any, Any, Any]] = {}
+
+    def note(self, text: str) -> None:
+        self.printed = (self.printed + text.encode(errors="replace").decode())[-PRINTED_CHARS_MAX:]
+
+    def call(self, actor: str, method: str, arguments: Any, keywords: Any) -> Awaitable[Any]:
+        to = self._find(actor)
+        if to == self._run.actor:
+            raise ValueError(f"an actor would wait for itself: write `await self.{method}()`")
+        self._calls += 1
+        letter = Letter(to, "call", _check(method), _pack(arguments, keywords), self._calls)
+        self._unawaited[letter] = self._await_reply(letter)
+        return self._unawaited[letter]
+
+    async def _await_reply(self, letter: Letter) -> Any:
+        del self._unawaited[letter]
+        return msgspec.json.decode(await self._ask(letter))
+
+    def check_awaited(self) -> None:
+        for letter, call in self._unawaited.items():
+            call.close()
+            raise Mistake(
+                f"{letter.to.name}.{letter.method}() was not awaited: await it, or send it"
+            )
+
+    def send(self, actor: str, method: str, arguments: Any, keywords: Any) -> None:
+        packed = _pack(arguments, keywords)
+        self.letters.append(Letter(self._find(actor), "send", _check(method), packed))
+
+    def subscribe(self, actor: str, topic: str, method: str | None) -> None:
+        to, named = self._find(actor), topic.encode()
+        if len(named) > TOPIC_BYTES_MAX:
+            raise ValueError(f"a topic has at most {TOPIC_BYTES_MAX} bytes")
+        if method is None:
+            self.letters.append(Letter(to, "unsubscribe", "", named))
+        else:
+            self.letters.append(Letter(to, "subscribe", _check(method), named))
+
+    def publish(self, topic: str, arguments: Any) -> None:
+        self.published.append((str(topic), _pack(arguments, {})))
+
+    def set_timer(self, method: str, seconds: float | None, repeat: bool, arguments: Any) -> None:
+        least = EVERY_S_MIN if repeat else 0
+        if seconds is None:
+            self.timers[_check(method)] = None
+        elif least <= seconds <= TIMER_S_MAX:
+            ms = round(seconds * 1000)
+            self.timers[_check(method)] = Timer(ms, ms if repeat else 0, _pack(arguments, {}))
+        else:
+            raise ValueError(f"this timer takes {least} seconds to 100 years, not {seconds}")
+
+    def _find(self, text: str) -> ActorAddress:
+        name, key, owner = split_address(text)
+        return ActorAddress(parse_peer_id(owner) if owner else self._run.actor.owner, name, key)
+
+
+TURN: ContextVar[Turn | None] = ContextVar("turn", default=None)
+
+
+def _pack(arguments: Any, keywords: Any) -> bytes:
+    return msgspec.json.encode(Arguments(list(arguments), keywords))
+
+
+def _check(method: str) -> str:
+    if not 0 < len(method) <= METHOD_CHARS_MAX:
+        raise ValueError(f"the name of a method has 1 to {METHOD_CHARS_MAX} characters")
+    return method
+
+
+def _read_word(word: str, kind: Any = Any) -> Any:
+    """What was typed on a command line: JSON where that fits, else the text."""
+    try:
+        return msgspec.convert(word if kind is str else msgspec.json.decode(word), kind)
+    except msgspec.DecodeError:
+        return msgspec.convert(word, kind)
+
+
+class ClassProgram:
+    """Making one runs the file, which may raise anything."""
+
+    def __init__(self, program: Program, id_: bytes) -> None:
+        module = types.ModuleType(f"actor_{id_.hex()}")
+        sys.modules[module.__name__] = module
+        file = f"{program.file}@{id_.hex()[:8]}"
+        linecache.cache[file] = (len(program.source), None, program.source.splitlines(True), file)
+        exec(compile(program.source, file, "exec"), vars(module))
+        self._class = _choose_class(module, program)
+        self._fields = {
+            name: kind
+            for name, kind in get_type_hints(self._class, include_extras=True).items()
+            if get_origin(kind) is not ClassVar and not name.startswith("_")
+        }
+        for name in self._fields:
+            if hasattr(Actor, name):
+                raise Mistake(f"every actor has `{name}` already: give the field another name")
+            if not hasattr(self._class, name):
+                raise Mistake(f"the field `{name}` needs a value to begin with: `{name}: … = …`")
+        for name, value in vars(self._class).items():
+            is_field_like = (
+                name.islower() and name[0] != "_" and isinstance(value, list | dict | set)
+            )
+            if is_field_like and name not in get_type_hints(self._class):
+                raise Mistake(
+                    f"the field `{name}` needs a type, or it is not kept: `{name}: … = …`"
+                )
+        self._methods = {
+            name: (inspect.signature(method), get_type_hints(method, include_extras=True))
+            for name, method in inspect.getmembers(self._class, inspect.iscoroutinefunction)
+        }
+        self.methods = [name for name in self._methods if not name.startswith("_")]
+        if not self.methods:
+            raise Mistake(f"{self._class.__name__} has no method that begins with `async def`")
+        self._dump(self._load({}))
+
+    def migrate(self, state: bytes) -> bytes:
+        return self._dump(self._load(self._class.migrate(msgspec.json.decode(state))))
+
+    async def run(self, run: Run, state: bytes, turn: Turn) -> tuple[bytes, bytes]:
+        """The reply and the new state."""
+        name, is_owner = run.message.method, run.message.caller == run.actor.owner
+        if name not in (self._methods if is_owner else self.methods):
+            raise Mistake(f"there is no async method {name!r}, only {', '.join(self.methods)}")
+        bound = self._bind(name, msgspec.json.decode(run.message.arguments, type=Arguments))
+        actor = self._load(msgspec.json.decode(state))
+        actor._turn = turn
+        reply = await getattr(actor, name)(*bound.args[1:], **bound.kwargs)
+        turn.check_awaited()
+        return msgspec.json.encode(reply), self._dump(actor)
+
+    def _bind(self, method: str, given: Arguments) -> inspect.BoundArguments:
+        signature, kinds = self._methods[method]
+        read: Callable[[Any, Any], Any] = _read_word if given.are_words else msgspec.convert
+        name = ""
+        try:
+            bound = signature.bind(None, *given.arguments, **given.keywords)
+            for name, value in list(bound.arguments.items())[1:]:
+                kind, sort = kinds.get(name, Any), signature.parameters[name].kind
+                if sort is inspect.Parameter.VAR_POSITIONAL:
+                    bound.arguments[name] = tuple(read(each, kind) for each in value)
+                elif sort is inspect.Parameter.VAR_KEYWORD:
+                    bound.arguments[name] = {key: read(each, kind) for key, each in value.items()}
+                else:
+                    bound.arguments[name] = read(value, kind)
+        except (TypeError, msgspec.ValidationError) as error:
+            wanted = ", ".join(map(str, list(signature.parameters.values())[1:]))
+            raise Mistake(f"{method}({wanted}): {name and f'{name}: '}{error}") from None
+        return bound
+
+    def _load(self, state: dict[str, Any]) -> Actor:
+        if unknown := [name for name in state if name not in self._fields]:
+            raise Mistake(f"`{unknown[0]}` is no field of the class, so it would not be kept")
+        actor = self._class()
+        for name, kind in self._fields.items():
+            if name not in state:
+                setattr(actor, name, deepcopy(getattr(actor, name)))
+                continue
+            try:
+                setattr(actor, name, msgspec.convert(state[name], kind, str_keys=True))
+            except msgspec.ValidationError as error:
+                raise Mistake(f"the field `{name}`: {error}") from None
+        return actor
+
+    def _dump(self, actor: Actor) -> bytes:
+        kept = {name: value for name, value in vars(actor).items() if not name.startswith("_")}
+        state = msgspec.json.encode(kept)
+        self._load(msgspec.json.decode(state))  # a state that cannot be loaded is never written
+        return state
+
+
+def _choose_class(module: types.ModuleType, program: Program) -> type[Actor]:
+    classes = inspect.getmembers(module, inspect.isclass)
+    found = {name: each for name, each in classes if issubclass(each, Actor) and each != Actor}
+    if program.class_name in found or (len(found) == 1 and not program.class_name):
+        return found[program.class_name or next(iter(found))]
+    if not found:
+        raise Mistake("no class in it is an actor: write `class Name(econode.Actor):`")
+    raise Mistake(f"say which class is meant: {', '.join(f'{program.file}:{x}' for x in found)}")
+
+
+class _Sent(msgspec.Struct, forbid_unknown_fields=True):
+    actor: str
+    method: str
+    arguments: list[Any] = []
+
+
+class _Timed(msgspec.Struct, forbid_unknown_fields=True):
+    seconds: float | None
+    repeat: bool = False
+    arguments: list[Any] = []
+
+
+class _Served(msgspec.Struct, forbid_unknown_fields=True):
+    """What a service answers."""
+
+    state: dict[str, Any]
+    reply: Any = None
+    send: list[_Sent] = []
+    timers: dict[str, _Timed] = {}
+
+
+class UrlProgram:
+    """A service that gets state and message, and answers with what follows from them."""
+
+    def __init__(self, program: Program) -> None:
+        import httpx
+
+        url = httpx.URL(program.url)
+        if url.scheme not in ("http", "https") or not url.host:
+            raise Mistake("a URL begins with http:// or https:// and names a host")
+        self._url, self._trust = url, httpx.create_ssl_context(trust_env=False)
+        self.methods: list[str] = []
+
+    def migrate(self, state: bytes) -> bytes:
+        return state
+
+    async def run(self, run: Run, state: bytes, turn: Turn) -> tuple[bytes, bytes]:
+        import httpx
+
+        given = msgspec.json.decode(run.message.arguments, type=Arguments)
+        asked = {
+            "key": turn.key,
+            "caller": turn.caller,
+            "fence": turn.fence,
+            "state": msgspec.json.decode(state),
+            "method": run.message.method,
+            "arguments": [_read_word(x) if given.are_words else x for x in given.arguments],
+            "keywords": given.keywords,
+        }
+        try:
+            async with httpx.AsyncClient(verify=self._trust, trust_env=False, timeout=None) as http:
+                answer = await http.post(self._url, json=asked)
+        except httpx.TransportError as error:
+            raise Unavailable(f"its service cannot be reached: {error}") from None
+        if not answer.is_success:
+            kind = Unavailable if answer.status_code in (429, 502, 503, 504) else Mistake
+            raise kind(f"its service answered {answer.status_code}: {answer.text[:500]}")
+        try:
+            served = msgspec.json.decode(answer.content, type=_Served)
+        except msgspec.DecodeError as error:
+            raise Mistake(f"the answer of its service cannot be read: {error}") from None
+        for each in served.send:
+            turn.send(each.actor, each.method, each.arguments, {})
+        for method, timed in served.timers.items():
+            turn.set_timer(method, timed.seconds, timed.repeat, timed.arguments)
+        return msgspec.json.encode(served.reply), msgspec.json.encode(served.state)
+
+
+@cache
+def _open(id_: bytes, text: bytes) -> ClassProgram | UrlProgram:
+    try:
+        program = msgspec.json.decode(text, type=Program)
+        return UrlProgram(program) if program.url else ClassProgram(program, id_)
+    except BaseException as error:  # loading runs the owner's code, which may raise anything
+        raise Unavailable(f"the program cannot be loaded: {_describe(error)}") from None
+
+
+async def run_message(run: Run, programs: dict[bytes, bytes], turn: Turn) -> Effect:
+    """For a message without an id it only loads the program, and replies with its methods."""
+    TURN.set(turn)
+    try:
+        newer, state = _migrate(run, programs, turn) if run.newer else (None, run.state)
+        program = newer or _open(run.program, programs[run.program])
+        if not run.message.id:
+            return Effect("done", msgspec.json.encode(program.methods))
+        reply, state = await program.run(run, state, turn)
+    except Unavailable as error:
+        return Effect("unavailable", str(error).encode(errors="replace"), turn.printed)
+    except BaseException as error:  # the owner's code may raise anything, SystemExit too
+        turn.note("".join(traceback.format_list(_list_own_frames(error))))
+        return Effect("failed", _describe(error).encode(errors="replace"), turn.printed)
+    done = (tuple(turn.letters), tuple(turn.published), turn.timers)
+    return Effect("done", reply, turn.printed, state, newer is not None, *done)
+
+
+def _migrate(
+    run: Run, programs: dict[bytes, bytes], turn: Turn
+) -> tuple[ClassProgram | UrlProgram | None, bytes]:
+    newer = _open(run.newer, programs[run.newer])
+    try:
+        return newer, newer.migrate(run.state)
+    except Exception as error:  # as in `run_message`
+        turn.note(f"keeps its former program, the state does not fit the new: {_describe(error)}\n")
+        return None, run.state
+
+
+def _list_own_frames(error: BaseException) -> list[traceback.FrameSummary]:
+    frames = traceback.extract_tb(error.__traceback__)
+    return [frame for frame in frames if frame.filename[-9:-8] == "@"]
+
+
+def _describe(error: BaseException) -> str:
+    if isinstance(error, Mistake):
+        return str(error)[:2_000]
+    text, places = str(error), [(x.filename, x.lineno) for x in _list_own_frames(error)]
+    if isinstance(error, SyntaxError) and not places:
+        text, places = error.msg, [(error.filename or "", error.lineno)]
+    where = "".join(f" ({file[:-9]}, line {line})" for file, line in places[-1:])
+    return f"{type(error).__name__}: {text[:2_000]}{where}"

@@ -1,0 +1,76 @@
+"""What cells of the founding committee say about actors: deployments, who hosts for whom, and what
+callers have paid."""
+
+import secrets
+from functools import lru_cache
+
+from crdt.facts import CellWritten
+from identity.keys import compute_peer_id
+from node.place import Means
+from protocols.actors import signed
+from protocols.actors.deployment import ActorAddress, Deployment
+from protocols.economy.cells import rules
+from protocols.economy.cells.store import Cells
+from protocols.economy.operations.cells import WriteCell
+
+PREFIX = "actors/"
+"""Of the cells that a node writes for actors; the routes of cells leave them alone."""
+FENCE_CELL = f"{PREFIX}.fence"
+FENCE_LASTS_MS = 10_000
+_CONSENT = f"{PREFIX}for/"
+
+_open_deployment = lru_cache(1_024)(signed.open_deployment)
+
+
+class Registry:
+    """Reads the committee's state as it is now, and makes the operations that change it."""
+
+    def __init__(self, node: Means) -> None:
+        self._node, self._me = node, node.key.public
+
+    @property
+    def _cells(self) -> Cells:
+        return self._node.main.chain.state.books.cells
+
+    def find(self, owner: bytes, name: str) -> Deployment | None:
+        cell = self._cells.get(owner, PREFIX + name)
+        if cell is None or cell.holder != owner:
+            return None
+        return _open_deployment(self._node.network, owner, name, cell.value)
+
+    def list_deployments(self, owners: set[bytes]) -> list[Deployment]:
+        cells = (x for x in self._cells if x.owner in owners and x.name.startswith(PREFIX))
+        return [each for x in cells if (each := self.find(x.owner, x.name.removeprefix(PREFIX)))]
+
+    def list_owners(self) -> set[bytes]:
+        """Whose actors this node hosts where they name it: its own, too."""
+        cells = (x for x in self._cells if x.owner == self._me and x.name.startswith(_CONSENT))
+        named = (cell.value[:32] for cell in cells if len(cell.value) >= 32)
+        return {self._me, *(owner for owner in named if self.is_willing(self._me, owner))}
+
+    def is_willing(self, host: bytes, owner: bytes) -> bool:
+        cell = self._cells.get(host, _CONSENT + compute_peer_id(owner))
+        if cell is None or cell.holder != host:
+            return host == owner
+        return host == owner or signed.is_consent(self._node.network, host, owner, cell.value)
+
+    def count_paid(self, caller: bytes, actor: ActorAddress) -> int:
+        return rules.count_prepaid(self._cells, caller, actor.owner, actor.compute_purpose())
+
+    def make_deployment(self, deployment: Deployment) -> WriteCell:
+        value = signed.sign_deployment(self._node.network, self._node.key, deployment)
+        return WriteCell(self._me, PREFIX + deployment.name, value, None, 0)
+
+    def make_consent(self, owner: bytes, is_willing: bool) -> WriteCell:
+        value = signed.sign_consent(self._node.network, self._node.key, owner)
+        name = _CONSENT + compute_peer_id(owner)
+        return WriteCell(self._me, name, value if is_willing else None, None, 0)
+
+    async def draw_fence(self) -> int:
+        """A revision that nobody had before, and higher than all. Raises EconodeError."""
+        value = secrets.token_bytes(8)
+        body = WriteCell(self._me, FENCE_CELL, value, None, FENCE_LASTS_MS)
+        ordered = await self._node.main.account.submit(body)
+        await ordered.wait()
+        written = (fact for fact in ordered.facts if isinstance(fact, CellWritten))
+        return next(x.revision for x in written if (x.account, x.value) == (self._me, value))

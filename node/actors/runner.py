@@ -1,0 +1,169 @@
+"""Runs actors' messages in workers: one process for each deployment, while it has work.
+
+When a worker ends or hangs, nobody knows which message did it. Each suspect then runs again in a
+process of its own, and fails only if that happens there, too.
+"""
+
+import sys
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from dataclasses import asdict, dataclass, field
+from itertools import count
+from pathlib import Path
+from secrets import token_hex
+
+import msgspec
+import trio
+
+import node
+from node.actors import pipe
+from node.links.framing import FrameSplitter, FrameViolation
+from node.work.executor import Limits
+from node.work.worker_process import WorkerEnded, WorkerProcess
+from protocols.actors.records import Effect, Letter, Run
+
+IDLE_S = 60.0
+GRACE_S = 3.0
+"""Beyond a message's time: the worker itself ends methods that only wait."""
+LOOK_S = 1.0
+ALONE_MAX = 2
+_MAIN = (
+    "import sys; sys.path.insert(0, sys.argv[1]); sys.path.append(sys.argv[2])\n"
+    "from node.actors.worker import Worker; Worker(float(sys.argv[3])).serve()"
+)
+
+AskOther = Callable[[Run, Letter], Awaitable[tuple[bool, bytes]]]
+"""Calls an actor for a run: whether it is done, and its reply or the reason."""
+
+
+@dataclass(slots=True)
+class Job:
+    run: Run
+    programs: dict[bytes, bytes]
+    then: Callable[[Effect], None]
+    began_at: float = 0.0
+
+
+@dataclass(slots=True)
+class _Shift:
+    """One life of a worker."""
+
+    is_alone: bool
+    jobs: dict[int, Job] = field(default_factory=dict)
+    programs: set[bytes] = field(default_factory=set)
+    unsent: list[bytes] = field(default_factory=list)
+    news: trio.Event = field(default_factory=trio.Event)
+    used_at: float = 0.0
+    end: str = ""
+    """How the process ended, if it did so by itself."""
+
+    def send(self, told: pipe.Start | pipe.Reply) -> None:
+        self.unsent.append(pipe.frame(told))
+        self.news.set()
+
+
+class Runner:
+    """Its workers end with `nursery`."""
+
+    def __init__(
+        self, nursery: trio.Nursery, limits: Limits, scratch: Path, ask_other: AskOther
+    ) -> None:
+        self._nursery, self._limits, self._scratch = nursery, limits, scratch
+        self._ask_other = ask_other
+        self._shifts: dict[tuple[bytes, str], _Shift] = {}
+        self._alone = trio.CapacityLimiter(ALONE_MAX)
+        self._numbers = count()
+
+    def start(self, job: Job) -> None:
+        name = (job.run.actor.owner, job.run.actor.name)
+        if name not in self._shifts:
+            self._shifts[name] = _Shift(is_alone=False)
+            self._nursery.start_soon(self._run_shared, name)
+        self._give(self._shifts[name], job)
+
+    async def run_alone(self, job: Job) -> None:
+        async with self._alone:
+            shift = _Shift(is_alone=True)
+            self._give(shift, job)
+            await self._run(shift)
+        if shift.jobs:
+            self._fail(shift, job)
+
+    async def _run_shared(self, name: tuple[bytes, str]) -> None:
+        shift = self._shifts[name]
+        await self._run(shift)
+        del self._shifts[name]
+        for job in shift.jobs.values():
+            if not shift.end and not self._is_late(job):
+                self.start(job)
+            elif not shift.end and len(shift.jobs) == 1:
+                self._fail(shift, job)
+            else:
+                self._nursery.start_soon(self.run_alone, job)
+
+    def _fail(self, shift: _Shift, job: Job) -> None:
+        ended = f"its process ended: {shift.end}".encode()
+        job.then(Effect("failed", ended if shift.end else pipe.tell_late(self._limits.wall_s)))
+
+    def _give(self, shift: _Shift, job: Job) -> None:
+        number = next(self._numbers)
+        shift.jobs[number] = job
+        shift.used_at = job.began_at = trio.current_time()
+        lacking = {id_: text for id_, text in job.programs.items() if id_ not in shift.programs}
+        shift.programs.update(lacking)
+        shift.send(pipe.Start(number, job.run, lacking))
+
+    def _is_late(self, job: Job) -> bool:
+        return trio.current_time() - job.began_at > self._limits.wall_s + GRACE_S
+
+    async def _run(self, shift: _Shift) -> None:
+        """Until the worker has nothing to do, hangs or ends."""
+        folders = (str(Path(node.__file__).parent.parent), str(self._scratch.parent))
+        argv = [sys.executable, "-I", "-c", _MAIN, *folders, str(self._limits.wall_s)]
+        limits = {**asdict(self._limits), "cpu_s": 1 << 30}  # which would count all messages
+        try:
+            process = await WorkerProcess.start(self._scratch / token_hex(8), limits, argv=argv)
+        except OSError as error:
+            while shift.jobs:
+                _, job = shift.jobs.popitem()
+                job.then(Effect("unavailable", f"no process can be started: {error}".encode()))
+            return
+        try:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._write, shift, process)
+                nursery.start_soon(self._read, shift, process, nursery)
+                while not self._is_over(shift):
+                    await trio.sleep(LOOK_S)
+                nursery.cancel_scope.cancel()
+        finally:
+            await process.close()
+
+    def _is_over(self, shift: _Shift) -> bool:
+        oldest = next(iter(shift.jobs.values()), None)
+        return self._is_late(oldest) if oldest else trio.current_time() - shift.used_at > IDLE_S
+
+    async def _write(self, shift: _Shift, process: WorkerProcess) -> None:
+        with suppress(trio.BrokenResourceError):  # the reader learns why
+            while True:
+                await shift.news.wait()
+                data, shift.unsent, shift.news = b"".join(shift.unsent), [], trio.Event()
+                await process.send(data)
+
+    async def _read(self, shift: _Shift, process: WorkerProcess, nursery: trio.Nursery) -> None:
+        splitter = FrameSplitter()
+        try:
+            while shift.jobs or not shift.is_alone:
+                for told in map(pipe.read_of_worker, splitter.feed(await process.receive())):
+                    if isinstance(told, pipe.Ask):
+                        nursery.start_soon(self._answer, shift, told)
+                    elif job := shift.jobs.pop(told.number, None):
+                        job.then(told.effect)
+        except (WorkerEnded, FrameViolation, msgspec.DecodeError, ValueError) as error:
+            shift.end = str(error)
+        nursery.cancel_scope.cancel()
+
+    async def _answer(self, shift: _Shift, ask: pipe.Ask) -> None:
+        told = (False, b"the method that made this call has ended")
+        if job := shift.jobs.get(ask.run):
+            told = await self._ask_other(job.run, ask.letter)
+        shift.send(pipe.Reply(ask.number, *told))

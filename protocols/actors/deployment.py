@@ -1,0 +1,101 @@
+"""What an owner says about its actors, and how they are named."""
+
+import hashlib
+import re
+from typing import Annotated, Literal
+
+import msgspec
+
+from identity import cbor
+from identity.schema import U63, Amount, Key
+
+NAME_PATTERN = "[a-z0-9][a-z0-9_-]{0,39}"
+NAME_RULE = "a name has 1 to 40 of a-z 0-9 - _, and begins with a letter or a digit"
+KEY_CHARS_MAX = 128
+HOSTS_MAX = 7
+GROUPS_MAX = 64
+PEERS_MAX = 32
+"""In each list of a deployment: all of them fit into one cell."""
+
+ActorName = Annotated[str, msgspec.Meta(pattern=rf"^{NAME_PATTERN}\Z", min_length=1, max_length=40)]
+ActorKey = Annotated[str, msgspec.Meta(max_length=KEY_CHARS_MAX)]
+Hosts = Annotated[tuple[Key, ...], msgspec.Meta(max_length=HOSTS_MAX)]
+Peers = Annotated[tuple[Key, ...], msgspec.Meta(max_length=PEERS_MAX)]
+DeploymentState = Literal["new", "running", "stopped", "deleted"]
+
+
+def compute_id(*parts: bytes | str | int) -> bytes:
+    """16 bytes that stand for these parts."""
+    return hashlib.sha256(cbor.encode_ordered(parts)).digest()[:16]
+
+
+def split_address(text: str) -> tuple[str, str, str]:
+    """Name, key and owner of NAME[/KEY][@OWNER]. Raises ValueError."""
+    rest, _, owner = text.rpartition("@") if "@" in text else (text, "", "")
+    name, _, key = rest.partition("/")
+    if not re.fullmatch(NAME_PATTERN, name):
+        raise ValueError(f"{name[:64]!r}: {NAME_RULE}")
+    if len(key) > KEY_CHARS_MAX or not key.isprintable():
+        raise ValueError(f"an actor's key has at most {KEY_CHARS_MAX} printable characters")
+    return name, key, owner
+
+
+class ActorAddress(msgspec.Struct, frozen=True, array_like=True):
+    """One actor: `key` tells it from the others that run the program `name` of `owner`."""
+
+    owner: Key
+    name: ActorName
+    key: ActorKey
+
+    def compute_purpose(self) -> bytes:
+        """What a payment for calls of this actor says that it is for."""
+        return compute_id("actor", self.name, self.key)
+
+
+class Deployment(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """Where the actors of one program live, and who may use them. Its owner signs it into a cell.
+
+    Only a `new` one may begin from nothing. `generation` grows when it is deleted, `hosts_version`
+    when `hosts` change. `former` hosts take part until the others have all that they had.
+    `callers` may call, all accounts if it `is_open`; each call costs them `price`. `readers` may
+    see state and log.
+    """
+
+    owner: Key
+    name: ActorName
+    state: DeploymentState = "new"
+    generation: U63 = 0
+    groups: Annotated[int, msgspec.Meta(ge=1, le=GROUPS_MAX)] = 1
+    hosts: Annotated[tuple[Key, ...], msgspec.Meta(min_length=1, max_length=HOSTS_MAX)]
+    hosts_version: U63 = 0
+    former: Peers = ()
+    callers: Peers = ()
+    is_open: bool = False
+    readers: Peers = ()
+    price: Amount = 0
+
+    @property
+    def all_hosts(self) -> tuple[bytes, ...]:
+        return (*self.hosts, *self.former)
+
+    @property
+    def is_active(self) -> bool:
+        return self.state in ("new", "running")
+
+    def with_hosts(self, hosts: tuple[bytes, ...]) -> "Deployment":
+        if set(hosts) == set(self.hosts):
+            return self
+        former = tuple(host for host in self.all_hosts if host not in hosts)
+        version = self.hosts_version + 1
+        return msgspec.structs.replace(self, hosts=hosts, former=former, hosts_version=version)
+
+    def name_group(self, number: int) -> bytes:
+        return compute_id("group", self.owner, self.name, self.generation, number)
+
+    def find_group(self, key: str) -> int:
+        """The number of the group that the actor with this key belongs to."""
+        return int.from_bytes(compute_id("key", key)) % self.groups if self.groups > 1 else 0
+
+    def rank_hosts(self, group: bytes) -> list[bytes]:
+        """In the order in which they offer to run the group, and in which callers try them."""
+        return [*sorted(self.hosts, key=lambda host: compute_id(group, host)), *self.former]

@@ -1,0 +1,84 @@
+"""How an actor's record changes with what it is sent, and with what its program did."""
+
+from msgspec.structs import replace
+
+from identity.errors import EconodeError
+from protocols.actors.messages import ROW_BYTES_MAX, VALUE_BYTES_MAX, ActorCall
+from protocols.actors.records import Effect, Letter, Message, Record, Run, Subscriber, Timer, dump
+
+LETTERS_MAX = 1_024
+"""In a mailbox, and in an outbox; also the subscribers of one actor."""
+MAILBOX_BYTES_MAX = ROW_BYTES_MAX - VALUE_BYTES_MAX + 1_024
+"""Others fill a record no further: the rest is room for what the actor does."""
+RECORD_BYTES_MAX = ROW_BYTES_MAX - 1_024
+TOPIC_BYTES_MAX = 256
+LOG_LINES_MAX = 100
+LINE_BYTES_MAX = 300
+
+
+class NoRoom(EconodeError):
+    """The record would pass a bound; the message says which."""
+
+
+def take_in(record: Record, call: ActorCall, message: Message) -> Record:
+    """With what was sent to it, or with a change of its subscribers. Raises NoRoom."""
+    if call.verb == "send":
+        record = replace(record, mailbox=(*record.mailbox, message))
+    elif call.sender is not None:
+        topic = call.arguments[:TOPIC_BYTES_MAX].decode(errors="replace")
+        kept = tuple(s for s in record.subscribers if (s.topic, s.actor) != (topic, call.sender))
+        if call.verb == "unsubscribe":
+            return replace(record, subscribers=kept)
+        record = replace(record, subscribers=(*kept, Subscriber(topic, call.sender, call.method)))
+    count = max(len(record.mailbox), len(record.subscribers))
+    if count > LETTERS_MAX or len(dump(record)) > MAILBOX_BYTES_MAX:
+        raise NoRoom("its mailbox is full")
+    return record
+
+
+def pass_timer(record: Record, method: str, date_ms: int) -> Record:
+    """After a timer has fired. Turns that a repeating one missed are not made up for."""
+    timers = dict(record.timers)
+    timer = timers.pop(method)
+    if timer.every_ms:
+        turns = max(0, date_ms - timer.due_ms) // timer.every_ms + 1
+        timers[method] = replace(timer, due_ms=timer.due_ms + turns * timer.every_ms)
+    return replace(record, timers=timers)
+
+
+def apply_effect(record: Record, run: Run, effect: Effect, date_ms: int) -> Record:
+    """After a run that is done. Raises NoRoom."""
+    letters = list(effect.letters)
+    for topic, arguments in effect.published:
+        if len(letters) <= LETTERS_MAX:
+            hearers = (each for each in record.subscribers if each.topic == topic)
+            letters += [Letter(each.actor, "send", each.method, arguments) for each in hearers]
+    if len(record.outbox) + len(letters) > LETTERS_MAX:
+        raise NoRoom(f"more than {LETTERS_MAX} of its messages would wait to be delivered")
+    sent = [("a message", letter.arguments) for letter in letters]
+    for what, value in (("its state", effect.state), ("its reply", effect.value), *sent):
+        if len(value) > VALUE_BYTES_MAX:
+            raise NoRoom(f"{what} has {len(value)} bytes of JSON; {VALUE_BYTES_MAX} are allowed")
+    timers = {method: each for method, each in record.timers.items() if method not in effect.timers}
+    for method, timer in effect.timers.items():
+        if timer is not None:
+            timers[method] = Timer(date_ms + timer.due_ms, timer.every_ms, timer.arguments)
+    numbered = (replace(each, number=n) for n, each in enumerate(letters, record.sent + 1))
+    record = replace(
+        record,
+        program=run.newer if effect.is_migrated else run.program,
+        passed_over=b"" if effect.is_migrated else run.newer or record.passed_over,
+        state=effect.state,
+        timers=timers,
+        outbox=(*record.outbox, *numbered),
+        sent=record.sent + len(letters),
+    )
+    if len(dump(record)) > RECORD_BYTES_MAX:
+        raise NoRoom(f"its state, timers and messages would pass {RECORD_BYTES_MAX} bytes")
+    return record
+
+
+def add_lines(log: list[tuple[int, str]], text: str, date_ms: int) -> list[tuple[int, str]]:
+    """The newest lines of a log with those of `text`."""
+    lines = (line.encode()[:LINE_BYTES_MAX] for line in text.splitlines()[-LOG_LINES_MAX:])
+    return [*log, *((date_ms, line.decode(errors="ignore")) for line in lines)][-LOG_LINES_MAX:]

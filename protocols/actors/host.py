@@ -1,0 +1,113 @@
+"""All that one node does with actors: the groups that it hosts, and its own calls.
+
+A driver sets the times of `setting`, hands in whatever has arrived, and then takes one step.
+"""
+
+from collections.abc import Iterable
+
+from protocols.actors.calls import Calls
+from protocols.actors.deployment import Deployment
+from protocols.actors.group import Group
+from protocols.actors.messages import ActorAnswer, ActorCall, AnyPart
+from protocols.actors.records import Effect, Run
+from protocols.actors.step import ActorStep, Setting, Standing
+
+TIMER_MS = 100
+"""How often `on_timer` is to be called while there are groups or calls."""
+BALANCE_MS = 5_000
+
+
+class Host:
+    """Methods raise InvalidSchema for a damaged row."""
+
+    def __init__(self, setting: Setting) -> None:
+        self.setting = setting
+        self.calls = Calls(setting)
+        self.groups: dict[bytes, Group] = {}
+        self._standings = setting.store.list_standings()
+        self._balance_ms = setting.now_ms + BALANCE_MS
+
+    def follow(self, deployments: Iterable[Deployment]) -> None:
+        """Host what names this node among `deployments`, and nothing else. A copy is deleted only
+        where its owner has said that it is needed no more."""
+        setting, wanted = self.setting, dict[bytes, Deployment]()
+        for each in deployments:
+            if each.is_active and setting.me in each.all_hosts:
+                wanted |= {each.name_group(number): each for number in range(each.groups)}
+        for id_ in [id_ for id_ in self.groups if id_ not in wanted]:
+            self.groups.pop(id_).resign()
+        for id_, standing in list(self._standings.items()):
+            if id_ not in wanted and self._is_over(standing):
+                setting.store.delete(id_)
+                del self._standings[id_]
+        for id_, each in wanted.items():
+            if id_ in self.groups:
+                self.groups[id_].follow(each)
+            else:
+                blank = Standing(each.owner, each.name, each.generation)
+                standing = self._standings.setdefault(id_, blank)
+                self.groups[id_] = Group(setting, self.calls, id_, each, standing)
+
+    def _is_over(self, standing: Standing) -> bool:
+        found = self.setting.find(standing.owner, standing.name)
+        if found is None or found.generation != standing.generation:
+            return found is not None and found.generation > standing.generation
+        is_newer = found.hosts_version >= standing.head.hosts_version
+        return is_newer and self.setting.me not in found.all_hosts
+
+    def handle(self, peer: bytes, part: AnyPart) -> None:
+        if isinstance(part, ActorAnswer):
+            self.calls.on_answer(peer, part)
+        elif part.group in self.groups:
+            self.groups[part.group].handle(peer, part)
+        elif isinstance(part, ActorCall):
+            answer = ActorAnswer(part.group, part.id, part.number, "elsewhere", b"", None, 0)
+            self.setting.step.sends.append((peer, answer))
+
+    def on_effect(self, run: Run, effect: Effect) -> None:
+        group = self.groups.get(run.group)
+        if group is not None and group.mailroom is not None:
+            group.mailroom.on_effect(run, effect)
+
+    def on_fence(self, groups: Iterable[Group], fence: int) -> None:
+        """A fence that was ordered after these groups had asked for one."""
+        for group in groups:
+            if self.groups.get(group.id) is group:
+                group.on_fence(fence)
+
+    def on_timer(self) -> None:
+        setting = self.setting
+        self.calls.on_timer()
+        for group in self.groups.values():
+            group.on_timer()
+        setting.load = sum(group.load for group in self.groups.values())
+        if setting.now_ms >= self._balance_ms:
+            self._balance_ms = setting.now_ms + BALANCE_MS + setting.draw(BALANCE_MS)
+            self._balance()
+
+    def _balance(self) -> None:
+        """Hand on one group, if the host that takes it has no more load than this one after."""
+        for group in self.groups.values():
+            loads = group.list_heirs().values()
+            is_free = group.load and loads and not group.is_pinned
+            if is_free and min(loads) + 2 * group.load <= self.setting.load:
+                group.leave()
+                return
+
+    def take_step(self) -> ActorStep:
+        """What is to be done now. Its `sends` are all for other nodes."""
+        setting, others = self.setting, []
+        while True:
+            for group in self.groups.values():
+                group.go_on()
+            sends, setting.step.sends = setting.step.sends, []
+            if not sends:
+                break
+            for peer, part in sends:
+                if peer == setting.me:
+                    self.handle(peer, part)
+                else:
+                    others.append((peer, part))
+        step, setting.step = setting.step, ActorStep()
+        step.sends = others
+        return step

@@ -1,0 +1,216 @@
+"""What hosts of actors and their callers tell each other. The link proves who says it."""
+
+from collections.abc import Iterable, Iterator
+from typing import Annotated, Literal
+
+import msgspec
+
+from identity.schema import U63, Key
+from protocols.actors.deployment import ActorAddress, ActorKey, Hosts
+
+VALUE_BYTES_MAX = 128 * 1024
+"""Of arguments, a reply, a state and a program."""
+ROW_BYTES_MAX = 384 * 1024
+FULL_BYTES = 384 * 1024
+"""An entry takes no further effect beyond this. With its last one it still fits into a frame."""
+ITEM_BYTES = 128
+"""What a row counts beside its key and value, so that a frame's rows are bounded in number."""
+ROWS_MAX = 4_096
+PARTS_MAX = 512
+METHOD_CHARS_MAX = 64
+
+ShortId = Annotated[bytes, msgspec.Meta(min_length=16, max_length=16)]
+Method = Annotated[str, msgspec.Meta(max_length=METHOD_CHARS_MAX)]
+Verb = Literal["call", "send", "subscribe", "unsubscribe", "read", "status", "install", "move"]
+Outcome = Literal["done", "failed", "refused", "unpaid", "working", "busy", "elsewhere"]
+
+
+class GroupRow(msgspec.Struct, frozen=True, array_like=True):
+    """One value of a group, as the entry `index` wrote it. It wants the holder's attention at the
+    agreed time `due_ms`, and is forgotten once the group is `ends_ms` old; 0: never."""
+
+    key: Annotated[bytes, msgspec.Meta(min_length=1, max_length=1_024)]
+    value: Annotated[bytes, msgspec.Meta(max_length=ROW_BYTES_MAX)]
+    due_ms: U63
+    ends_ms: U63
+    index: U63
+
+    @property
+    def size(self) -> int:
+        return len(self.key) + len(self.value) + ITEM_BYTES
+
+
+Rows = Annotated[tuple[GroupRow, ...], msgspec.Meta(max_length=ROWS_MAX)]
+
+
+class GroupHead(msgspec.Struct, frozen=True, array_like=True):
+    """A group after its entry `index`. A majority of `hosts` decides the next one. `age_ms` counts
+    the time for which somebody ran it, so no wrong clock can make it jump."""
+
+    index: U63
+    hosts: Hosts
+    hosts_version: U63
+    age_ms: U63
+
+
+class GroupEntry(msgspec.Struct, frozen=True, array_like=True):
+    """The effects of some messages, proposed under `fence`."""
+
+    fence: U63
+    head: GroupHead
+    rows: Rows
+
+
+class Part(msgspec.Struct, frozen=True, tag_field="type"):
+    """Base of all that is said about a group."""
+
+    group: ShortId
+
+
+class GroupClaim(Part, frozen=True, tag="claim"):
+    """Asks for the promise to refuse lower fences. With fence 0 it only asks whether the other
+    misses a holder, too."""
+
+    fence: U63
+
+
+class GroupPromise(Part, frozen=True, tag="promise"):
+    """The answer to a claim: the last entry that the sender applied, and the one that it accepted
+    after it. A host without a vote may have forgotten either."""
+
+    fence: U63
+    applied: U63
+    accepted: GroupEntry | None
+    has_vote: bool
+
+
+class GroupOutbid(Part, frozen=True, tag="outbid"):
+    """The sender has promised the higher `fence`."""
+
+    fence: U63
+    has_vote: bool
+
+
+class GroupPropose(Part, frozen=True, tag="propose"):
+    """The next entry; all before it are decided. `is_new`: it is not a former holder's."""
+
+    entry: GroupEntry
+    is_new: bool
+
+
+class GroupBeat(Part, frozen=True, tag="beat"):
+    """The holder lives, and entries up to `applied` are decided."""
+
+    fence: U63
+    applied: U63
+
+
+class GroupStored(Part, frozen=True, tag="stored"):
+    """The sender has the entries up to `index`. `hosts_version` is that of the deployment as the
+    sender knows it; `load` is what it runs of all groups."""
+
+    fence: U63
+    index: U63
+    has_vote: bool
+    hosts_version: U63
+    load: U63
+
+
+class GroupFetch(Part, frozen=True, tag="fetch"):
+    """Asks for the rows that were written after the entry `after`."""
+
+    after: U63
+
+
+class GroupPage(Part, frozen=True, tag="page"):
+    """The rows that were last written by an entry after `after`, up to `until`, as of `head`."""
+
+    after: U63
+    until: U63
+    head: GroupHead
+    rows: Rows
+
+
+class GroupHandOver(Part, frozen=True, tag="hand_over"):
+    """The holder of `fence` asks the receiver to take its place."""
+
+    fence: U63
+
+
+class ActorCall(Part, frozen=True, tag="call"):
+    """A message for the actor `key`, repeated until it is answered. `arguments` are JSON.
+
+    `sender` is the actor for which a host speaks. What one actor sends to another has one `id`,
+    and a `number` that grows; all other calls have the number 0."""
+
+    id: ShortId
+    number: U63
+    sender: ActorAddress | None
+    key: ActorKey
+    verb: Verb
+    method: Method
+    arguments: Annotated[bytes, msgspec.Meta(max_length=VALUE_BYTES_MAX)]
+
+
+class ActorAnswer(Part, frozen=True, tag="answer"):
+    """`value` is JSON if the call is `done`, and else a reason. `working`, `busy` and `elsewhere`
+    end no call. `holder` runs the group under `fence`, as far as the sender knows."""
+
+    id: ShortId
+    number: U63
+    outcome: Outcome
+    value: Annotated[bytes, msgspec.Meta(max_length=ROW_BYTES_MAX)]
+    holder: Key | None
+    fence: U63
+
+
+AnyPart = (
+    GroupClaim
+    | GroupPromise
+    | GroupOutbid
+    | GroupPropose
+    | GroupBeat
+    | GroupStored
+    | GroupFetch
+    | GroupPage
+    | GroupHandOver
+    | ActorCall
+    | ActorAnswer
+)
+
+
+class AboutActors(msgspec.Struct, frozen=True, tag_field="type", tag="about_actors"):
+    """All that one node has to tell another about actors at one moment."""
+
+    parts: Annotated[tuple[AnyPart, ...], msgspec.Meta(max_length=PARTS_MAX)]
+
+
+def pack(parts: Iterable[AnyPart]) -> Iterator[AboutActors]:
+    """The parts in their order, in few messages, each of which fits into a frame."""
+    taken: list[AnyPart] = []
+    total = 0
+    for part in parts:
+        size = _measure(part)
+        if taken and (total + size > FULL_BYTES or len(taken) == PARTS_MAX):
+            yield AboutActors(tuple(taken))
+            taken, total = [], 0
+        taken.append(part)
+        total += size
+    if taken:
+        yield AboutActors(tuple(taken))
+
+
+def _measure(part: AnyPart) -> int:
+    """Its bytes beyond the few that each part has."""
+    match part:
+        case ActorCall():
+            return len(part.arguments) + 4 * (len(part.key) + len(part.method))
+        case ActorAnswer():
+            return len(part.value)
+        case (
+            GroupPropose(entry=GroupEntry(rows=rows))
+            | GroupPromise(accepted=GroupEntry(rows=rows))
+            | GroupPage(rows=rows)
+        ):
+            return sum(row.size for row in rows)
+    return 0

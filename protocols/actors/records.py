@@ -1,0 +1,153 @@
+"""What the rows of a group hold, and what goes to a program and comes back from it."""
+
+from typing import Annotated, Any, Literal, TypeVar
+
+import msgspec
+
+from identity.errors import InvalidSchema
+from protocols.actors.deployment import ActorAddress
+from protocols.actors.messages import Method, Outcome, Verb
+
+ACTOR, LOG, RECEIPT, SPENT, PROGRAM, NEWEST = b"a", b"l", b"r", b"s", b"p", b"n"
+"""The first byte of a row's key."""
+
+T = TypeVar("T")
+_Date = Annotated[int, msgspec.Meta(ge=0, lt=1 << 47)]
+
+
+class Program(msgspec.Struct, frozen=True):
+    """What actors run, as JSON: a class in the Python text `source`, or the service at `url`."""
+
+    source: str
+    file: str
+    class_name: str
+    url: str
+
+
+class Arguments(msgspec.Struct, frozen=True, omit_defaults=True):
+    """Of a method, as JSON. `are_words`: they are texts as they were typed."""
+
+    arguments: list[Any] = []
+    keywords: dict[str, Any] = {}
+    are_words: bool = False
+
+
+class Message(msgspec.Struct, frozen=True, array_like=True):
+    """A method to run for the account `caller`. `id` stays the same if it has to run again."""
+
+    id: bytes
+    caller: bytes
+    method: str
+    arguments: bytes
+
+
+class Timer(msgspec.Struct, frozen=True, array_like=True):
+    """Runs its method at `due_ms`, and with `every_ms` again and again."""
+
+    due_ms: int
+    every_ms: int
+    arguments: bytes
+
+
+class Letter(msgspec.Struct, frozen=True, array_like=True):
+    """What an actor has sent to another, until that has it."""
+
+    to: ActorAddress
+    verb: Verb
+    method: Method
+    arguments: bytes
+    number: int = 0
+
+
+class Subscriber(msgspec.Struct, frozen=True, array_like=True):
+    topic: str
+    actor: ActorAddress
+    method: Method
+
+
+class Record(msgspec.Struct, frozen=True, array_like=True):
+    """All that lasts of one actor."""
+
+    program: bytes = b""
+    """The id of the program that wrote `state`."""
+    state: bytes = b"{}"
+    mailbox: tuple[Message, ...] = ()
+    timers: dict[str, Timer] = {}
+    """By method."""
+    outbox: tuple[Letter, ...] = ()
+    subscribers: tuple[Subscriber, ...] = ()
+    handled: int = 0
+    sent: int = 0
+    passed_over: bytes = b""
+    """A newer program to which the state could not be migrated."""
+
+
+class Receipt(msgspec.Struct, frozen=True, array_like=True):
+    """A call took effect, with this answer."""
+
+    number: int
+    outcome: Outcome
+    value: bytes
+
+
+class Run(msgspec.Struct, frozen=True, array_like=True):
+    """One message for a program. `newer` is the program to migrate to before, if there is one."""
+
+    group: bytes
+    fence: int
+    actor: ActorAddress
+    program: bytes
+    newer: bytes
+    state: bytes
+    message: Message
+
+
+class Effect(msgspec.Struct, frozen=True, array_like=True):
+    """What a run came to. Unless it is `done`, `value` says why and only `printed` counts.
+    `unavailable` is no fault of the message."""
+
+    outcome: Literal["done", "failed", "unavailable"]
+    value: bytes
+    printed: str = ""
+    state: bytes = b""
+    is_migrated: bool = False
+    letters: tuple[Letter, ...] = ()
+    published: tuple[tuple[str, bytes], ...] = ()
+    """Topics, and arguments for their subscribers."""
+    timers: dict[str, Timer | None] = {}
+    """Their `due_ms` count from now; None ends one."""
+
+
+class Reading(msgspec.Struct, frozen=True):
+    """The answer to `read`."""
+
+    state: msgspec.Raw
+    program: str
+    handled: int
+    mailbox: int
+    outbox: int
+    subscribers: int
+    timers: dict[str, _Date]
+    log: list[tuple[_Date, str]]
+
+
+class GroupStatus(msgspec.Struct, frozen=True):
+    """The answer to `status`. `copies`: the hosts that keep up."""
+
+    program: str
+    hosts_version: int
+    copies: list[bytes]
+    awake: int
+    backlog: int
+    per_minute: int
+
+
+dump = msgspec.msgpack.encode
+
+
+def load(data: bytes, kind: type[T]) -> T:
+    """Raises InvalidSchema."""
+    try:
+        return msgspec.msgpack.decode(data, type=kind)
+    except (msgspec.DecodeError, ValueError, RecursionError) as error:
+        raise InvalidSchema(f"a damaged record of an actor: {error}") from None

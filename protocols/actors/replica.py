@@ -1,0 +1,158 @@
+"""One host's copy of a group: the decided rows, and at most one entry that may not be decided yet.
+
+This is an acceptor of Paxos whose ballots are fences. There is no log: each row says which entry
+wrote it, so whoever is behind fetches the rows that changed since.
+"""
+
+from dataclasses import dataclass
+from itertools import groupby
+
+from protocols.actors.messages import (
+    FULL_BYTES,
+    GroupBeat,
+    GroupClaim,
+    GroupEntry,
+    GroupFetch,
+    GroupOutbid,
+    GroupPage,
+    GroupPromise,
+    GroupPropose,
+    GroupRow,
+    GroupStored,
+)
+from protocols.actors.step import Setting, Standing
+
+SILENCE_MS = 1_000
+"""Who has heard a holder this recently helps nobody to replace it."""
+PAGE_MS = 1_000
+"""How long a page may take before it is asked for again."""
+
+
+@dataclass(slots=True)
+class _Copying:
+    after: int
+    needed: int = 0
+    """Pages so far left out what was written again up to this entry: the last must reach it."""
+    again_ms: int = 0
+
+
+class Replica:
+    """Takes no part until `begin`, if it remembers nothing."""
+
+    def __init__(self, setting: Setting, group: bytes, standing: Standing) -> None:
+        self._setting, self.group, self.standing = setting, group, standing
+        self.holder: bytes | None = None
+        self.hosts_version = 0
+        """Of the deployment, as this host knows it."""
+        self.heard_ms = setting.now_ms - SILENCE_MS
+        self._copying: _Copying | None = None
+
+    def begin(self, fence: int) -> None:
+        """A disk may have been lost with promises on it. All of them were below a new fence."""
+        self.standing.promised = fence
+        self._save()
+
+    def misses_holder(self) -> bool:
+        return self._setting.now_ms - self.heard_ms >= SILENCE_MS
+
+    def on_claim(self, peer: bytes, claim: GroupClaim) -> None:
+        standing = self.standing
+        if self._admit(peer, claim.fence) if claim.fence else self.misses_holder():
+            accepted = standing.accepted if claim.fence else None
+            told = (claim.fence, standing.head.index, accepted, standing.has_vote)
+            self._setting.step.vows.append((peer, GroupPromise(self.group, *told)))
+
+    def on_propose(self, peer: bytes, propose: GroupPropose) -> None:
+        entry, standing = propose.entry, self.standing
+        if not self._follow(peer, entry.fence, entry.head.index - 1):
+            return
+        if standing.head.index >= entry.head.index:
+            return  # decided already, maybe otherwise
+        standing.accepted = entry
+        # Nothing was decided beyond a new entry, so nothing that this host forgot is missing.
+        standing.has_vote = standing.has_vote or propose.is_new
+        self._save()
+        self._setting.step.vows.append((peer, self._tell_stored(entry.fence, entry.head.index)))
+
+    def on_beat(self, peer: bytes, beat: GroupBeat) -> None:
+        if self._follow(peer, beat.fence, beat.applied):
+            self._setting.step.sends.append((peer, self._tell_stored(beat.fence, beat.applied)))
+
+    def apply(self, entry: GroupEntry) -> None:
+        """The next entry is decided."""
+        self._setting.store.put(self.group, entry.rows)
+        self.standing.head, self.standing.accepted = entry.head, None
+        self._copying = None
+        self._save()
+
+    def _admit(self, peer: bytes, fence: int) -> bool:
+        standing = self.standing
+        if fence < standing.promised:
+            outbid = GroupOutbid(self.group, standing.promised, standing.has_vote)
+            self._setting.step.sends.append((peer, outbid))
+            return False
+        if fence > standing.promised:
+            standing.promised = fence
+            self._save()
+        self.holder, self.heard_ms = peer, self._setting.now_ms
+        return True
+
+    def _follow(self, peer: bytes, fence: int, decided: int) -> bool:
+        """Whether the peer may be followed, and this copy has all that it calls decided."""
+        if not self._admit(peer, fence):
+            return False
+        accepted = self.standing.accepted
+        if accepted is not None and accepted.fence == fence and accepted.head.index <= decided:
+            self.apply(accepted)
+        if self.standing.head.index < decided:
+            self.fetch(peer)
+            return False
+        return True
+
+    def _tell_stored(self, fence: int, index: int) -> GroupStored:
+        told = (self.standing.has_vote, self.hosts_version, self._setting.load)
+        return GroupStored(self.group, fence, index, *told)
+
+    def _save(self) -> None:
+        self._setting.store.save(self.group, self.standing)
+
+    # --- catching up --------------------------------------------------------------------------
+
+    def fetch(self, peer: bytes) -> None:
+        """Copy from a peer that is ahead, unless a page is on its way."""
+        copying = self._copying = self._copying or _Copying(self.standing.head.index)
+        if self._setting.now_ms >= copying.again_ms:
+            copying.again_ms = self._setting.now_ms + PAGE_MS
+            self._setting.step.sends.append((peer, GroupFetch(self.group, copying.after)))
+
+    def on_fetch(self, peer: bytes, fetch: GroupFetch) -> bool:
+        """Whether the peer has everything with this page."""
+        store, head = self._setting.store, self.standing.head
+        if any(store.scan(self.group, head.index)):
+            return False  # in the middle of copying itself
+        rows: list[GroupRow] = []
+        size, until = 0, head.index
+        for index, same in groupby(store.scan(self.group, fetch.after), lambda row: row.index):
+            written = list(same)
+            size += sum(row.size for row in written)
+            if rows and size > FULL_BYTES:
+                until = index - 1
+                break
+            rows += written
+        page = GroupPage(self.group, fetch.after, until, head, tuple(rows))
+        self._setting.step.sends.append((peer, page))
+        return until == head.index
+
+    def on_page(self, peer: bytes, page: GroupPage) -> None:
+        copying = self._copying
+        if copying is None or page.after != copying.after:
+            return
+        self._copying = None
+        if page.head.index < copying.needed or page.head.index <= self.standing.head.index:
+            return
+        if page.until == page.head.index:
+            self.apply(GroupEntry(0, page.head, page.rows))
+            return
+        self._setting.store.put(self.group, page.rows)
+        self._copying = _Copying(page.until, page.head.index)
+        self.fetch(peer)

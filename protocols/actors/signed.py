@@ -1,0 +1,49 @@
+"""The values of the cells that make a host run somebody's code.
+
+They carry signatures of their own: not even a committee whose quorum lies can make one up.
+"""
+
+from identity import cbor, keys, schema
+from identity.errors import InvalidBytes, InvalidKey
+from protocols.actors.deployment import Deployment
+
+_DEPLOYMENT, _CONSENT = "econode/actors/deployment", "econode/actors/consent"
+
+
+def sign_deployment(network: bytes, key: keys.PrivateKey, deployment: Deployment) -> bytes:
+    return _sign(_DEPLOYMENT, network, key, schema.encode(deployment))
+
+
+def open_deployment(network: bytes, owner: bytes, name: str, value: bytes) -> Deployment | None:
+    """None unless it is that owner's deployment of that name."""
+    try:
+        body = _open(_DEPLOYMENT, network, owner, value)
+        found = schema.decode(body, Deployment, size_max=len(value))
+        for host in found.all_hosts:
+            keys.check_public_key(host)
+    except (InvalidBytes, InvalidKey):
+        return None
+    is_distinct = len(set(found.all_hosts)) == len(found.all_hosts)
+    return found if is_distinct and (found.owner, found.name) == (owner, name) else None
+
+
+def sign_consent(network: bytes, key: keys.PrivateKey, owner: bytes) -> bytes:
+    """That the holder of `key` hosts actors of `owner`."""
+    return _sign(_CONSENT, network, key, owner)
+
+
+def is_consent(network: bytes, host: bytes, owner: bytes, value: bytes) -> bool:
+    try:
+        return _open(_CONSENT, network, host, value) == owner
+    except InvalidBytes:
+        return False
+
+
+def _sign(kind: str, network: bytes, key: keys.PrivateKey, body: bytes) -> bytes:
+    return body + key.sign(cbor.encode([kind, network, body]))
+
+
+def _open(kind: str, network: bytes, signer: bytes, value: bytes) -> bytes:
+    body, signature = value[: -keys.SIGNATURE_BYTES], value[-keys.SIGNATURE_BYTES :]
+    keys.verify(signer, cbor.encode([kind, network, body]), signature)
+    return body
