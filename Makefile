@@ -123,6 +123,7 @@ sim-nightly: setup ## Simulate all night: seeds, Twins scenarios, defects; ends 
 
 market-nightly: setup ## Put the market on trial: 5,000 seeds, then every defect
 	$(BIN)/econode sim market --seeds 5000 --jobs 2 $(ARGS)
+	$(BIN)/python -m devnet.experiments.market_votes --seeds 2000 --jobs 2
 	$(BIN)/econode sim market --defects --jobs 2 $(ARGS)
 
 fuzz: setup-dev .venv/fuzz.stamp ## Look for messages that a decoder does not refuse as it should; ARGS="hop yamux"

@@ -2,6 +2,7 @@
 
 import pytest
 
+from devnet.experiments import market_votes
 from devnet.experiments.votes import CASES, average, run
 
 TRIALS = 12
@@ -29,3 +30,8 @@ def test_answers_without_work_are_not_paid(kind):
     found = measure(1, "skill", kind)
     assert found.paid < 0.02
     assert found.honest > 0.6
+
+
+def test_few_cheats_gain_less_than_honest_agents_in_the_market(capsys):
+    assert market_votes.main(["--seeds", "6"]) == 0
+    assert capsys.readouterr().out.count(market_votes.FEW) > 1

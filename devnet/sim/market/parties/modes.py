@@ -3,8 +3,11 @@
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from msgspec.structs import replace
+
 from crdt.facts import TaskTerms, Verification
 from devnet.sim.market.parties import voting
+from devnet.sim.market.parties.plan import SEATS
 from protocols.agents.plan import Failure, Findings, Outcomes, Output
 from protocols.economy.model import Duty
 from protocols.economy.operations.operation import AnyBody, Operation
@@ -20,7 +23,9 @@ HEARTBEAT_MS = 3_000
 GOOD_SCORE, BAD_SCORE = 90, 5
 
 
-def make_terms(mode: Verification, n: int, audit_ppm: int = PPM) -> TaskTerms:
+def make_terms(
+    mode: Verification, n: int, audit_ppm: int = PPM, seats: tuple[int, int] = SEATS
+) -> TaskTerms:
     """The terms of a requester in these worlds."""
     faults = (n - 1) // 3
     match mode:
@@ -31,7 +36,8 @@ def make_terms(mode: Verification, n: int, audit_ppm: int = PPM) -> TaskTerms:
                 verification="accepted", accept_ms=ACCEPT_MS, heartbeat_ms=HEARTBEAT_MS
             )
         case "votes":
-            return TaskTerms(verification="votes", votes=voting.TERMS)
+            votes = replace(voting.TERMS, seats=seats[0], seats_max=seats[1])
+            return TaskTerms(verification="votes", votes=votes)
     return TaskTerms(audit_ppm=audit_ppm)
 
 

@@ -303,7 +303,7 @@ class Party:
                 1_000,
                 budget,
                 DURATION_MS,
-                modes.make_terms(errand.mode, world.plan.n, errand.audit_ppm),
+                modes.make_terms(errand.mode, world.plan.n, errand.audit_ppm, world.plan.seats),
             )
             for blob, (errand, budget) in zip(blobs, wanted, strict=True)
         )

@@ -32,6 +32,8 @@ COST_SHARE_MAX = 10
 """A run costs at most a tenth of the budget, which is what a verifier is paid."""
 SPREAD_MS = 30_000
 """All errands begin within this time."""
+SEATS = (3, 5)
+"""Of a vote: at first, and at most."""
 FEES_MAX = 25
 """Limit for the fees of one task: five panels of five judges."""
 BUNDLE_MAX = 8
@@ -94,6 +96,7 @@ class MarketPlan(msgspec.Struct, frozen=True):
     attack: str | None
     is_even: bool
     parameters: Parameters = Parameters()
+    seats: tuple[int, int] = SEATS
 
     @property
     def members(self) -> tuple[str, ...]:

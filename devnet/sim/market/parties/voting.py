@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from devnet.sim.market.parties.party import Party
     from devnet.sim.market.world import MarketWorld
 
-TERMS = VoteTerms(AnswerForm("choice", ("a", "b", "c", "d")), 12, 3, 5)
+TERMS = VoteTerms(AnswerForm("choice", ("a", "b", "c", "d")), 12)
 ERRORS_ONE_IN = 10
 """An honest agent is wrong about one question in so many."""
 

@@ -61,7 +61,7 @@ class Votes:
         pool.sort(key=lambda key: (key in self.fold.paused, digest_of(digest, subject, key)))
         if fact.seed != digest or sorted(pool[: len(fact.verifiers)]) != sorted(fact.verifiers):
             raise Breach("A2 recomputed", "other agents are drawn to vote")
-        if not drawn and len(fact.verifiers) != TERMS.seats:
+        if not drawn and len(fact.verifiers) != self.world.plan.seats[0]:
             raise Breach("A2 recomputed", "another number of agents votes")
         job.round.verifiers += fact.verifiers
 
@@ -84,7 +84,7 @@ class Votes:
         result = "\n".join(TERMS.form.options[place] for place in found)
         if fact.result != result or {seat.party for seat in fact.seats} != set(said):
             raise Breach("A2 recomputed", f"another result of {len(said)} votes")
-        price, paid = job.budget // TERMS.seats_max, 0
+        price, paid = job.budget // self.world.plan.seats[1], 0
         for seat in fact.seats:
             agreed = compute_agreed(said, weights, seat.party)
             due = int(agreed * MILLION) * price // MILLION

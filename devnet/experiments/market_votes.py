@@ -1,0 +1,91 @@
+"""What cheats earn by votes in the market's simulator, by their share of each vote's seats.
+
+    python -m devnet.experiments.market_votes --seeds 2000
+
+Each seed is a world of votes in which up to three agents are lazy, copy, or agree on lies. The
+referee judges every batch. It ends with 1 if an invariant breaks, or if a seat of cheats who have
+less than a third of them earns as much, on average, as an honest one after the cost of its work.
+"""
+
+import argparse
+import sys
+from collections import defaultdict
+from collections.abc import Iterator
+from itertools import count, islice
+from random import Random
+from statistics import mean
+
+from msgspec.structs import replace
+
+from crdt.facts import TaskOpened, VerifiersDrawn
+from crdt.facts_votes import AnswersCounted
+from devnet.sim.market.parties.plan import MarketPlan
+from devnet.sim.market.trial import make_plan
+from devnet.sim.market.world import MarketWorld
+from devnet.sim.run import map_in_processes
+from protocols.economy.semantics import SUPPORTED
+
+CHEATS = ("lazy_voter", "copying_voter", "voting_ring")
+ERRANDS = 6
+FEW, SOME, MANY = "below a third", "a third to below half", "half or more"
+
+Seat = tuple[str, str, float]
+"""Who sat there, the share of that vote's seats that cheats had, and its gain over its price."""
+
+
+def make_plans() -> Iterator[MarketPlan]:
+    """Of the seeds whose rules have votes."""
+    for seed in count():
+        rng, plan = Random(f"votes/{seed}"), make_plan(seed, CHEATS[0])
+        kind, seats = rng.choice(CHEATS), rng.randint(4, len(plan.traders))
+        cheats = tuple((each.name, kind) for each in rng.sample(plan.traders, rng.randint(1, 3)))
+        changes = {"cheats": cheats, "attack": kind, "seats": (rng.randint(3, seats), seats)}
+        if plan.semantics == SUPPORTED:
+            yield replace(plan, errands=plan.errands[:ERRANDS], **changes)
+
+
+def run(plan: MarketPlan) -> tuple[list[str], list[Seat]]:
+    """Violations, and the seats of all votes that were counted."""
+    world = MarketWorld(plan).run()
+    tasks = {fact.task: fact for fact in world.log if isinstance(fact, TaskOpened)}
+    drawn: dict[bytes, list[bytes]] = defaultdict(list)
+    seats: list[Seat] = []
+    for fact in world.log:
+        if isinstance(fact, VerifiersDrawn):
+            drawn[fact.task] += fact.verifiers
+        elif isinstance(fact, AnswersCounted):
+            task, parties = tasks[fact.task], [world.by_key[key] for key in drawn[fact.task]]
+            paid, price = {x.party: x.paid for x in fact.seats}, task.budget // plan.seats[1]
+            share = mean(not party.is_honest for party in parties)
+            size = FEW if share < 1 / 3 else SOME if share < 1 / 2 else MANY
+            for party in parties:
+                gain = paid.get(party.key, 0)
+                if party.is_honest and party.trader and party.key in paid:
+                    gain -= party.trader.compute_cost(task.input)
+                seats.append(
+                    ("honest" if party.is_honest else str(plan.attack), size, gain / price)
+                )
+    return [f"seed {plan.seed}: {each}" for each in world.referee.violations], seats
+
+
+def main(arguments: list[str]) -> int:
+    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0] if __doc__ else "")
+    parser.add_argument("--seeds", type=int, default=200)
+    parser.add_argument("--jobs", type=int, default=1)
+    given = parser.parse_args(arguments)
+    violations: list[str] = []
+    gains: dict[tuple[str, str], list[float]] = defaultdict(list)
+    for broken, seats in map_in_processes(run, islice(make_plans(), given.seeds), given.jobs):
+        violations += broken
+        for who, size, gain in seats:
+            gains[size, who].append(gain)
+    print(f"{'seats of cheats':24}{'who':16}{'seats':>8}{'gain':>8}")
+    for (size, who), each in sorted(gains.items()):
+        print(f"{size:24}{who:16}{len(each):8}{mean(each):8.1%}")
+    print(f"{given.seeds} seeds, {len(violations)} violations", *violations, sep="\n")
+    few = {who: mean(each) for (size, who), each in gains.items() if size == FEW}
+    return int(bool(violations) or any(few[who] >= few["honest"] for who in CHEATS if who in few))
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))
