@@ -73,6 +73,11 @@ DEFECTS = (
         (_MAILROOM + "_deliver", "letter.number > actor.sendable", "False"),
     ),
     make(
+        "joins_by_old_list",
+        "a host counts as joined while it may still delete its copy",
+        (_HOLDER + "list_present", " and said.hosts_version >= version", ""),
+    ),
+    make(
         "mail_wakes_nobody",
         "a new holder does not look for mail",
         (_MAILROOM + "_save", "due_ms = 1", "pass"),

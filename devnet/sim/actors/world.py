@@ -44,6 +44,9 @@ class World:
         self._loss, self._late = rng.choice((0, 0.02, 0.15)), rng.choice((0, 0.01, 0.05))
         self._delay_ms = rng.choice((3, 20, 80))
         self._open = 0
+        self._ambush = rng.choice((0, 0, 0.1))
+        """The chance that a holder is cut off just as it proposes, until that befalls another."""
+        self._ambushed = b""
 
     def run(self) -> "World":
         rng = self.rng
@@ -57,7 +60,7 @@ class World:
             self.after(rng.randrange(FAULTS_MS), self._use)
         ends_ms = self.now_ms + FAULTS_MS
         self._pass(lambda: self.now_ms > ends_ms)
-        self._cut, self._loss, self._late = set(), 0, 0
+        self._cut, self._loss, self._late, self._ambush = set(), 0, 0, 0
         for machine in self.machines.values():
             machine.paused_until_ms, machine.ahead_ms = 0, 4_000_000  # past all timers so far
             machine.start()
@@ -76,6 +79,12 @@ class World:
         """It may be lost, overtaken and repeated."""
         if isinstance(part, GroupPropose):
             self.judge.see_entry(part.group, part.entry)
+            is_due = self.deployment.state == "running" and sender != self._ambushed
+            if is_due and self.rng.random() < self._ambush:
+                self._ambushed = sender
+                self.faults["ambush"] += 1
+        if self._ambush and self._ambushed in (sender, to):
+            return
         dice = self.rng.random()
         if dice >= self._loss and (sender, to) not in self._cut:
             for _ in range(2 if dice > 1 - self._late else 1):
