@@ -19,6 +19,7 @@ OPTION_CHARACTERS_MAX = 48
 
 _Ppm = Annotated[int, msgspec.Meta(ge=0, le=PPM)]
 _Seats = Annotated[int, msgspec.Meta(ge=SEATS_MIN, le=SEATS_MAX)]
+_Invited = Annotated[tuple[Key, ...], msgspec.Meta(min_length=SEATS_MIN, max_length=SEATS_MAX)]
 Answers = Annotated[bytes, msgspec.Meta(min_length=1, max_length=ANSWERS_BYTES_MAX)]
 AnswerKind = Literal["choice", "number", "text"]
 Weights = Literal["equal", "reputation", "skill"]
@@ -44,6 +45,8 @@ class VoteTerms(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
       `skill`, which is estimated from all answers of the task.
     - `sure_ppm`: the requester's node asks more agents while the answers have less weight behind
       them than this.
+    - `invited`: the requester names who may vote, and seats are drawn among these alone. Left out
+      where anybody may.
     """
 
     form: AnswerForm
@@ -52,6 +55,10 @@ class VoteTerms(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     seats_max: _Seats = 5
     weights: Weights = "reputation"
     sure_ppm: _Ppm = SURE_PPM
+    invited: _Invited | msgspec.UnsetType = msgspec.UNSET
+
+    def admits(self, agent: bytes) -> bool:
+        return not self.invited or agent in self.invited
 
 
 class AnswersOpened(RoundFact, frozen=True, tag="answers_opened"):
@@ -76,10 +83,12 @@ class AnswersCounted(RoundFact, frozen=True, tag="answers_counted"):
     terms, those answers and the weights alone (`protocols/votes/verify.py`).
 
     `sure_ppm` is the mean share of all weight that stands behind an answer. `result` are the
-    answers as text, one a line, and `output` is its digest.
+    answers as text, one a line, and `output` is its digest. `invited`: the requester chose who may
+    vote, so the result is worth what those names are.
     """
 
     result: str
     sure_ppm: _Ppm
     seats: tuple[VoteSeat, ...]
     output: Digest
+    invited: Literal[True] | msgspec.UnsetType = msgspec.UNSET

@@ -1,6 +1,6 @@
 """Tasks, from an input to its checked result."""
 
-from collections.abc import AsyncGenerator, Callable, Iterable
+from collections.abc import AsyncGenerator, Callable, Iterable, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass
 from itertools import islice
@@ -40,6 +40,7 @@ class Terms(TypedDict, total=False):
     panel: int
     votes: int
     votes_max: int
+    voters: Sequence[str]
     questions: int
     weights: Literal["equal", "reputation", "skill"]
     sure_ppm: int

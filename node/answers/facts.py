@@ -23,7 +23,7 @@ PEER_FIELDS = frozenset(
             "party",
         ),
         *("verifiers", "executor", "rater", "holders", "offender", "source", "target"),
-        *("opener", "silent", "members", "joined", "left", "expelled", "orderers"),
+        *("opener", "silent", "members", "joined", "left", "expelled", "orderers", "invited"),
         *("sponsor", "holder", "member", "successor", "reporters", "winners", "agreeing", "reader"),
     }
 )

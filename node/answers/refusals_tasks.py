@@ -11,7 +11,15 @@ EXPLAINED = {
         "fewer agents offer it, beside this node, than shall vote",
         "ask fewer (--votes 3), or have more nodes offer it",
     ),
-    "too_few_seats": ("--votes-max is less than --votes", "give more, or leave --votes-max out"),
+    "too_few_invited": (
+        "fewer different agents are invited than shall vote, and a vote takes three at least",
+        "give --voter for each of them, or ask fewer (--votes 3)",
+    ),
+    "invited_cannot_vote": (
+        "an invited agent does not offer it, has no bond, or is this node",
+        "invite others: `econode task plan --capability NAME --json` lists who can vote",
+    ),
+    "too_few_seats": ("in --votes N-MAX, MAX is less than N", "give a larger one, or N alone"),
     "budget_too_small": (
         "the budget pays each agent that votes less than a credit",
         "give a larger --budget",

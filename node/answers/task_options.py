@@ -42,7 +42,8 @@ class TaskOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_on
     Where agents vote: how many do (`votes`; None: five, or as many as there are), and how many at
     most while they are unsure (`votes_max`; None: no more). The input has `questions`, and each
     agent answers them line by line. `weights` None: by skill from 8 questions on, else by
-    reputation. Agents are unsure with less than `sure_ppm` of all weight behind their answers."""
+    reputation. Agents are unsure with less than `sure_ppm` of all weight behind their answers.
+    `voters` invites agents by their PeerIds: nobody else votes, and without `votes` all of them."""
 
     verification: Verification | None = None
     or_judged: bool = False
@@ -60,13 +61,16 @@ class TaskOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_on
     questions: Annotated[int, msgspec.Meta(ge=1, le=QUESTIONS_MAX)] = 1
     weights: Weights | None = None
     sure_ppm: Annotated[int, msgspec.Meta(ge=0, le=PPM)] = SURE_PPM
+    voters: Annotated[tuple[str, ...], msgspec.Meta(max_length=SEATS_MAX)] = ()
 
     def get_verification(self) -> Verification | None:
-        return self.verification or ("votes" if self.votes is not None else None)
+        return self.verification or ("votes" if self.votes or self.voters else None)
 
-    def make_votes(self, form: AnswerForm, voters: int) -> VoteTerms:
+    def make_votes(
+        self, form: AnswerForm, voters: int, invited: tuple[bytes, ...] = ()
+    ) -> VoteTerms:
         """The terms of a vote on answers of this form, which so many agents give."""
-        seats = self.votes or min(VOTES_DEFAULT, max(SEATS_MIN, voters))
+        seats = self.votes or len(invited) or min(VOTES_DEFAULT, max(SEATS_MIN, voters))
         return VoteTerms(
             form=form,
             questions=self.questions,
@@ -74,6 +78,7 @@ class TaskOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_on
             seats_max=self.votes_max or seats,
             weights=self.weights or ("skill" if self.questions >= CHANCE_SINCE else "reputation"),
             sure_ppm=self.sure_ppm,
+            invited=invited or msgspec.UNSET,
         )
 
     def make_terms(self, offered: Verification, votes: VoteTerms | None = None) -> TaskTerms:

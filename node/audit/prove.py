@@ -44,7 +44,10 @@ def prove(
             raise damaged(path, str(error)) from None
 
 
-KINDS: Mapping[str, Sequence[str]] = {"halt": ("market_halted",), "result": ("task_ended",)}
+KINDS: Mapping[str, Sequence[str]] = {
+    "halt": ("market_halted",),
+    "result": ("answers_counted", "task_ended"),
+}
 """Of what is asked about: the kinds of facts that are proven, where not all are."""
 
 

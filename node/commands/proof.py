@@ -145,6 +145,10 @@ def _render(proven: "Proven") -> list[str]:
     if proven.account is not None:
         account = proven.account
         pairs += [(name, getattr(account, name)) for name in account.__struct_fields__]
+    for fact in proven.facts:
+        if fact["kind"] == "answers_counted":
+            pairs.append(("voters", "invited by the requester" if "invited" in fact else "drawn"))
+            pairs += [("", seat["party"]) for seat in fact["seats"]]
     lines = render_pairs(pairs)
     for fact in proven.facts:
         fields = [f"{key}={value}" for key, value in fact.items() if key not in ("kind", "moves")]

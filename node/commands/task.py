@@ -63,6 +63,7 @@ from node.commands.task_words import (
     TaskArgument,
     Terms,
     VerificationOption,
+    VotersOption,
     VotesOption,
     WaitOption,
     accept,
@@ -104,6 +105,7 @@ def submit(
     sealed: SealedOption = False,
     panel: PanelOption = 3,
     votes: VotesOption = None,
+    voters: VotersOption = None,
     questions: QuestionsOption = 1,
     lease: LeaseOption = None,
     grace: GraceOption = None,
@@ -135,7 +137,7 @@ def submit(
         raise typer.BadParameter("give --capability NAME, or --graph FILE")
     times = {"lease": lease, "grace": grace, "heartbeat": heartbeat, "accept": answer_within}
     checks = {"verification": verification, "or_judged": or_judged, "audit_ppm": audit_ppm}
-    parties = {"panel": panel, "votes": votes, "questions": questions}
+    parties = {"panel": panel, "votes": votes, "voters": voters or (), "questions": questions}
     options = make_options(times, **checks, **parties, mechanism=mechanism, pool=bonus_pool)
     terms = Terms(capability, budget, parse_duration(deadline), options, funded_by, sealed)
     files = find_files(inputs or [], folder, skip, json)

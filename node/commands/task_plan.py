@@ -14,7 +14,13 @@ from node.commands.common import (
     render_pairs,
     show,
 )
-from node.commands.task_words import HOW_CHECKED, QuestionsOption, VotesOption, make_options
+from node.commands.task_words import (
+    HOW_CHECKED,
+    QuestionsOption,
+    VotersOption,
+    VotesOption,
+    make_options,
+)
 
 if TYPE_CHECKING:
     from node.answers.auctions import TaskPlan
@@ -34,6 +40,7 @@ def plan(
         str, typer.Option(metavar="TIME", help="Time for each task: 500ms, 60s, 5m, 1h.")
     ] = "60s",
     votes: VotesOption = None,
+    voters: VotersOption = None,
     questions: QuestionsOption = 1,
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
@@ -48,7 +55,7 @@ def plan(
       econode task plan --capability file-stats --count 20
     """
     duration_ms = parse_duration(deadline)
-    options = make_options({}, votes=votes, questions=questions)
+    options = make_options({}, votes=votes, voters=voters or (), questions=questions)
     with open_client(home, committee) as client:
         found = client.auctions.plan_tasks(capability, count, budget, duration_ms, options)
     show(found, json, lambda: _render(found, budget))

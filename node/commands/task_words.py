@@ -17,7 +17,7 @@ from node.commands.common import (
     shorten,
     show,
 )
-from node.commands.reading import read_id
+from node.commands.reading import read_id, read_peer
 
 if TYPE_CHECKING:
     from node.answers.task_options import TaskOptions
@@ -162,6 +162,16 @@ VotesOption = Annotated[
     typer.Option(
         metavar="N[-MAX]",
         help="Agents that vote on the answers; 5-9: five, and up to nine while they are unsure.",
+        show_default=False,
+    ),
+]
+VotersOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--voter",
+        metavar="PEER",
+        parser=read_peer,
+        help="Invite this agent to vote, instead of drawn ones; give it 3 to 15 times.",
         show_default=False,
     ),
 ]

@@ -3,15 +3,17 @@
 import msgspec
 
 from crdt.facts import Verification
-from crdt.facts_votes import VoteTerms
+from crdt.facts_votes import SEATS_MIN, VoteTerms
+from identity.keys import compute_peer_id
 from identity.sealing import LABEL, is_sealed
 from node.answers.crossings import FundingRequest
+from node.answers.refusals import explain_reason
 from node.answers.service import TaskBatch, TaskRequest
 from node.answers.task_options import TaskOptions
 from node.owner.capability_names import Chosen, choose_capability
 from node.owner.orders import require_rules
 from node.place import Place
-from node.problem import not_found
+from node.problem import Problem, not_found
 from protocols.agents.task_plan import list_bidders
 from protocols.economy.operations.operation import TaskSpec
 from protocols.economy.semantics import SEALED_SINCE
@@ -59,11 +61,32 @@ def find_capability(
 
 
 def make_votes(place: Place, chosen: Chosen, options: TaskOptions) -> VoteTerms | None:
-    """How agents vote on what this capability answers; None where they do not."""
+    """How agents vote on what this capability answers; None where they do not. Raises Problem."""
     if chosen.form is None:
+        if options.voters:
+            raise explain_reason("terms_only_for_votes")
         return None
     voters = list_bidders(place.chain.state, chosen.id, place.node.key.public)
-    return options.make_votes(chosen.form, len(voters))
+    return options.make_votes(chosen.form, len(voters), _read_invited(options, voters))
+
+
+def _read_invited(options: TaskOptions, able: list[bytes]) -> tuple[bytes, ...]:
+    """The keys of invited voters. Raises Problem where the committee would refuse, for a fee."""
+    keys = {compute_peer_id(key): key for key in able}
+    for name in options.voters:
+        if name not in keys:
+            told = explain_reason("invited_cannot_vote")
+            raise Problem(
+                told.type,
+                told.detail,
+                where=repr(name[:64]),
+                remedy=told.remedy,
+                status=told.status,
+            )
+    invited = tuple(sorted({keys[name] for name in options.voters}))
+    if invited and len(invited) < (options.votes_max or options.votes or SEATS_MIN):
+        raise explain_reason("too_few_invited")
+    return invited
 
 
 def list_notes(place: Place, wanted: TaskBatch) -> tuple[str, ...]:

@@ -130,7 +130,8 @@ def _plan_votes(
 ) -> TaskPlan:
     """Without an auction: agents are drawn, and the terms say what each is paid."""
     rules, n = state.parameters, state.committee.n
-    voters = list_bidders(state, demand.capability, requester)
+    voters = list(filter(votes.admits, list_bidders(state, demand.capability, requester)))
+    chosen = "invited agents vote" if votes.invited else "agents are drawn"
     price = demand.budget // votes.seats_max
     packs = -(-demand.count // ITEMS_MAX)
     speakers = 1 + 2 * votes.seats + (votes.seats_max > votes.seats)
@@ -139,7 +140,7 @@ def _plan_votes(
     obstacles = _list_obstacles(state, requester, demand, escrow, len(voters), votes.seats)
     fault = find_fault(votes) or ("budget_too_small" if not price else None)
     why = [
-        f"{votes.seats} of {len(voters)} agents are drawn; none sees what another answers",
+        f"{votes.seats} of {len(voters)} {chosen}; none sees what another answers",
         f"each is paid {price} credits at most, for as much as the others agree with it",
     ]
     if votes.seats_max > votes.seats:

@@ -80,6 +80,8 @@ def find_fault(terms: VoteTerms) -> str | None:
         return "invalid_answer_form"
     if terms.questions > QUESTIONS_MAX[form.kind]:
         return "too_many_questions"
+    if terms.invited and len(set(terms.invited)) < terms.seats_max:
+        return "too_few_invited"
     return "too_few_seats" if terms.seats_max < terms.seats else None
 
 

@@ -37,6 +37,10 @@ def _check(task: TaskOpened, opened: dict[bytes, bytes], counted: AnswersCounted
         raise InvalidCount("the task's terms know no votes")
     if not {seat.party for seat in counted.seats} <= opened.keys():
         raise InvalidCount("somebody's answers count that were not opened")
+    if bool(counted.invited) != bool(terms.invited):
+        raise InvalidCount("the count and the terms differ on whether voters were invited")
+    if not all(terms.admits(seat.party) for seat in counted.seats):
+        raise InvalidCount("somebody's answers count who was not invited")
     if any(not PPM <= seat.weight_ppm <= WEIGHT_RATIO * PPM for seat in counted.seats):
         raise InvalidCount("a vote weighs what no reputation gives")
     try:

@@ -19,6 +19,8 @@ takes `verification=judged`: how members offer the capability. In `play` a numbe
 
 from typing import Any
 
+from msgspec import UNSET
+
 from crdt.facts_tasks import TaskTerms
 from identity.sealing import BOX_BYTES
 from protocols.agents.answering import seal_answers
@@ -52,7 +54,7 @@ from protocols.votes.verify import verify_count
 from tests.economy.voting import answer, make_agree
 from tests.economy.world import digest, make_receipt
 
-PLAIN = [("verification", "exact"), ("terms", TaskTerms())]
+PLAIN = [("verification", "exact"), ("terms", TaskTerms()), ("invited", UNSET)]
 
 
 class TaskCommands:

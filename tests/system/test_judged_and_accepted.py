@@ -7,6 +7,7 @@ import sys
 
 import pytest
 
+import econode
 from node.answers.service import TaskRequest
 from node.answers.task_options import TaskOptions
 from node.home.config import Capability
@@ -64,12 +65,16 @@ def guild(tmp_path_factory):
             network.end()
 
 
-def submit(node: RealNode, capability: str, data: bytes, options: TaskOptions) -> str:
+def wait_offered(node: RealNode, capability: str) -> None:
     def is_offered():
         found = node.client.capabilities().capabilities
         return any(item.name == capability and len(item.agents) == 5 for item in found)
 
     wait_until(is_offered, f"{capability} offered by all", WAIT_S)
+
+
+def submit(node: RealNode, capability: str, data: bytes, options: TaskOptions) -> str:
+    wait_offered(node, capability)
     request = TaskRequest(capability=capability, input=node.client.put_blob(data).digest)
     (task,) = node.client.submit_tasks([request], BUDGET, 200_000, options).tasks
     return task
@@ -113,6 +118,24 @@ def test_agents_vote_and_a_liar_is_not_paid(guild):
     assert liar.client.result(task).decode().split("\n") == SIZES
     shown = requester.econode("task", "show", task).out
     assert "% of all weight is behind it" in shown
+
+
+def test_invited_agents_vote_and_the_proof_says_so(guild, tmp_path):
+    requester, names = guild.nodes[0], [node.peer_id for node in guild.nodes[2:]]
+    wait_offered(requester, "size")
+    with econode.connect(requester.home.path) as node:
+        with pytest.raises(econode.Error, match="three at least"):
+            node.run("size", "x", voters=names[:2])
+        with pytest.raises(econode.Error, match="does not offer it") as refused:
+            node.run("size", "x", voters=[*names, requester.peer_id])
+        assert requester.peer_id in refused.value.where
+        result = node.run("size", "\n".join(WORDS), questions=len(WORDS), voters=names, budget=600)
+    assert result.decode().split("\n") == SIZES
+    path = tmp_path / "proof.json"
+    fetch = ("proof", "get", "result", result.task, "--out", path)
+    wait_until(lambda: requester.econode(*fetch).code == 0, "a certified count")
+    shown = requester.econode("proof", "verify", path).out
+    assert all(said in shown for said in ("invited by the requester", *names))
 
 
 @pytest.mark.full

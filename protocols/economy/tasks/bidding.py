@@ -123,6 +123,8 @@ def _check_spec(books: Books, requester: bytes, spec: TaskSpec) -> Verification:
         raise Refused("too_few_judges")
     if not eligible:
         raise Refused("not_offered")
+    if terms.votes and not set(terms.votes.invited or ()).issubset(eligible):
+        raise Refused("invited_cannot_vote")
     if terms.votes and len(eligible) < terms.votes.seats:
         raise Refused("too_few_voters")
     return verification

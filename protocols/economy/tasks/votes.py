@@ -10,6 +10,8 @@ import hashlib
 from collections.abc import Callable
 from typing import Any
 
+from msgspec import UNSET
+
 from crdt.facts import COMMON, Accepted, Move, Phase, VerifiersDrawn, WorkClosed, WorkCommitted
 from crdt.facts_votes import AnswersCounted, AnswersOpened, VoteSeat, VoteTerms
 from protocols.auction.commit_reveal import compute_draw
@@ -114,8 +116,9 @@ def close(books: Books, task: Task) -> None:
     if task.stage == "asking":  # the requester is silent: what there is counts
         _open(books, task)
         return
-    for party in tuple(task.waiting):
-        pause(books, party)
+    if not _get_terms(task).invited:  # else a short lease would pause whomever one names
+        for party in tuple(task.waiting):
+            pause(books, party)
     if task.stage in REVEAL_STAGES:
         _count(books, task)
         return
@@ -181,7 +184,7 @@ def _list_candidates(books: Books, task: Task) -> list[bytes]:
     candidates = [
         key
         for key in books.list_eligible(task.capability, task.requester, "votes")
-        if key not in task.verifiers
+        if key not in task.verifiers and _get_terms(task).admits(key)
     ]
     candidates.sort(
         key=lambda key: (books.agents[key].paused, compute_draw(books.seed, subject, key))
@@ -243,6 +246,7 @@ def _tell_count(
             sure_ppm=count.sure_ppm,
             seats=seats,
             output=output,
+            invited=True if _get_terms(task).invited else UNSET,
             moves=moves,
         )
     )
