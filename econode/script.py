@@ -1,4 +1,5 @@
-"""Scripts that travel: Python source with its input, for agents that offer `python`.
+"""Code that travels with its input: Python source or a WASI module, for agents that offer
+`python` or `wasm`.
 
 The task's input and its result are JSON, which the capability's specification describes.
 """
@@ -13,6 +14,8 @@ if TYPE_CHECKING:
     from econode.work import Result
 
 CAPABILITY = "python"
+MODULE_CAPABILITY = "wasm"
+MODULE_START = b"\0asm"
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,14 +33,15 @@ class ScriptResult:
 
 
 def pack(
-    source: str,
+    source: str | bytes,
     data: bytes | str = b"",
     arguments: Sequence[str] = (),
     files: Mapping[str, bytes] | None = None,
     fuel: int | None = None,
 ) -> bytes:
-    """The input of a task that runs `source`."""
-    request: dict[str, Any] = {"script": source, "arguments": list(arguments)}
+    """The input of a task that runs `source`: a script's text, or a module's bytes."""
+    code = {"script": source} if isinstance(source, str) else {"module": _encode(source)}
+    request: dict[str, Any] = {**code, "arguments": list(arguments)}
     request["input"] = spell(data.encode() if isinstance(data, str) else data)
     request["files"] = {name: spell(content) for name, content in (files or {}).items()}
     if fuel is not None:
@@ -63,7 +67,11 @@ def spell(data: bytes) -> str | dict[str, str]:
     try:
         return data.decode()
     except UnicodeDecodeError:
-        return {"base64": base64.b64encode(data).decode()}
+        return _encode(data)
+
+
+def _encode(data: bytes) -> dict[str, str]:
+    return {"base64": base64.b64encode(data).decode()}
 
 
 def read(value: str | dict[str, str]) -> bytes:

@@ -138,7 +138,7 @@ class Agent(Woken):
             blob = await node.blobs.fetch(duty.input, duty.input_bytes, holders)
             key, data = node.seals.open_given(duty.key, blob)
             began_s = trio.current_time()
-            outcome = await node.executor.execute(duty.capability, data, duty.task)
+            outcome = await node.executor.execute(duty.capability, data, duty.task, duty.lease_ms)
             if not isinstance(outcome, Completed):
                 logger.warning(
                     "task %s: %s: %s",

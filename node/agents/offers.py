@@ -226,4 +226,5 @@ def make_cost(agent: config.Agent, item: config.Capability) -> Cost:
         choose(item.price_base, agent.price_base),
         choose(item.price_per_kib, agent.price_per_kib),
         choose(item.margin_ppm, agent.margin_ppm),
+        item.price_per_second or 0,
     )

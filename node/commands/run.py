@@ -1,4 +1,4 @@
-"""econode run: has a Python script of one's own run by others."""
+"""econode run: has a Python script or a WASI module of one's own run by others."""
 
 import sys
 from pathlib import Path
@@ -8,19 +8,41 @@ import typer
 
 from node.commands.common import MAIN, CommitteeOption, HomeOption, hint, open_home, show_bytes
 from node.commands.reading import App, parse_duration
-from node.commands.task_words import BudgetOption, DeadlineOption, SealedOption
+from node.commands.task_words import AMOUNT_MAX, SealedOption
 from node.problem import Problem
 
 if TYPE_CHECKING:
     from econode.script import ScriptResult
 
-BUDGET_DEFAULT = 100
 SCRIPT_BYTES_MAX = 1 << 20
 STANDARD_INPUT = "-"
+CRASH_REMEDY = "look for recursion without end; in a module also for functions too large to compile"
+FuelOption = Annotated[
+    int | None,
+    typer.Option(
+        min=1,
+        metavar="STEPS",
+        help="Steps that it may take; more than are included cost more. [15_000_000_000 for a "
+        "script, 3_000_000_000 for a module]",
+    ),
+]
+BudgetOption = Annotated[
+    int | None,
+    typer.Option(
+        min=1,
+        max=AMOUNT_MAX,
+        help="Credits it may cost at most. [100, and more for a module's size and for more fuel]",
+    ),
+]
+DeadlineOption = Annotated[
+    str | None, typer.Option(metavar="TIME", help="Time for it. [60s, and more with more fuel]")
+]
 
 
 def run(
-    script: Annotated[Path, typer.Argument(metavar="SCRIPT", help="A Python file.")],
+    script: Annotated[
+        Path, typer.Argument(metavar="SCRIPT", help="A Python file, or a WASI module.")
+    ],
     arguments: Annotated[
         list[str] | None,
         typer.Argument(metavar="ARGUMENT", help="Its arguments; write -- before options."),
@@ -44,48 +66,71 @@ def run(
             "--out", metavar="DIR", help="Save the files that it writes here.", show_default=False
         ),
     ] = None,
-    budget: BudgetOption = BUDGET_DEFAULT,
-    deadline: DeadlineOption = "60s",
+    fuel: FuelOption = None,
+    budget: BudgetOption = None,
+    deadline: DeadlineOption = None,
     sealed: SealedOption = False,
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
 ) -> None:
-    """Have others run a Python script.
+    """Have others run a Python script or a WASI module.
 
-    It gets Python's standard library, its input, arguments and files, and no network. What it
-    prints comes out here, and its exit code is this command's.
+    It gets its input, arguments and files, and no network; a script has Python's standard library.
+    What it prints comes out here, and its exit code is this command's.
 
     \b
     Example:
       econode run primes.py 1000
       econode run count.py --input words.txt --budget 50
+      econode run program.wasm --fuel 10_000_000_000
     """
     import econode
     from econode.work import Terms
+    from node.scripts.python import OUT_OF_FUEL
 
     source = _read_script(script)
     given = b"" if data is None else _read(data)
     held = {path.name: _read(path) for path in files or ()}
-    terms = Terms(budget=budget, seconds=parse_duration(deadline) / 1_000, sealed=sealed)
+    terms = Terms(sealed=sealed)
+    if budget is not None:
+        terms["budget"] = budget
+    if deadline is not None:
+        terms["seconds"] = parse_duration(deadline) / 1_000
     try:
         with econode.connect(open_home(home).path, committee=committee) as node:
-            done = node.run_script(source, given, arguments=arguments or (), files=held, **terms)
+            done = node.run_script(
+                source, given, arguments=arguments or (), files=held, fuel=fuel, **terms
+            )
     except econode.Error as error:
-        raise Problem(error.type, error.detail, where=error.where, remedy=error.remedy) from None
+        remedy = CRASH_REMEDY if error.detail.endswith("crashed") else error.remedy
+        raise Problem(error.type, error.detail, where=error.where, remedy=remedy) from None
     show_bytes({}, done.output, None, False)
     typer.echo(done.errors, nl=False, err=True)
+    if done.exit_code == OUT_OF_FUEL:
+        hint("--fuel buys more", False)
     _save(done, out)
     raise typer.Exit(done.exit_code)
 
 
-def _read_script(path: Path) -> str:
-    """As people save it, with a byte order mark too."""
-    from node.text.files import read_text
+def _read_script(path: Path) -> str | bytes:
+    """A module's bytes, or a script as people save it, with a byte order mark too."""
+    from econode.script import MODULE_START
+    from node.scripts.wasm import MODULE_BYTES_MAX
+    from node.text.files import decode_text
 
     try:
-        return read_text(path, SCRIPT_BYTES_MAX)
+        with path.open("rb") as file:
+            code = file.read(MODULE_BYTES_MAX + 1)
     except OSError as error:
         raise Problem("no-file", f"cannot read: {error.strerror}", where=str(path)) from None
+    is_module = code.startswith(MODULE_START)
+    if not is_module and path.suffix in (".wasm", ".wat"):
+        remedy = "compile it for WASI: clang --target=wasm32-wasi, or wat2wasm"
+        raise Problem("no-module", "this is no compiled module", where=str(path), remedy=remedy)
+    if len(code) > (most := MODULE_BYTES_MAX if is_module else SCRIPT_BYTES_MAX):
+        remedy = "strip what is for debugging, and send data by --file"
+        raise Problem("too-large", f"it has over {most} bytes", where=str(path), remedy=remedy)
+    return code if is_module else decode_text(code, str(path), SCRIPT_BYTES_MAX)
 
 
 def _read(path: Path | str) -> bytes:

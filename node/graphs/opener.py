@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Sequence
 import trio
 
 from crdt.facts import TaskTerms, Verification
+from econode.fuel import RATES
 from identity.errors import EconodeError
 from node.agents import once
 from node.agents.once import Begun
@@ -23,7 +24,7 @@ from node.replication.receipts import NotHeld
 from protocols.economy.model import compute_task_id
 from protocols.economy.operations.operation import BLOB_BYTES_MAX, OpenTasks, TaskSpec
 from protocols.economy.task_terms import compute_escrow
-from protocols.graphs.graph import GraphError, Step
+from protocols.graphs.graph import SCRIPT, GraphError, Step
 from protocols.graphs.inputs import Place as At
 from protocols.graphs.walk import Opening
 from protocols.requests import parse_request
@@ -183,17 +184,18 @@ class TaskOpener:
 
 
 def _make_spec(work: Work, step: Step, digest: bytes, size: int) -> TaskSpec:
-    terms = make_terms(work.verification)
+    terms = make_terms(step, work.verification)
     return TaskSpec(work.capability, digest, size, step.budget, step.seconds * 1_000, terms)
 
 
 def compute_cost(place: Place, step: Step, verification: Verification) -> int:
     """What one task of the step can cost now at most, without fees: more members check more."""
     rules, members = place.chain.state.parameters, place.committee.n
-    return compute_escrow(rules, members, step.budget, make_terms(verification))
+    return compute_escrow(rules, members, step.budget, make_terms(step, verification))
 
 
-def make_terms(verification: Verification) -> TaskTerms:
-    """The terms of a graph's tasks."""
+def make_terms(step: Step, verification: Verification) -> TaskTerms:
+    """The terms of a step's tasks."""
+    lease_ms = 1_000 * RATES[SCRIPT].compute_lease_s(step.fuel)
     accept_ms = ACCEPT_MS if verification == "accepted" else 0
-    return TaskTerms(verification=verification, accept_ms=accept_ms)
+    return TaskTerms(verification=verification, accept_ms=accept_ms, lease_ms=lease_ms)

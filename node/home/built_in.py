@@ -12,7 +12,7 @@ from node.home.config import Capability
 from node.home.config_file import CONFIG_BYTES_MAX, load_config, render_table
 from node.machine.files import write_atomic
 from node.problem import Problem
-from node.scripts import python
+from node.scripts import python, wasm
 from node.text.files import read_text
 
 FILE_STATS = Capability(
@@ -28,8 +28,17 @@ PYTHON = Capability(
     kind="python",
     target=python.TARGET,
     specification=python.SPECIFICATION,
+    price_per_second=1,
 )
-BUILT_IN = {each.name: each for each in (FILE_STATS, PYTHON)}
+WASM = Capability(
+    name=wasm.NAME,
+    version=wasm.VERSION,
+    kind="python",
+    target=wasm.TARGET,
+    specification=wasm.SPECIFICATION,
+    price_per_second=1,
+)
+BUILT_IN = {each.name: each for each in (FILE_STATS, PYTHON, WASM)}
 NEWCOMER_PRICE = 5
 """Credits for a task, half of what agents ask by default: who has no reputation loses each tie. The
 winner is paid what the second best asked."""

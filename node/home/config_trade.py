@@ -78,6 +78,13 @@ class Capability(Section, frozen=True, kw_only=True, forbid_unknown_fields=True)
     price_per_kib: Annotated[
         Credits | None, Meta(description="What each further KiB of its input costs.")
     ] = None
+    price_per_second: Annotated[
+        Credits | None,
+        Meta(
+            description="What each second of a task's lease costs beyond the first 15; nothing if"
+            " it is left out. For python and wasm this is the price of fuel."
+        ),
+    ] = None
     margin_ppm: Annotated[
         Annotated[int, Meta(ge=0, le=10_000_000)] | None,
         Meta(description="Millionths of the cost that cost_plus adds."),

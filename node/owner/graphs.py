@@ -96,7 +96,7 @@ class GraphService:
         state, me = place.chain.state, place.node.key.public
         try:
             chosen = choose_capability(state, step.name_work(), step.verification)
-            terms = make_terms(chosen.verification)
+            terms = make_terms(step, chosen.verification)
             with explained():
                 check_terms(state.parameters, terms, step.seconds * 1_000, step.budget)
             demand = Demand(

@@ -1,1 +1,1 @@
-"""The capability `python`: scripts that come with their tasks, run in a sandbox."""
+"""The capabilities `python` and `wasm`: code that comes with its task, run in a sandbox."""

@@ -17,7 +17,7 @@ STACK_BYTES_MAX = 3 << 19
 """More than Python's own limits let a script use: what runs out of it is no result."""
 
 
-def make_engine() -> wasmtime.Engine:
+def make_config() -> wasmtime.Config:
     """All that a result or its fuel depends on is the same on every machine."""
     config = wasmtime.Config()
     config.consume_fuel = True
@@ -30,7 +30,11 @@ def make_engine() -> wasmtime.Engine:
     config.memory_reservation = MEMORY_BYTES_MAX
     config.memory_reservation_for_growth = config.memory_guard_size = 0
     config.memory_may_move = False
-    return wasmtime.Engine(config)
+    return config
+
+
+def make_engine() -> wasmtime.Engine:
+    return wasmtime.Engine(make_config())
 
 
 def main(path: Path) -> None:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from node.machine.installation import check_extra, make_command
 from node.problem import Problem
+from node.scripts import wasm
 from node.scripts.python import GUEST_SHA256, TARGET, WASMTIME
 
 if TYPE_CHECKING:
@@ -49,6 +50,8 @@ def prepare_scripts(config: "Config") -> None:
     """If this node offers to run scripts, make it ready to. Raises Problem."""
     if any(each.target == TARGET for each in config.capability):
         compile_python()
+    if any(each.target == wasm.TARGET for each in config.capability):
+        check_extra("wasmtime", "scripts", f"wasmtime=={WASMTIME}")
 
 
 def compile_python() -> None:

@@ -10,44 +10,29 @@ import json
 from collections.abc import Callable, Mapping
 from typing import Any, NoReturn
 
-import msgspec
 import wasmtime
 from wasmtime.component import Component, Linker, Record
 
 from node.scripts import python
 from node.scripts.engine import make_engine
+from node.scripts.forms import NO_REQUEST, ScriptRequest, read_request, refuse, spell_answer
 from node.scripts.prepare import get_compiled_path
 
-BEGIN_S = 946_684_800
-"""Each run begins with the year 2000, and each look at a clock finds it a millisecond later."""
 MS_PER_S, NS_PER_MS = 1_000, 1_000_000
-
-
-class Encoded(msgspec.Struct, forbid_unknown_fields=True):
-    base64: str
-
-
-class Request(msgspec.Struct, forbid_unknown_fields=True):
-    """A task's input, as the specification has it."""
-
-    script: str
-    arguments: tuple[str, ...] = ()
-    input: str | Encoded = ""
-    files: dict[str, str | Encoded] = {}
-    fuel: int = python.FUEL_MAX
 
 
 def run(data: bytes) -> bytes:
     """The answer to one request. What is wrong with the script or the request stands in the answer,
     for that is the same everywhere; what this machine cannot do is raised."""
-    try:
-        request = msgspec.json.decode(data, type=Request)
-        text = data.decode()
-    except (msgspec.DecodeError, UnicodeDecodeError):  # whose words differ from version to version
-        return _refuse(2, "the input is no request as the specification has it", 0)
-    fuel = min(max(request.fuel, 1), python.FUEL_MAX)
+    request = read_request(data, ScriptRequest)
+    if request is None:
+        return refuse(2, NO_REQUEST, 0)
+    with wasmtime.Store(_load()[0]) as store:  # a worker has no room for the memory of two
+        return _run_in(store, data.decode(), min(max(request.fuel, 1), python.RATE.most))
+
+
+def _run_in(store: wasmtime.Store, text: str, fuel: int) -> bytes:
     engine, guest = _load()
-    store = wasmtime.Store(engine)
     store.set_fuel(fuel)
     store.set_limits(memory_size=python.MEMORY_BYTES_MAX)
     instance = _make_linker(engine, guest).instantiate(store, guest)
@@ -58,22 +43,13 @@ def run(data: bytes) -> bytes:
         if store.get_fuel():
             reason = str(error).strip().splitlines()[-1].strip()
             raise RuntimeError(f"the sandbox ended the script: {reason}") from None
-        return _refuse(python.OUT_OF_FUEL, f"the script used up its fuel of {fuel}", fuel)
+        return refuse(python.OUT_OF_FUEL, f"the script used up its fuel of {fuel}", fuel)
     used = fuel - store.get_fuel()
     answer = text.encode()
     if len(answer) > python.OUTPUT_BYTES_MAX:
         said = f"the script wrote {len(answer)} bytes, {python.OUTPUT_BYTES_MAX} are allowed"
-        return _refuse(1, said, used)
-    return _spell({**json.loads(answer), "fuel": used})
-
-
-def _refuse(exit_code: int, errors: str, fuel: int) -> bytes:
-    empty: Mapping[str, Any] = {"output": "", "files": {}}
-    return _spell({"exit_code": exit_code, "errors": f"{errors}\n", "fuel": fuel, **empty})
-
-
-def _spell(answer: Mapping[str, Any]) -> bytes:
-    return json.dumps(answer, ensure_ascii=False, sort_keys=True, separators=(",", ":")).encode()
+        return refuse(1, said, used)
+    return spell_answer({**json.loads(answer), "fuel": used})
 
 
 @functools.cache
@@ -109,19 +85,19 @@ def _make_functions() -> Mapping[str, Mapping[str, Callable[..., Any]]]:
         vars(time).update(seconds=ms // MS_PER_S, nanoseconds=ms % MS_PER_S * NS_PER_MS)
         return time
 
-    def refuse(*_: object) -> NoReturn:
+    def wait(*_: object) -> NoReturn:
         raise RuntimeError("a script cannot wait")
 
     return {
         "wasi:clocks/wall-clock": {
-            "now": lambda _: spell_ms(BEGIN_S * MS_PER_S + next(ticks)),
+            "now": lambda _: spell_ms(python.BEGIN_S * MS_PER_S + next(ticks)),
             "resolution": lambda _: spell_ms(1),
         },
         "wasi:clocks/monotonic-clock": {
             "now": lambda _: next(ticks) * NS_PER_MS,
             "resolution": lambda _: NS_PER_MS,
-            "subscribe-instant": refuse,
-            "subscribe-duration": refuse,
+            "subscribe-instant": wait,
+            "subscribe-duration": wait,
         },
         "wasi:cli/environment": {
             "get-environment": lambda _: [],

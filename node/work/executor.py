@@ -29,6 +29,7 @@ from node.home.capability import CapabilitySpec, InvalidCapability
 from node.home.config import Config
 from node.machine import open_files
 from node.machine.programs import resolve_program
+from node.scripts.forms import refuse_unpaid
 from node.text.causes import name_cause
 from node.text.json_text import can_be_seen
 from node.work import worker
@@ -230,10 +231,10 @@ class Executor:
         return int(min(max(percent, 0.0), 100.0) * 10_000) if percent == percent else 0
 
     async def execute(
-        self, capability_id: bytes, data: bytes, name: bytes | None = None
+        self, capability_id: bytes, data: bytes, name: bytes | None = None, lease_ms: int = 0
     ) -> Outcome:
         """Run one capability on `data` when a worker is free. The wait does not count as time.
-        While it runs, `name` finds its progress.
+        While it runs, `name` finds its progress. `lease_ms` is what its task names: it buys fuel.
 
         Cancelling kills the run. Raises ExecutorClosed when `run` does not run (any more).
         """
@@ -245,6 +246,8 @@ class Executor:
                 Reason.REFUSED,
                 f"input of {len(data)} bytes, at most {self._limits.input_bytes_max}",
             )
+        if isinstance(spec.target, str) and (unpaid := refuse_unpaid(spec.target, data, lease_ms)):
+            return Completed(unpaid)
         slots = self._lent_slots.get(capability_id, self._slots)
         if slots.statistics().tasks_waiting >= WAITING_MAX:
             return Failed(Reason.REFUSED, f"{WAITING_MAX} calls are waiting already")

@@ -17,6 +17,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from crdt.facts_auctions import AuctionKind, BundleBid, Direction, Pricing
+from econode.fuel import INCLUDED_S
 from protocols.economy.model import Duty
 from protocols.genesis import PPM
 
@@ -29,11 +30,13 @@ ONE_LOT = b"\x00"
 
 @dataclass(frozen=True, slots=True)
 class Cost:
-    """What running a capability costs its agent: credits per run and per KiB of input begun."""
+    """What running a capability costs its agent: credits per run, per KiB of input begun, and per
+    second begun of the lease that a task names, beyond those that are included."""
 
     base: int
     per_kib: int = 0
     margin_ppm: int = 0
+    per_second: int = 0
 
 
 Costs = Mapping[bytes, Cost]
@@ -144,6 +147,7 @@ STRATEGIES: dict[str, Strategy] = {
 def view_duty(duty: Duty, cost: Cost) -> View:
     """A task's round as an agent with this cost sees it."""
     spent = cost.base + cost.per_kib * -(-duty.input_bytes // KIB)
+    spent += cost.per_second * max(0, -(-duty.lease_ms // 1_000) - INCLUDED_S)
     return View(
         kind="vickrey",
         direction="reverse",

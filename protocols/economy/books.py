@@ -386,6 +386,7 @@ def _make_duty(task: Task, kind: DutyKind, me: bytes) -> Duty:
         beat_ms=task.beat_ms,
         key=task.keys.get(me, b""),
         requester=task.requester,
+        lease_ms=task.terms.lease_ms,
     )
 
 

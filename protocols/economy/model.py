@@ -329,6 +329,8 @@ class Duty:
     key: bytes = b""
     """Opens a sealed input, once `identity.sealing.open_box` has opened it."""
     requester: bytes = b""
+    lease_ms: int = 0
+    """As the task's terms name it; 0 is the network's."""
 
 
 def compute_share(amount: int, ppm: int) -> int:

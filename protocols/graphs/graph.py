@@ -12,6 +12,7 @@ from typing import Annotated, Any, Literal
 import msgspec
 
 from crdt.facts_tasks import Verification
+from econode.fuel import RATES
 from identity.errors import EconodeError
 from identity.schema import U63_MAX, Positive
 
@@ -43,7 +44,7 @@ class GraphError(EconodeError):
 class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
     """One task, or one for each element of a list.
 
-    It runs a `capability`, or the Python file `script` with `arguments` and the files `attach`.
+    It runs a `capability`, or the Python file `script` with `arguments`, `fuel` and files `attach`.
     The input is `text`, a `file`, one of the `files` of a pattern for each task, or what the steps
     in `from` gave, one after the other. `each` makes one task for each `line` of that, for each
     `member` of the JSON list that it is, or for each `output` of those steps; at `most` so many.
@@ -54,6 +55,7 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
     script: _Text = ""
     arguments: Annotated[tuple[_Text, ...], msgspec.Meta(max_length=ARGUMENTS_MAX)] = ()
     attach: Annotated[tuple[_Text, ...], msgspec.Meta(max_length=ARGUMENTS_MAX)] = ()
+    fuel: Annotated[int, msgspec.Meta(ge=1, le=RATES[SCRIPT].most)] | None = None
     text: _Text | None = None
     file: _Text = ""
     files: _Text = ""
@@ -227,8 +229,8 @@ def _check_step(graph: Graph, name: str, step: Step) -> None:
         raise GraphError(
             "a step runs one thing", where, 'give it capability = "NAME" or script = "FILE.py"'
         )
-    if step.capability and (step.arguments or step.attach):
-        key = "arguments" if step.arguments else "attach"
+    if step.capability and (step.arguments or step.attach or step.fuel):
+        key = "arguments" if step.arguments else "attach" if step.attach else "fuel"
         raise GraphError("only a script takes that", f"{where}.{key}", "leave it out")
     values = (step.text is not None, step.file, step.files, step.sources)
     given = [key for key, value in zip(_SOURCES, values, strict=True) if value]

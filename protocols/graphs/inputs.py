@@ -105,7 +105,7 @@ class Inputs:
             self._job.files[mention][0].name: contents[self._job.get_files(mention)[0]]
             for mention in step.attach
         }
-        return pack(source, value, step.arguments, attached)
+        return pack(source, value, step.arguments, attached, step.fuel)
 
 
 def read_piece(piece: Piece, contents: Mapping[bytes, bytes]) -> bytes:

@@ -1,5 +1,7 @@
 """Agents: what they submit follows from the state and their secret alone."""
 
+from dataclasses import replace
+
 from crdt.facts import Awarded, BidCommitted, Paused
 from protocols.agents.plan import Failure, Findings, Output, Planner, list_work, plan_offer
 from protocols.agents.strategies import (
@@ -41,6 +43,9 @@ def test_a_tasks_price() -> None:
     assert ask(truthful, Cost(100, per_kib=7, margin_ppm=100_000)) == 114
     assert ask(cost_plus, Cost(1_001)) is None
     assert ask(underbid, Cost(900)) == 1
+    for lease_ms, price in ((0, 100), (15_000, 100), (15_001, 103), (100_000, 355)):
+        duty = replace(duty, lease_ms=lease_ms)
+        assert ask(cost_plus, Cost(100, per_second=3)) == price
 
 
 def test_a_capability_has_a_strategy_of_its_own() -> None:

@@ -1,0 +1,61 @@
+"""Compiles a stranger's module, in a process of its own: a few KiB can take minutes and gigabytes,
+and no fuel counts that. As a program it reads the module and writes the machine code."""
+
+import os
+import resource
+import subprocess
+import sys
+from pathlib import Path
+
+import wasmtime
+
+from node.machine.installation import make_command
+from node.scripts.engine import make_config
+
+CPU_S_MAX = 8
+"""So that an agent gives up within the usual lease. The bound on memory is the worker's."""
+INVALID = 65
+
+
+class InvalidModule(Exception):
+    """No machine would run it."""
+
+
+def make_engine() -> wasmtime.Engine:
+    """Without what would take memory beside the one that is reserved."""
+    config = make_config()
+    config.wasm_multi_memory = config.wasm_memory64 = False
+    config.wasm_gc = config.wasm_exceptions = config.gc_support = False
+    config.parallel_compilation = config.memory_init_cow = False
+    return wasmtime.Engine(config)
+
+
+def compile_module(engine: wasmtime.Engine, code: bytes) -> wasmtime.Module:
+    """Raises InvalidModule, or RuntimeError where a better machine might have done it."""
+    command = [*make_command("node.scripts.compiler"), str(CPU_S_MAX)]
+    found = os.environ | {"PYTHONPATH": str(Path(__file__).parents[2])}  # as the worker finds us
+    done = subprocess.run(command, input=code, env=found, capture_output=True, check=False)
+    said = " ".join(done.stdout[:300].decode(errors="replace").split())
+    if done.returncode == INVALID:
+        raise InvalidModule(said)
+    if done.returncode < 0:
+        raise RuntimeError(f"compiling the module takes over {CPU_S_MAX} s, or too much memory")
+    if done.returncode:
+        raise RuntimeError(f"the compiler failed: {done.stderr[-300:].decode(errors='replace')}")
+    return wasmtime.Module.deserialize(engine, done.stdout)
+
+
+def main(cpu_s: int) -> int:
+    resource.setrlimit(resource.RLIMIT_CPU, (cpu_s, cpu_s))
+    engine, code = make_engine(), sys.stdin.buffer.read()
+    try:
+        wasmtime.Module.validate(engine, code)
+    except wasmtime.WasmtimeError as error:
+        sys.stdout.buffer.write(str(error).partition("\n")[0].encode())
+        return INVALID
+    sys.stdout.buffer.write(wasmtime.Module(engine, code).serialize())
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main(int(sys.argv[1])))

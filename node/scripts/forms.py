@@ -1,0 +1,70 @@
+"""Requests and answers of the capabilities that run code which comes with a task."""
+
+import json
+from collections.abc import Mapping
+from typing import Any, TypeVar
+
+import msgspec
+
+from node.scripts import python, wasm
+
+
+class Encoded(msgspec.Struct, forbid_unknown_fields=True):
+    base64: bytes
+
+
+class Request(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
+    """A task's input, as the specifications have it."""
+
+    arguments: tuple[str, ...] = ()
+    input: str | Encoded = ""
+    files: dict[str, str | Encoded] = {}
+    fuel: int
+
+
+class ScriptRequest(Request, kw_only=True):
+    script: str
+    fuel: int = python.RATE.included
+
+
+class ModuleRequest(Request, kw_only=True):
+    module: str | Encoded
+    fuel: int = wasm.RATE.included
+
+
+R = TypeVar("R", bound=Request)
+NO_REQUEST = "the input is no request as the specification has it"
+FUELLED = {python.TARGET: (ScriptRequest, python.RATE), wasm.TARGET: (ModuleRequest, wasm.RATE)}
+
+
+def read_request(data: bytes, kind: type[R]) -> R | None:
+    """None for what is none: the words of the error differ from version to version."""
+    try:
+        return msgspec.json.decode(data, type=kind)
+    except (msgspec.DecodeError, UnicodeDecodeError):
+        return None
+
+
+def read_content(value: str | Encoded) -> bytes:
+    return value.encode() if isinstance(value, str) else value.base64
+
+
+def refuse_unpaid(target: str, data: bytes, lease_ms: int) -> bytes | None:
+    """The answer to a request for more fuel than its task's lease buys; None for any other. It is
+    a result, the same at executor and verifiers: a failure would be the agent's loss."""
+    if target not in FUELLED:
+        return None
+    kind, rate = FUELLED[target]
+    request = read_request(data, kind)
+    if request is None or lease_ms >= 1_000 * (needed_s := rate.compute_lease_s(request.fuel)):
+        return None
+    return refuse(2, f"so much fuel takes a task with a lease of {needed_s} s", 0)
+
+
+def refuse(exit_code: int, errors: str, fuel: int) -> bytes:
+    empty: Mapping[str, Any] = {"output": "", "files": {}}
+    return spell_answer({"exit_code": exit_code, "errors": f"{errors}\n", "fuel": fuel, **empty})
+
+
+def spell_answer(answer: Mapping[str, Any]) -> bytes:
+    return json.dumps(answer, ensure_ascii=False, sort_keys=True, separators=(",", ":")).encode()
