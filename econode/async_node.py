@@ -10,7 +10,8 @@ from econode.caller import Caller
 from econode.graphs import GraphResult, Job
 from econode.lease import LEASE_S, Lease, hold
 from econode.lease import PATH as CELL
-from econode.script import CAPABILITY, ScriptResult, pack, unpack
+from econode.script import ScriptResult, pack, unpack
+from econode.script_terms import choose_terms
 from econode.tracing import trace_call, trace_each
 from econode.work import BUDGET, FINAL_STATES, SECONDS, Accept, Done, Input, Result, Terms
 
@@ -80,7 +81,7 @@ class AsyncNode:
 
     async def run_script(
         self,
-        source: str,
+        source: str | bytes,
         data: bytes | str = b"",
         *,
         arguments: Sequence[str] = (),
@@ -88,10 +89,12 @@ class AsyncNode:
         fuel: int | None = None,
         **terms: Unpack[Terms],
     ) -> ScriptResult:
-        """Have a Python script run, with `data` as its standard input. What it prints and writes is
-        checked as any result is. `fuel` bounds its steps."""
+        """Have a Python script (text) or a WASI module (bytes) run, with `data` as its standard
+        input. What it prints and writes is checked as any result is. `fuel` bounds its steps; more
+        than is included costs more."""
+        capability, terms = choose_terms(source, fuel, terms)
         request = pack(source, data, arguments, files, fuel)
-        return unpack(await self.run(CAPABILITY, request, **terms))
+        return unpack(await self.run(capability, request, **terms))
 
     async def submit(
         self, capability: str, data: Input, *, key: str | None = None, **terms: Unpack[Terms]

@@ -33,7 +33,7 @@ class Node:
 
     def run_script(
         self,
-        source: str,
+        source: str | bytes,
         data: bytes | str = b"",
         *,
         arguments: Sequence[str] = (),
