@@ -6,6 +6,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
+from econode.fuel import Rate
 from node.scripts import python, wasm
 
 
@@ -34,7 +35,10 @@ class ModuleRequest(Request, kw_only=True):
 
 R = TypeVar("R", bound=Request)
 NO_REQUEST = "the input is no request as the specification has it"
-FUELLED = {python.TARGET: (ScriptRequest, python.RATE), wasm.TARGET: (ModuleRequest, wasm.RATE)}
+FUELLED: dict[str, tuple[type[Request], Rate]] = {
+    python.TARGET: (ScriptRequest, python.RATE),
+    wasm.TARGET: (ModuleRequest, wasm.RATE),
+}
 
 
 def read_request(data: bytes, kind: type[R]) -> R | None:

@@ -93,7 +93,7 @@ class _Run:
         store.set_limits(MEMORY_BYTES_MAX, wasm.TABLE_ELEMENTS_MAX, tables=wasm.TABLES_MAX)
 
     def answer(self, module: wasmtime.Module) -> bytes:
-        given = {name: bytes(file.data) for name, file in self._disk.root.list_files()}
+        given = {name: file.data.copy() for name, file in self._disk.root.list_files()}
         code, why = self._execute(module)
         used = self._fuel - self._store.get_fuel()
         found = self._disk.root.list_files()
