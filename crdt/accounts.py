@@ -28,7 +28,7 @@ def _collect(named: Any, found: set[bytes]) -> None:
     elif kind is tuple:
         for each in named:
             _collect(each, found)
-    elif named is not None and named is not msgspec.UNSET:
+    elif named is not None:
         for field in list_naming(named.__class__):
             _collect(getattr(named, field), found)
 

@@ -4,6 +4,7 @@ from typing import Annotated, Literal
 
 import msgspec
 
+from crdt.moves import Mentioned
 from crdt.subjects import RoundFact
 from identity.schema import Amount, Digest, Key
 
@@ -19,7 +20,9 @@ OPTION_CHARACTERS_MAX = 48
 
 _Ppm = Annotated[int, msgspec.Meta(ge=0, le=PPM)]
 _Seats = Annotated[int, msgspec.Meta(ge=SEATS_MIN, le=SEATS_MAX)]
-_Invited = Annotated[tuple[Key, ...], msgspec.Meta(min_length=SEATS_MIN, max_length=SEATS_MAX)]
+_Invited = Annotated[
+    tuple[Mentioned, ...], msgspec.Meta(min_length=SEATS_MIN, max_length=SEATS_MAX)
+]
 Answers = Annotated[bytes, msgspec.Meta(min_length=1, max_length=ANSWERS_BYTES_MAX)]
 AnswerKind = Literal["choice", "number", "text"]
 Weights = Literal["equal", "reputation", "skill"]
