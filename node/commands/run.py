@@ -13,10 +13,20 @@ from node.problem import Problem
 
 if TYPE_CHECKING:
     from econode.script import ScriptResult
+    from econode.work import Terms
 
 SCRIPT_BYTES_MAX = 1 << 20
 STANDARD_INPUT = "-"
 CRASH_REMEDY = "look for recursion without end; in a module also for functions too large to compile"
+InputOption = Annotated[
+    str | None,
+    typer.Option(
+        "--input",
+        metavar="FILE",
+        help="Its standard input; - for that of this command. [nothing]",
+        show_default=False,
+    ),
+]
 FuelOption = Annotated[
     int | None,
     typer.Option(
@@ -47,15 +57,7 @@ def run(
         list[str] | None,
         typer.Argument(metavar="ARGUMENT", help="Its arguments; write -- before options."),
     ] = None,
-    data: Annotated[
-        str | None,
-        typer.Option(
-            "--input",
-            metavar="FILE",
-            help="Its standard input; - for that of this command. [nothing]",
-            show_default=False,
-        ),
-    ] = None,
+    data: InputOption = None,
     files: Annotated[
         list[Path] | None,
         typer.Option("--file", metavar="FILE", help="A file that it can open by name; repeatable."),
@@ -85,17 +87,12 @@ def run(
       econode run program.wasm --fuel 10_000_000_000
     """
     import econode
-    from econode.work import Terms
     from node.scripts.python import OUT_OF_FUEL
 
     source = _read_script(script)
     given = b"" if data is None else _read(data)
     held = {path.name: _read(path) for path in files or ()}
-    terms = Terms(sealed=sealed)
-    if budget is not None:
-        terms["budget"] = budget
-    if deadline is not None:
-        terms["seconds"] = parse_duration(deadline) / 1_000
+    terms = _make_terms(budget, deadline, sealed)
     try:
         with econode.connect(open_home(home).path, committee=committee) as node:
             done = node.run_script(
@@ -110,6 +107,16 @@ def run(
         hint("--fuel buys more", False)
     _save(done, out)
     raise typer.Exit(done.exit_code)
+
+
+def _make_terms(budget: int | None, deadline: str | None, sealed: bool) -> "Terms":
+    """What is left out follows from the code and its fuel."""
+    terms: Terms = {"sealed": sealed}
+    if budget is not None:
+        terms["budget"] = budget
+    if deadline is not None:
+        terms["seconds"] = parse_duration(deadline) / 1_000
+    return terms
 
 
 def _read_script(path: Path) -> str | bytes:
