@@ -6,7 +6,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from econode.fuel import Rate
+from econode.fuel import INCLUDED_S, LEASE_S_MAX, Rate
 from node.scripts import python, wasm
 
 
@@ -63,6 +63,11 @@ def refuse_unpaid(target: str, data: bytes, lease_ms: int) -> bytes | None:
     if request is None or lease_ms >= 1_000 * (needed_s := rate.compute_lease_s(request.fuel)):
         return None
     return refuse(2, f"so much fuel takes a task with a lease of {needed_s} s", 0)
+
+
+def compute_sold_s(target: object, lease_ms: int) -> int:
+    """Seconds that were paid for as fuel: a run has them on top of the node's limit."""
+    return max(0, min(lease_ms // 1_000, LEASE_S_MAX) - INCLUDED_S) if target in FUELLED else 0
 
 
 def refuse(exit_code: int, errors: str, fuel: int) -> bytes:

@@ -29,7 +29,7 @@ from node.home.capability import CapabilitySpec, InvalidCapability
 from node.home.config import Config
 from node.machine import open_files
 from node.machine.programs import resolve_program
-from node.scripts.forms import refuse_unpaid
+from node.scripts.forms import compute_sold_s, refuse_unpaid
 from node.text.causes import name_cause
 from node.text.json_text import can_be_seen
 from node.work import worker
@@ -253,13 +253,14 @@ class Executor:
             return Failed(Reason.REFUSED, f"{WAITING_MAX} calls are waiting already")
         if self._client is None:
             raise ExecutorClosed("the executor is not running")
+        wall_s = self._limits.wall_s + compute_sold_s(spec.target, lease_ms)
         scope = trio.CancelScope()
         self._calls.add(scope)
         try:
             with scope:
                 async with slots:
                     await open_files.wait_for_room()
-                    outcome = await self._execute_in_time(spec, data, self._client, name)
+                    outcome = await self._execute_in_time(spec, data, self._client, name, wall_s)
                     self.health.note(
                         capability_id, outcome if isinstance(outcome, Failed) else None
                     )
@@ -272,9 +273,14 @@ class Executor:
         raise ExecutorClosed("the executor stopped during the call")
 
     async def _execute_in_time(
-        self, spec: CapabilitySpec, data: bytes, client: httpx.AsyncClient, name: bytes | None
+        self,
+        spec: CapabilitySpec,
+        data: bytes,
+        client: httpx.AsyncClient,
+        name: bytes | None,
+        wall_s: float,
     ) -> Outcome:
-        with trio.move_on_after(self._limits.wall_s):
+        with trio.move_on_after(wall_s):
             try:
                 if isinstance(spec.target, tuple):
                     return await self._run_command(spec.target, data, name)
@@ -284,7 +290,7 @@ class Executor:
             # No process could be started (files, memory, a bad program), or a name is no host's.
             except (OSError, UnicodeError) as error:
                 return Failed(Reason.UNREACHABLE, f"cannot start: {error}", True)
-        return Failed(Reason.TIMEOUT, f"longer than {self._limits.wall_s} s")
+        return Failed(Reason.TIMEOUT, f"longer than {wall_s} s")
 
     async def _start(self, argv: Sequence[str] | None = None) -> WorkerProcess:
         project = str(Path(node.__file__).parent.parent)

@@ -74,11 +74,11 @@ def test_input_arguments_and_files_go_in_and_out():
 
 async def test_a_worker_gets_the_same_bytes_and_burns_only_fuel_that_is_bought(nursery, tmp_path):
     (spec,) = list_capabilities(Config(capability=(WASM,)))
-    executor = Executor([spec], Limits(), 1, tmp_path)
+    executor = Executor([spec], Limits(wall_s=0.001), 1, tmp_path)  # sold time comes on top
     await nursery.start(executor.run)
     request = pack(*GIVEN, fuel=4 * 10**9)
     for _ in range(3):  # it has no room for the memory of two runs
-        done = await executor.execute(spec.id, request, lease_ms=20_000)
+        done = await executor.execute(spec.id, request, lease_ms=100_000)
         assert done == Completed(modules.run(request))
     for lease_ms in (0, 19_999):
         unpaid = await executor.execute(spec.id, request, lease_ms=lease_ms)
