@@ -31,7 +31,7 @@ from node.machine.files import write_atomic
 from node.machine.installation import make_command
 from node.problem import Problem
 from protocols.economy.semantics import SUPPORTED
-from protocols.genesis import Allotment, Genesis, Member
+from protocols.genesis import Allotment, Genesis, Member, Parameters
 
 CREDITS = 10**12
 START_S_MAX = 120.0
@@ -49,6 +49,8 @@ STEPS = ("opened", "result", "certified")
 
 Event = tuple[float, str]
 """When the end was reported (monotonic seconds), and the auction."""
+Settings = dict[tuple[str, str], object]
+"""Values of config.toml, by section and key."""
 
 
 def measure_auctions(
@@ -213,11 +215,15 @@ def open_village(
     directory: Path | None,
     capabilities: str = "",
     accounts: Sequence[PrivateKey] = (),
+    settings: Settings | None = None,
+    rules: Parameters | None = None,
 ) -> Iterator[list[Home]]:
     """Node processes whose agents value the lot differently; the last one does not want it. All
     offer the `capabilities`, tables of config.toml. The `accounts` have credits and no node."""
     with tempfile.TemporaryDirectory(prefix="econode-bench-", dir=directory) as folder:
-        homes = _make_homes(Path(folder), nodes, capabilities, accounts)
+        homes = _make_homes(
+            Path(folder), nodes, capabilities, accounts, settings or {}, rules or Parameters()
+        )
         processes = [
             NodeProcess(
                 home.path.name,
@@ -235,7 +241,12 @@ def open_village(
 
 
 def _make_homes(
-    folder: Path, nodes: int, capabilities: str, accounts: Sequence[PrivateKey]
+    folder: Path,
+    nodes: int,
+    capabilities: str,
+    accounts: Sequence[PrivateKey],
+    settings: Settings,
+    rules: Parameters,
 ) -> list[Home]:
     """In ascending order of the members' keys, so that the first is the primary of view 0."""
     keys = sorted((PrivateKey.generate() for _ in range(nodes)), key=lambda key: key.public)
@@ -248,6 +259,7 @@ def _make_homes(
             for key, address in zip(keys, addresses, strict=True)
         ),
         accounts=tuple(Allotment(compute_peer_id(key.public), CREDITS) for key in accounts),
+        parameters=rules,
         semantics=SUPPORTED,
     )
     homes = [Home(folder / f"node{i}") for i in range(nodes)]
@@ -256,7 +268,7 @@ def _make_homes(
         home.write_key(key, None)
         home.write_token()
         home.write_genesis(genesis)
-        config = render_config({("network", "listen"): (addresses[number],)})
+        config = render_config({("network", "listen"): (addresses[number],), **settings})
         if number < nodes - 1:
             config += f'\n[[want]]\nlots = ["{LOT}"]\nvalue = {100 + number}\n'
             config += 'units_max = 1000000\nstrategy = "truthful"\n'

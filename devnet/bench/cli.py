@@ -348,7 +348,7 @@ def scripts(
     ] = 5,
     json: JsonOption = False,
 ) -> None:
-    """Measure scripts that come with tasks, beside the same ones in a native Python.
+    """Measure scripts and modules that come with tasks, beside native code.
 
     \b
     Example:
@@ -357,6 +357,26 @@ def scripts(
     from devnet.bench.scripts import measure_scripts
 
     _show(measure_scripts(repetitions, lambda text: hint(f"... {text}", json)), json)
+
+
+@app.command("graphs")
+def graphs(
+    width: Annotated[int, typer.Option(min=1, max=400, help="Tasks in each of two levels.")] = 49,
+    wait: Annotated[int, typer.Option(min=1, max=50, help="Seconds that each task takes.")] = 10,
+    workers: Annotated[int, typer.Option(min=1, max=8, help="Runs of each agent at once.")] = 8,
+    json: JsonOption = False,
+) -> None:
+    """Measure a graph of tasks, beside the least time that it could take.
+
+    Its tasks wait instead of computing, on four nodes of its own.
+
+    \b
+    Example:
+      econode bench graphs
+    """
+    from devnet.bench.graphs import measure_graphs
+
+    _show(measure_graphs(width, wait, workers, lambda text: hint(f"... {text}", json)), json)
 
 
 @app.command("market")

@@ -1,14 +1,19 @@
-"""Scripts that come with tasks: how soon one begins, and how much slower it is than elsewhere."""
+"""Code that comes with tasks: how soon it begins, and how much slower it is than elsewhere."""
 
+import binascii
+import json
+import resource
 import subprocess
 import sys
 import time
 from collections.abc import Callable
+from functools import partial
 
 from devnet.bench.report import Recorder, Report
 from econode.script import pack
 from node.home.built_in import PYTHON
 from node.home.config import Config
+from node.problem import Problem
 from node.scripts.prepare import prepare_scripts
 
 LOOP = "total = 0\nfor number in range(3_000_000): total += number * number % 7\nprint(total)"
@@ -18,6 +23,24 @@ words = [str(random.randrange(10_000)) for _ in range(200_000)]
 print(len(json.dumps(sorted(collections.Counter(words).items()))))
 """
 RUNS_MIN = 20
+CHECKED_BYTES = 50_000_000
+CHECKSUM = """
+(module
+  (import "wasi_snapshot_preview1" "proc_exit" (func $exit (param i32)))
+  (memory 800)
+  (data (i32.const 0) "{table}")
+  (func (export "_start") (local $at i32) (local $sum i32)
+    (memory.fill (i32.const 512) (i32.const 1) (i32.const {size}))
+    (loop
+      (i32.xor (i32.shr_u (local.get $sum) (i32.const 8)) (i32.load8_u offset=512 (local.get $at)))
+      (i32.load16_u (i32.shl (i32.const 1)))
+      (i32.and (i32.shl (local.get $sum) (i32.const 8)) (i32.const 0xff00))
+      (local.set $sum (i32.xor))
+      (local.tee $at (i32.add (local.get $at) (i32.const 1)))
+      (br_if 0 (i32.lt_u (i32.const {size}))))
+    (call $exit (local.get $sum))))
+"""
+"""CRC-16 by a table, as `binascii.crc_hqx` has it in C: native code that needs no compiler."""
 
 
 def measure_scripts(repetitions: int, tell: Callable[[str], None]) -> Report:
@@ -41,11 +64,44 @@ def measure_scripts(repetitions: int, tell: Callable[[str], None]) -> Report:
             )
             slowdowns.append(here / float(native.stdout.split()[-1]))
         recorder.add(f"{name}_slowdown", "times", slowdowns)
+    tell("modules")
+    _measure_modules(recorder, repetitions)
     return recorder.finish()
+
+
+def _measure_modules(recorder: Recorder, repetitions: int) -> None:
+    from wasmtime import wat2wasm
+
+    from node.scripts.modules import run
+
+    sums = (binascii.crc_hqx(bytes([byte]), 0) for byte in range(256))
+    table = "".join(f"\\{each & 0xFF:02x}\\{each >> 8:02x}" for each in sums)
+
+    def prepare(size: int) -> Callable[[], bytes]:
+        return partial(run, pack(bytes(wat2wasm(CHECKSUM.format(table=table, size=size)))))
+
+    for name, sizes in (("first", range(repetitions, 0, -1)), ("start", [1] * RUNS_MIN)):
+        times = [1_000 * _measure(prepare(size))[0] for size in sizes]
+        recorder.add(f"wasm_{name}", "ms CPU", times)
+    check, slowdowns = prepare(CHECKED_BYTES), []
+    check()
+    for _ in range(repetitions):
+        here, answer = _measure(check)
+        native, found = _measure(lambda: binascii.crc_hqx(b"\1" * CHECKED_BYTES, 0).to_bytes(2))
+        if json.loads(answer)["exit_code"] != found[-1]:
+            raise Problem("bench-scripts", f"the module found another checksum: {answer!r}")
+        slowdowns.append(here / native)
+    recorder.add("wasm_slowdown", "times", slowdowns)
+
+
+def _read_cpu_s() -> float:
+    """With that of children, which compile modules."""
+    children = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return time.process_time() + children.ru_utime + children.ru_stime
 
 
 def _measure(work: Callable[[], bytes]) -> tuple[float, bytes]:
     """Processor time in seconds, and the answer."""
-    began = time.process_time()
+    began = _read_cpu_s()
     answer = work()
-    return time.process_time() - began, answer
+    return _read_cpu_s() - began, answer

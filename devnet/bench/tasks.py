@@ -41,7 +41,7 @@ def measure_tasks(
     progress(f"starting {nodes} nodes")
     with open_village(nodes, directory, CAPABILITY) as homes:
         client = [wait_connected(home, nodes - 1) for home in homes][-1]
-        _wait_offered(client, nodes)
+        wait_offered(client, nodes)
         ways = {"batches": partial(_run_batches, client), "map": partial(_run_map, homes[-1])}
         cpu_ms = []
         for number in range(repetitions):
@@ -61,7 +61,7 @@ def measure_tasks(
     return recorder.finish()
 
 
-def _wait_offered(client: NodeClient, agents: int) -> None:
+def wait_offered(client: NodeClient, agents: int) -> None:
     deadline = time.monotonic() + OFFERED_S_MAX
     while time.monotonic() < deadline:
         if sum(len(each.agents) for each in client.capabilities().capabilities) == agents:

@@ -15,6 +15,7 @@ from devnet.bench.failover import evaluate as evaluate_failover
 from devnet.bench.failover import measure_failover
 from devnet.bench.floods import Measured
 from devnet.bench.floods import evaluate as evaluate_flood
+from devnet.bench.graphs import count_turns, measure_graphs
 from devnet.bench.honest import JOIN_SECONDS_MAX
 from devnet.bench.limits import measure_limits
 from devnet.bench.member_protocol import Event, Reading
@@ -60,12 +61,26 @@ def test_replicated_data():
     assert report.get("one_entry_overhead") < report.get("plain_heads")
 
 
+def test_the_least_time_of_a_graph():
+    assert count_turns(49, 1, 24) == 5 + 1
+    assert count_turns(49, 2, 1_000) == 3 * 2  # its path
+
+
+@pytest.mark.full
+def test_no_graph_is_faster_than_its_least_time():
+    report = measure_graphs(3, 0.5, 1, lambda _: None)
+    assert min(report.get("accepted_ratio"), report.get("exact_ratio")) >= 1
+
+
 def test_scripts():
     report = measure_scripts(1, lambda _: None)
     assert {figure.name for figure in report.figures} == {
         "start",
         "loop_slowdown",
         "words_slowdown",
+        "wasm_first",
+        "wasm_start",
+        "wasm_slowdown",
     }
     assert all(figure.value > 0 for figure in report.figures)
 
