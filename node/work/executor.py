@@ -29,6 +29,7 @@ from node.home.capability import CapabilitySpec, InvalidCapability
 from node.home.config import Config
 from node.machine import open_files
 from node.machine.programs import resolve_program
+from node.scripts.forms import compute_sold_s, refuse_unpaid
 from node.text.causes import name_cause
 from node.text.json_text import can_be_seen
 from node.work import worker
@@ -230,10 +231,10 @@ class Executor:
         return int(min(max(percent, 0.0), 100.0) * 10_000) if percent == percent else 0
 
     async def execute(
-        self, capability_id: bytes, data: bytes, name: bytes | None = None
+        self, capability_id: bytes, data: bytes, name: bytes | None = None, lease_ms: int = 0
     ) -> Outcome:
         """Run one capability on `data` when a worker is free. The wait does not count as time.
-        While it runs, `name` finds its progress.
+        While it runs, `name` finds its progress. `lease_ms` is what its task names: it buys fuel.
 
         Cancelling kills the run. Raises ExecutorClosed when `run` does not run (any more).
         """
@@ -245,18 +246,21 @@ class Executor:
                 Reason.REFUSED,
                 f"input of {len(data)} bytes, at most {self._limits.input_bytes_max}",
             )
+        if isinstance(spec.target, str) and (unpaid := refuse_unpaid(spec.target, data, lease_ms)):
+            return Completed(unpaid)
         slots = self._lent_slots.get(capability_id, self._slots)
         if slots.statistics().tasks_waiting >= WAITING_MAX:
             return Failed(Reason.REFUSED, f"{WAITING_MAX} calls are waiting already")
         if self._client is None:
             raise ExecutorClosed("the executor is not running")
+        wall_s = self._limits.wall_s + compute_sold_s(spec.target, lease_ms)
         scope = trio.CancelScope()
         self._calls.add(scope)
         try:
             with scope:
                 async with slots:
                     await open_files.wait_for_room()
-                    outcome = await self._execute_in_time(spec, data, self._client, name)
+                    outcome = await self._execute_in_time(spec, data, self._client, name, wall_s)
                     self.health.note(
                         capability_id, outcome if isinstance(outcome, Failed) else None
                     )
@@ -269,9 +273,14 @@ class Executor:
         raise ExecutorClosed("the executor stopped during the call")
 
     async def _execute_in_time(
-        self, spec: CapabilitySpec, data: bytes, client: httpx.AsyncClient, name: bytes | None
+        self,
+        spec: CapabilitySpec,
+        data: bytes,
+        client: httpx.AsyncClient,
+        name: bytes | None,
+        wall_s: float,
     ) -> Outcome:
-        with trio.move_on_after(self._limits.wall_s):
+        with trio.move_on_after(wall_s):
             try:
                 if isinstance(spec.target, tuple):
                     return await self._run_command(spec.target, data, name)
@@ -281,7 +290,7 @@ class Executor:
             # No process could be started (files, memory, a bad program), or a name is no host's.
             except (OSError, UnicodeError) as error:
                 return Failed(Reason.UNREACHABLE, f"cannot start: {error}", True)
-        return Failed(Reason.TIMEOUT, f"longer than {self._limits.wall_s} s")
+        return Failed(Reason.TIMEOUT, f"longer than {wall_s} s")
 
     async def _start(self, argv: Sequence[str] | None = None) -> WorkerProcess:
         project = str(Path(node.__file__).parent.parent)
