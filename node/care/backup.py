@@ -100,6 +100,8 @@ def _write_parts(
     home: Home, folder: Path, writer: BackupWriter, *, with_key: bool, progress: Progress
 ) -> None:
     small = [home.config_path, home.genesis_path, *([home.key_path] if with_key else [])]
+    if home.ask_path.is_file():
+        small.append(home.ask_path)
     for path in small:
         with path.open("rb") as source:
             writer.add(path.name, source, path.stat().st_size)

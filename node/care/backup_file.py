@@ -18,7 +18,12 @@ from node.text.files import explain_binary, explain_change
 
 MANIFEST = "manifest.json"
 MANIFEST_BYTES_MAX = 1 << 20
-SMALL_PARTS = {"config.toml": 256 * 1024, "genesis.json": 4 << 20, "node.key": 64 * 1024}
+SMALL_PARTS = {
+    "config.toml": 256 * 1024,
+    "genesis.json": 4 << 20,
+    "node.key": 64 * 1024,
+    "ask.toml": 256 * 1024,
+}
 """Parts that are read whole, with the bytes that each may have."""
 VOTES, LEDGER = "votes.sqlite3", "ledger.sqlite3"
 BLOB = re.compile(r"blobs/([0-9a-f]{64})")

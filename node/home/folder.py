@@ -67,6 +67,7 @@ class Home:
     def __init__(self, path: Path) -> None:
         self.path = path
         self.config_path = path / "config.toml"
+        self.ask_path = path / "ask.toml"
         self.genesis_path = path / "genesis.json"
         self.key_path = path / "node.key"
         self.votes_path = path / "votes.sqlite3"

@@ -320,3 +320,10 @@ def test_a_copy_is_of_one_moment_however_fast_others_write(tmp_path: Path) -> No
                 assert report.position == tip.position
         finally:
             writer.kill()
+
+
+def test_the_owners_rules_for_ask_come_back(backup: Path, tmp_path: Path) -> None:
+    first = restore(backup, tmp_path / "first")
+    first.ask_path.write_text('rules = [{ name = "mine", mode = "exact" }]')
+    second = restore(make(first, tmp_path, with_key=True)[0], tmp_path / "second")
+    assert second.ask_path.read_text() == first.ask_path.read_text()

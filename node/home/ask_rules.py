@@ -1,0 +1,60 @@
+"""ask.toml in a node's home: the owner's own table of rules for `ask`."""
+
+import json
+import tomllib
+from collections.abc import Sequence
+from pathlib import Path
+
+import msgspec
+
+from node.problem import Problem
+from node.text.files import find_typeset, read_text
+from protocols.ask.rules import RULES, Rule
+
+RULES_BYTES_MAX = 16 * 1024
+_REMEDY = "correct it (docs/ask.md has the columns), or delete the file to get the built-in rules"
+
+
+def load_rules(path: Path) -> Sequence[Rule]:
+    """The rules in the file; the built-in ones where there is none. Raises Problem."""
+    try:
+        text = read_text(path, RULES_BYTES_MAX)
+    except OSError as error:
+        if isinstance(error, FileNotFoundError) and not path.is_symlink():
+            return RULES
+        raise _refuse(f"cannot read: {error.strerror}", str(path)) from None
+    try:
+        document = tomllib.loads(text)
+    except (ValueError, RecursionError) as error:
+        typeset = find_typeset(text)
+        raise _refuse(f"{error}" + f": it holds {typeset}" * bool(typeset), str(path)) from None
+    rows = document.pop("rules", None)
+    if document or not isinstance(rows, list) or not rows:
+        raise _refuse("it must hold `rules`, a list of rows, and nothing else", str(path))
+    rules: dict[str, Rule] = {}
+    for number, row in enumerate(rows, 1):
+        where = f"{path}, rule {number}"
+        try:
+            rule = msgspec.convert(row, Rule)
+        except msgspec.ValidationError as error:
+            raise _refuse(str(error).replace(" - at `$.", " in `"), where) from None
+        if rules.setdefault(rule.name, rule) is not rule:
+            raise _refuse(f"two rules are called {rule.name!r}", where)
+    return tuple(rules.values())
+
+
+def render_rules(rules: Sequence[Rule]) -> list[str]:
+    """The lines of a file with these rules."""
+    head = "# The first row that fits a request decides. docs/ask.md explains the columns."
+    return [head, "rules = [", *map(_render_rule, rules), "]"]
+
+
+def _render_rule(rule: Rule) -> str:
+    columns = msgspec.to_builtins(rule).items()
+    cells = (f"{name} = {json.dumps(value, ensure_ascii=False)}" for name, value in columns)
+    return f"  {{ {', '.join(cells)} }},"
+
+
+def _refuse(detail: str, where: str) -> Problem:
+    detail = f"the rules of ask cannot be used: {detail}"
+    return Problem("invalid-rules", detail, where=where, remedy=_REMEDY, status=409)

@@ -1,0 +1,1 @@
+"""How a request is best done: a table of rules, and what it chooses."""

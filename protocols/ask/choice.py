@@ -1,0 +1,255 @@
+"""Chooses the terms of a task by a table of rules. Nothing here is ordered: what comes out is a
+task that could have been submitted by hand."""
+
+from bisect import bisect_right
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from fnmatch import fnmatchcase
+
+from msgspec import UNSET
+
+from crdt.facts import OfferedCapability, TaskTerms
+from crdt.facts_votes import VoteTerms
+from crdt.tasks import TaskRow
+from identity.errors import EconodeError
+from protocols.ask.past import count_bad, expect_price, is_unrepeatable, is_unwanted
+from protocols.ask.rules import Rule, Stakes
+from protocols.economy.model import Refused, compute_share
+from protocols.economy.semantics import SEALED_SINCE
+from protocols.economy.state import EconomyState
+from protocols.economy.task_terms import (
+    check_terms,
+    compute_bonus,
+    compute_escrow,
+    compute_lease_ms,
+)
+from protocols.economy.tasks.prices import is_halted
+from protocols.votes.fold import CHANCE_SINCE
+
+BAD_MIN = 2
+"""One bad end may be chance, or a wrong input."""
+ROOM_PERCENT = 150
+"""Fewer agents are asked where each would be offered less than this of what it seems to ask."""
+LEASES = 4
+"""An agent has this part of the time to the deadline: enough for a check and a second attempt."""
+
+
+@dataclass(frozen=True, slots=True)
+class Request:
+    """`budget` is the most that it may cost in all, with checks and fee."""
+
+    requester: bytes
+    budget: int
+    duration_ms: int
+    input_bytes: int
+    stakes: Stakes = "normal"
+    questions: int = 1
+    sealed: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Way:
+    """What was asked for, as one committee has it in one mode. `agents`: who would take part now,
+    each with the least that its card asks for any work, or 0. `past`: see `select_recent`."""
+
+    committee: str
+    state: EconomyState
+    offered: OfferedCapability
+    agents: Mapping[bytes, int]
+    past: Sequence[TaskRow]
+
+
+@dataclass(frozen=True, slots=True)
+class Choice:
+    """A task with `terms` and `budget`. In all it costs `most` at most, and `expected` where that
+    is known. `bad`: how many of how many such tasks ended badly."""
+
+    rule: Rule
+    way: Way
+    terms: TaskTerms
+    budget: int
+    most: int
+    expected: int | None
+    bad: tuple[int, int]
+
+
+class Unfit(EconodeError):
+    """Why a row cannot be followed, or why none can."""
+
+
+def choose(
+    rules: Sequence[Rule], request: Request, ways: Sequence[Way]
+) -> tuple[Choice, list[str]]:
+    """What the first row that fits says, and what spoke against other modes. Raises Unfit."""
+    against: dict[int, str] = {}
+    for rule in rules:
+        found = []
+        for index, way in enumerate(ways):
+            if _applies(rule, request, way):
+                try:
+                    found.append(_follow(rule, request, way, ways))
+                except Unfit as unfit:
+                    against[index] = str(unfit)
+        if found:
+            others = {i: why for i, why in against.items() if _get_mode(ways[i]) != rule.mode}
+            return min(found, key=_rank), _list_reasons(ways, others)
+    unruled = dict.fromkeys(range(len(ways)), f"no rule allows it at {request.stakes} stakes")
+    raise Unfit("; ".join(_list_reasons(ways, unruled | against)))
+
+
+def fit_budget(state: EconomyState, terms: TaskTerms, total: int) -> int:
+    """The largest budget of a task that cannot cost more than `total` in all, perhaps 0."""
+    return bisect_right(range(1, total + 1), total, key=lambda n: _compute_most(state, terms, n))
+
+
+def _get_mode(way: Way) -> str:
+    return way.offered.verification
+
+
+def _applies(rule: Rule, request: Request, way: Way) -> bool:
+    return (
+        rule.mode == _get_mode(way)
+        and request.stakes in rule.stakes
+        and fnmatchcase(way.offered.name, rule.capability)
+    )
+
+
+def _list_reasons(ways: Sequence[Way], reasons: Mapping[int, str]) -> list[str]:
+    are_several = len({way.committee for way in ways}) > 1
+    return [
+        f"not {_get_mode(ways[i])}{f' in {ways[i].committee}' * are_several}: {why}"
+        for i, why in reasons.items()
+    ]
+
+
+def _rank(choice: Choice) -> tuple[bool, int, int]:
+    """A committee that survives no liar comes last, however cheap it is."""
+    committee = choice.way.state.committee
+    size = committee.n if choice.rule.committee == "largest" else 0
+    return committee.f == 0, -size, choice.expected or choice.most
+
+
+def _follow(rule: Rule, request: Request, way: Way, ways: Sequence[Way]) -> Choice:
+    """Raises Unfit."""
+    state = way.state
+    beside = [each for each in ways if each.committee == way.committee]
+    _check_way(request, way, beside)
+    price = expect_price(way.past, request.input_bytes) or expect_price(
+        [row for each in beside for row in each.past], request.input_bytes
+    )
+    terms, budget = _choose_size(rule, request, way, price)
+    bad, known = count_bad(way.past, budget)
+    bound = rule.bad_percent_max
+    is_telling = bad >= BAD_MIN or any(map(is_unrepeatable, way.past))
+    if bound is not None and is_telling and 100 * bad > bound * known:
+        raise Unfit(f"{bad} of the last {known} ended badly")
+    # Verifiers, judges and voters are paid shares of the budget: so no more is offered than needed.
+    if price is not None and not any(map(is_unwanted, way.past)):
+        each = max(price, *way.agents.values()) * rule.offer_percent // 100
+        budget = min(budget, each * _count_paid(terms))
+    try:
+        check_terms(state.parameters, terms, request.duration_ms, budget)
+    except Refused as refused:
+        raise Unfit(_explain_refusal(state, terms, refused.reason)) from None
+    most, expected = _compute_most(state, terms, budget), _expect_cost(state, terms, budget, price)
+    return Choice(rule, way, terms, budget, most, expected, (bad, known))
+
+
+def _check_way(request: Request, way: Way, beside: Sequence[Way]) -> None:
+    # A name belongs to nobody: a few agents must not get its requests by offering another mode.
+    most = max(len(each.agents) for each in beside)
+    if 2 * len(way.agents) < most:
+        raise Unfit(f"offered so by only {len(way.agents)}, otherwise by {most}")
+    if is_halted(way.state.books, way.offered.id):
+        raise Unfit("its market is halted")
+    if request.sealed and way.state.committee.semantics < SEALED_SINCE:
+        raise Unfit(f"sealed inputs need version {SEALED_SINCE} of the committee's rules")
+
+
+def _choose_size(
+    rule: Rule, request: Request, way: Way, price: int | None
+) -> tuple[TaskTerms, int]:
+    """Terms with as many of the row's agents as there are and the credits pay well, else with the
+    fewest; and the largest budget for them. Raises Unfit."""
+    state, hints = way.state, sorted(way.agents.values())
+    free = state.stake.get(request.requester, "free")
+    spurned = max((row.budget for row in way.past if is_unwanted(row)), default=0)
+    for first, most in _list_possible(rule, way):
+        terms = _make_terms(rule, request, way, first, most)
+        budget, paid = fit_budget(state, terms, min(request.budget, free)), _count_paid(terms)
+        least = max(1, hints[paid - 1]) * paid
+        usual = max(least, (price or 0) * paid)
+        if budget > spurned and 100 * budget >= ROOM_PERCENT * usual:
+            break
+    if budget < least:
+        have = f"the budget is {request.budget}" if request.budget <= free else f"{free} are free"
+        raise Unfit(
+            f"it needs {_compute_most(state, terms, least)} credits, likely more, and {have}"
+        )
+    return terms, budget
+
+
+def _list_possible(rule: Rule, way: Way) -> list[tuple[int, int]]:
+    """The row's sizes for which there are enough agents, at least one. Raises Unfit."""
+    count, who, beside = len(way.agents), "agents", 0 if rule.mode == "votes" else 1
+    if rule.mode == "exact":
+        count, who = sum(map(way.state.committee.is_member, way.agents)), "members"
+        beside = way.state.books.agreeing_min
+    sizes = rule.list_sizes()
+    needed = sizes[-1][1] + beside
+    if count < needed:
+        raise Unfit(f"too few other {who} offer it, {count} instead of {needed}")
+    return [(first, most) for first, most in sizes if most + beside <= count]
+
+
+def _make_terms(rule: Rule, request: Request, way: Way, first: int, most: int) -> TaskTerms:
+    rules, form, votes = way.state.parameters, way.offered.answers, None
+    if rule.mode == "votes" and form:
+        count = request.questions
+        votes = VoteTerms(
+            form, count, first, most, "skill" if count >= CHANCE_SINCE else "reputation"
+        )
+    lease_ms = min(request.duration_ms // LEASES, rules.lease_ms_max)
+    return TaskTerms(
+        verification=rule.mode,
+        lease_ms=lease_ms if lease_ms > rules.work_phase_ms else 0,
+        panel=first if rule.mode == "judged" else TaskTerms().panel,
+        # At the second price a lone bidder is paid the whole budget.
+        mechanism=rule.auction or ("vickrey" if len(way.agents) > 1 else "first_price"),
+        sealed=True if request.sealed else UNSET,
+        votes=votes or UNSET,
+    )
+
+
+def _explain_refusal(state: EconomyState, terms: TaskTerms, reason: str) -> str:
+    if reason == "duration_too_short":
+        least_ms = 2 * state.parameters.bid_phase_ms + compute_lease_ms(state.parameters, terms)
+        return f"the deadline must be {-(-least_ms // 1000)} s or more"
+    if reason == "votes_on_sealed":
+        return "agents cannot vote on sealed inputs"
+    return reason.replace("duration", "deadline").replace("_", " ")
+
+
+def _count_paid(terms: TaskTerms) -> int:
+    """Agents that share a task's budget."""
+    return terms.votes.seats_max if terms.votes else 1
+
+
+def _compute_most(state: EconomyState, terms: TaskTerms, budget: int) -> int:
+    rules = state.parameters
+    return compute_escrow(rules, state.committee.n, budget, terms) + rules.operation_fee
+
+
+def _expect_cost(
+    state: EconomyState, terms: TaskTerms, budget: int, price: int | None
+) -> int | None:
+    """In all, if the first agents do it well."""
+    rules = state.parameters
+    if terms.votes:
+        return budget // terms.votes.seats_max * terms.votes.seats + rules.operation_fee
+    if price is None:
+        return None
+    price = min(price, budget)
+    checks = {"exact": state.books.agreeing_min - 1, "judged": terms.panel}
+    fees = checks.get(terms.verification, 0) * compute_share(budget, rules.verifier_fee_ppm)
+    return price + compute_bonus(rules, terms, price) + fees + rules.operation_fee

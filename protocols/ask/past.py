@@ -1,0 +1,73 @@
+"""What a requester's own earlier tasks say of the next one. Those of others say nothing: anybody
+can make its own tasks fail, or pay itself any price."""
+
+from collections.abc import Iterable, Sequence
+
+from crdt.tasks import TaskRow
+from protocols.agents.strategies import KIB
+
+REMEMBERED = 10
+"""Tasks of each capability."""
+REMEMBERED_MS = 24 * 3_600_000
+"""What was given up for its bad results is tried again after this time."""
+UNSURE_PERCENT = 50
+
+
+def select_recent(rows: Iterable[TaskRow], capability: bytes, now_ms: int) -> list[TaskRow]:
+    """The last tasks of the capability that came to an end by themselves, the newest first."""
+    found = [
+        row
+        for row in rows
+        if row.capability == capability
+        and row.state in ("settled", "failed")
+        and (row.ended_ms or 0) > now_ms - REMEMBERED_MS
+    ]
+    return sorted(found, key=lambda row: (-(row.ended_ms or 0), row.task))[:REMEMBERED]
+
+
+def is_unwanted(row: TaskRow) -> bool:
+    """Whether it failed since too few agents took it."""
+    return row.state == "failed" and row.winner is None
+
+
+def is_unrepeatable(row: TaskRow) -> bool:
+    """Whether it failed since those that ran it again did not get the same result."""
+    return row.state == "failed" and row.verification == "exact" and bool(row.verifiers)
+
+
+def deserves_another(row: TaskRow) -> bool:
+    """Whether it failed in a way that another choice may avoid."""
+    return is_unwanted(row) or is_unrepeatable(row)
+
+
+def count_bad(rows: Iterable[TaskRow], budget: int) -> tuple[int, int]:
+    """How many ended badly, of how many. That nobody worked for less than `budget` says nothing."""
+    counted = [row for row in rows if not (is_unwanted(row) and row.budget < budget)]
+    return sum(map(_is_bad, counted)), len(counted)
+
+
+def expect_price(rows: Sequence[TaskRow], input_bytes: int) -> int | None:
+    """The most that one run was awarded for lately. For a larger input than that one's it is more
+    in proportion, since agents may ask a price for each KiB."""
+    size = _count_kib(input_bytes)
+    awards = [
+        (_count_kib(row.input_bytes), row.price)
+        for row in rows
+        if row.price is not None and row.state == "settled"
+    ]
+    if not awards:
+        return None
+    known = min(size, max(kib for kib, _ in awards))
+    return max(price for kib, price in awards if kib >= known) * size // known
+
+
+def _is_bad(row: TaskRow) -> bool:
+    if row.state == "failed":
+        return True
+    if row.verification == "votes":
+        return (row.score or 0) <= UNSURE_PERCENT
+    return row.verification != "exact" and row.grade == "poor"
+
+
+def _count_kib(size_bytes: int) -> int:
+    return max(1, -(-size_bytes // KIB))
