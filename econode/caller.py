@@ -9,6 +9,7 @@ import time
 import uuid
 from collections.abc import AsyncGenerator, Callable, Mapping
 from contextlib import aclosing
+from copy import copy
 from typing import Any
 
 from econode.address import Address
@@ -35,9 +36,15 @@ class Caller:
         committee: str,
         patience_s: float | None = None,
     ) -> None:
-        self._find, self._transport, self._committee = find, transport, committee
+        self._find, self._transport, self.committee = find, transport, committee
         self._patience_s = PATIENCE_S if patience_s is None else patience_s
         self._address: Address | None = None
+
+    def at(self, committee: str) -> "Caller":
+        """One that asks about another committee, over the same connections."""
+        other = copy(self)
+        other.committee = committee
+        return other
 
     async def close(self) -> None:
         await self._transport.close()
@@ -151,7 +158,7 @@ class Caller:
         if self._address is None:
             self._address = await self._look()
         authorised = {**headers, "authorization": f"Bearer {self._address.token}"}
-        given = {"committee": self._committee, **(params or {})}
+        given = {"committee": self.committee, **(params or {})}
         return Request(method, self._address.url + path, authorised, given, content)
 
     async def _look(self) -> Address:

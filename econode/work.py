@@ -158,6 +158,12 @@ async def wait(caller: Caller, task: str, accept: Accept | None) -> Result:
         return (await anext(ended)).result
 
 
+async def wait_behind(caller: Caller, task: str, accept: Accept | None, start: int) -> Result:
+    """The same of a task that was opened at the position `start`."""
+    async with aclosing(_follow(caller, {task: _Open(task, 0, b"")}, start, accept)) as ended:
+        return (await anext(ended)).result
+
+
 async def _follow(
     caller: Caller, under_way: "dict[str, _Open]", start: int, accept: Accept | None
 ) -> AsyncGenerator[Done, None]:

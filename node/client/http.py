@@ -28,7 +28,7 @@ PATIENCE_S = 1.0
 ADDING = frozenset(
     f"/v1/{name}"
     for name in (
-        *("auctions", "bonds", "crossings", "fundings", "graphs", "invitations", "tasks"),
+        *("ask", "auctions", "bonds", "crossings", "fundings", "graphs", "invitations", "tasks"),
         *("transfers", "unbondings"),
     )
 )
@@ -125,7 +125,7 @@ class HttpClient:
     def _send(
         self, method: str, path: str, params: Mapping[str, Any], content: bytes = b""
     ) -> Answer:
-        given = {**params, "committee": self.committee}
+        given = {"committee": self.committee, **params}
         if method == "POST" and path in ADDING:
             return self._add(path, given, content)
         with _explain():

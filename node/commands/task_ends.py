@@ -107,7 +107,7 @@ def show_ended(
         if saved is not None:
             _tell_places(places)
         elif len(tasks) == 1 == len(done):
-            _show_result(client, done[0])
+            show_result(client, done[0])
         elif done:
             hint(f"see each result: `econode task result {shorten(done[0].id)}`", False)
             hint("`--out FOLDER` would have saved all of them", False)
@@ -137,7 +137,7 @@ def _tell_places(places: Sequence[dict[str, str]]) -> None:
         hint("the results are kept: `econode task result ID --out FILE`", False)
 
 
-def _show_result(client: "NodeClient", task: "Task") -> None:
+def show_result(client: "NodeClient", task: "Task") -> None:
     """A text, or the beginning of a long one, as a terminal can show it; of other bytes how to save
     them."""
     from node.problem import Problem

@@ -17,6 +17,7 @@ from node.pages import parse_place
 Row = TypeVar("Row", TaskRow, AuctionRow)
 
 ID_DIGITS = 64
+ENDINGS_MAX = 5_000
 _PLACES: dict[type[TaskRow] | type[AuctionRow], tuple[str, str, str, str]] = {
     TaskRow: ("tasks", "task", "requester", "task_opened"),
     AuctionRow: ("auctions", "auction", "opener", "auction_began"),
@@ -73,6 +74,25 @@ def read_newest(
     return Newest(rows, following, dict(counts), paid)
 
 
+def read_own_tasks(path: Path, committee: bytes, requester: bytes) -> list[TaskRow]:
+    """The requester's among the ENDINGS_MAX tasks that ended last, however long the log is."""
+    with open_readonly(path) as connection:
+        found = connection.execute(
+            "SELECT t.* FROM (SELECT task FROM records INDEXED BY records_by_kind "
+            "WHERE committee = ? AND kind = 'task_ended' ORDER BY position DESC, item DESC "
+            "LIMIT ?) r CROSS JOIN tasks t ON t.committee = ? AND t.task = r.task "
+            "WHERE t.requester = ?",
+            (committee, ENDINGS_MAX, committee, requester),
+        ).fetchall()
+    return [TaskRow(*row[1:]) for row in found]
+
+
+def read_cost(path: Path, committee: bytes, row: TaskRow) -> int:
+    """`read_paid` of one task."""
+    with open_readonly(path) as connection:
+        return read_paid(connection, committee, [row]).get(row.task, 0)
+
+
 def read_paid(
     connection: sqlite3.Connection, committee: bytes, rows: Sequence[TaskRow | AuctionRow]
 ) -> dict[bytes, int]:
@@ -95,7 +115,8 @@ def read_paid(
     for id_, data in connection.execute(
         "SELECT task, data FROM records INDEXED BY records_by_task "
         f"WHERE committee = ? AND task IN ({marks}) AND kind IN "
-        "('settled', 'answers_counted', 'agreement_cancelled', 'task_ended', 'delivery_ended')",
+        "('settled', 'answers_counted', 'agreement_cancelled', 'key_withheld', 'task_ended', "
+        "'delivery_ended')",
         (committee, *ids),
     ):
         fact = decode_fact(data)

@@ -9,6 +9,7 @@ from node.answers import service
 from node.ledger.kept_answers import AnswerStore
 from node.node import Node
 from node.opener import PLACES_MAX
+from node.owner.ask import AskService
 from node.owner.committee import CommitteeService
 from node.owner.data import DataService
 from node.owner.evidence import EvidenceService
@@ -41,6 +42,8 @@ class NodeService:
         self.evidence = EvidenceService(node)
         self.data = DataService(node.logs, node.key.public)
         """Application data, in the logs of peers."""
+        self.ask = AskService(node, self.at)
+        """Tasks whose terms the node chooses."""
         self.offers = OfferService(node)
         """Capabilities that other programs of the owner lend."""
         self.kept_answers = AnswerStore(node.ledger)

@@ -34,13 +34,13 @@ async def _make_spec(
         raise not_found("blob", task.input, "put the input first (PUT /v1/blobs)")
     votes = make_votes(place, chosen, options)
     size, terms = store.size(digest), options.make_terms(chosen.verification, votes)
-    if await _is_sealed_here(place, digest):
+    if await is_sealed_here(place, digest):
         require_rules(place, SEALED_SINCE, "inputs may be sealed")
         terms = msgspec.structs.replace(terms, sealed=True)
     return TaskSpec(chosen.id, digest, size, wanted.budget, wanted.duration_ms, terms)
 
 
-async def _is_sealed_here(place: Place, digest: bytes) -> bool:
+async def is_sealed_here(place: Place, digest: bytes) -> bool:
     """Whether this node sealed the input, and so can give agents its key."""
     blobs = place.node.blobs.store
     size = min(len(LABEL), blobs.store.size(digest))
