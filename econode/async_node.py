@@ -5,7 +5,8 @@ from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, aclosing
 from typing import Any, Literal, Unpack
 
-from econode import graphs, work
+from econode import asking, graphs, work
+from econode.asking import Explained, Wishes
 from econode.caller import Caller
 from econode.graphs import GraphResult, Job
 from econode.lease import LEASE_S, Lease, hold
@@ -108,6 +109,28 @@ class AsyncNode:
             result = await work.wait(self._caller, task, accept)
             tell_task(result.task)
             return result
+
+    async def ask_for(
+        self,
+        capability: str,
+        data: Input,
+        *,
+        accept: Accept | None = None,
+        key: str | None = None,
+        **wishes: Unpack[Wishes],
+    ) -> Explained:
+        """As `run`, but the node's rules choose how the result is checked, by how many agents, the
+        auction and the committee. The result's `why` tells the choice."""
+        with trace_call(f"ask {capability}") as tell_task:
+            result = await asking.ask_for(self._caller, capability, data, wishes, accept, key)
+            tell_task(result.task)
+            return result
+
+    async def plan_ask(
+        self, capability: str, data: Input = b"", **wishes: Unpack[Wishes]
+    ) -> Document:
+        """What `ask_for` would choose now, why, and what it would cost. Nothing is paid."""
+        return await asking.plan(self._caller, capability, data, wishes)
 
     async def task(self, task: str) -> Document:
         """How far a task is."""

@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from typing import Any, Unpack
 
+from econode.asking import Explained, Wishes
 from econode.async_node import AHEAD, AsyncNode, Document, Subject, Topic
 from econode.caller import Caller
 from econode.graphs import GraphResult, Job
@@ -64,6 +65,20 @@ class Node:
 
     def wait(self, task: str, *, accept: Accept | None = None) -> Result:
         return finish(self._node.wait(task, accept=accept))
+
+    def ask_for(
+        self,
+        capability: str,
+        data: Input,
+        *,
+        accept: Accept | None = None,
+        key: str | None = None,
+        **wishes: Unpack[Wishes],
+    ) -> Explained:
+        return finish(self._node.ask_for(capability, data, accept=accept, key=key, **wishes))
+
+    def plan_ask(self, capability: str, data: Input = b"", **wishes: Unpack[Wishes]) -> Document:
+        return finish(self._node.plan_ask(capability, data, **wishes))
 
     def task(self, task: str) -> Document:
         return finish(self._node.task(task))

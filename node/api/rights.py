@@ -74,12 +74,14 @@ RIGHTS: dict[Right, tuple[str, ...]] = {
         "GET /v1/views",
         "GET /v1/views/events",
         "POST /mcp",  # its tools ask the other routes with the same token
-        "POST /v1/proofs/verify",  # these two only ask
+        "POST /v1/ask/plan",  # these three only ask
+        "POST /v1/proofs/verify",
         "POST /v1/tasks/plan",
     ),
     "trade": (
         "DELETE /v1/cells/value",
         "DELETE /v1/data",
+        "POST /v1/ask",
         "POST /v1/auctions",
         "POST /v1/auctions/{prefix}/acceptances",
         "POST /v1/auctions/{prefix}/bids",

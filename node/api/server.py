@@ -31,6 +31,7 @@ from node.api.http import HttpRules
 from node.api.idempotency import Idempotent
 from node.api.problems import answer_problems
 from node.api.rights import Gate
+from node.api.routes.ask import AskRoutes
 from node.api.routes.auctions import AuctionRoutes
 from node.api.routes.cells import CellRoutes
 from node.api.routes.crossings import CrossingRoutes
@@ -144,6 +145,7 @@ def make_app(
         NodeRoutes(node),
         OfferRoutes(node),
         TaskRoutes(node),
+        AskRoutes(node),
         GraphRoutes(node),
         AuctionRoutes(node),
         MarketRoutes(node),

@@ -8,6 +8,7 @@ import typer
 from node.commands import (
     a2a,
     anomalies,
+    ask,
     auction,
     backup,
     care,
@@ -49,7 +50,7 @@ from node.version import get_version
 COMMANDS_GROUP = "econode.commands"
 _TITLES = {
     "Run a node": "init join id start dashboard status peers doctor config token hook completion",
-    "Buy and sell": "run task graph serve auction market variable mcp a2a",
+    "Buy and sell": "ask run task graph serve auction market variable mcp a2a",
     "Credits and members": "stake invite member committee genesis upgrade",
     "Share with others": "data cell lock",
     "Know your peers": "directory reputation",
@@ -147,6 +148,7 @@ trace.register(app)
 anomalies.register(app)
 app.add_typer(genesis.app, name="genesis")
 app.add_typer(committee.app, name="committee")
+app.command("ask")(ask.ask)
 run.register(app)
 serve.register(app)
 app.add_typer(task.app, name="task")
