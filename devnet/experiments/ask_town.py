@@ -1,0 +1,224 @@
+"""A made-up town for `devnet.experiments.ask`: agents, their work, and requests for it.
+
+Auctions, draws, counts and payments are the real economy's, and agents act by the real planner; the
+batches are not ordered by consensus. Made up is how often agents are right. Whether one is right
+about a request follows from the seed, so it is the same however the request is submitted.
+"""
+
+import hashlib
+from dataclasses import dataclass
+from functools import partial
+from random import Random
+
+from msgspec import UNSET
+
+from crdt.facts import OfferedCapability, TaskTerms, Verification
+from crdt.facts_votes import AnswerForm
+from crdt.tasks import TaskRow, fold_task, get_task
+from identity.keys import PrivateKey, compute_peer_id
+from protocols.agents.asking import plan_asking
+from protocols.agents.plan import Findings, Output, Planner
+from protocols.agents.strategies import Cost, cost_plus
+from protocols.ask.choice import Request
+from protocols.ask.rules import STAKES
+from protocols.committee import Committee
+from protocols.economy.model import OrderedOperation, Task
+from protocols.economy.operations.operation import (
+    AnyBody,
+    Offer,
+    OpenTasks,
+    Operation,
+    StorageReceipt,
+    TaskSpec,
+)
+from protocols.economy.operations.tasks import AcceptWork
+from protocols.economy.semantics import SUPPORTED
+from protocols.economy.state import EconomyState
+from protocols.genesis import PPM, Allotment, Genesis, Member, Parameters, compute_committee_id
+from protocols.votes.answers import read_output
+
+ANSWERS = ("a", "b", "c", "d")
+FORM = AnswerForm("choice", ANSWERS)
+MODES: dict[str, tuple[Verification, ...]] = {
+    "computation": ("exact", "votes", "judged", "accepted"),
+    "unsteady": ("exact", "judged", "accepted"),
+    "label": ("votes", "judged", "accepted"),
+    "text": ("judged", "accepted"),
+}
+"""How each kind of work may be offered. Honest agents always get the first two right, but the bytes
+of an unsteady computation differ from agent to agent."""
+KINDS = ("computation", "computation", "unsteady", "label", "label", "text")
+OFFERED_SHARE = 0.75
+"""Of the modes of a kind, for each job."""
+BOND, FREE, BATCHES_MAX = 20_000, 10**9, 200
+
+
+def _digest(*parts: object) -> bytes:
+    return hashlib.sha256(repr(parts).encode()).digest()
+
+
+def _agree(me: bytes, other: bytes) -> bytes:
+    return _digest(sorted((me, other)))
+
+
+def _check_receipt(data: bytes) -> tuple[bytes, StorageReceipt]:
+    """Receipts are a key and a digest here, without a signature."""
+    return data[:32], StorageReceipt((data[32:],))
+
+
+@dataclass(slots=True)
+class Job:
+    name: str
+    kind: str
+    price: int
+    offered: tuple[OfferedCapability, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Agent:
+    """`skill`: how often it labels, writes and judges rightly. `rate`: its share of a job's price.
+    Those that cheat are cheap, agree on one wrong answer wherever no bond burns for it, and as
+    judges praise wrong results alone."""
+
+    planner: Planner
+    costs: dict[bytes, Cost]
+    skill: float
+    rate: float
+    cheats: bool
+
+
+class Town:
+    """One committee whose members offer all jobs, and one requester."""
+
+    def __init__(self, seed: int) -> None:
+        self._seed, self._rng, self._number = seed, Random(f"town {seed}"), 0
+        count = self._rng.choice((4, 7, 10))
+        self.requester, *keys = (PrivateKey(_digest(seed, n)).public for n in range(count + 1))
+        genesis = Genesis(
+            name="town",
+            created_ms=1_700_000_000_000,
+            members=tuple(Member(compute_peer_id(key), "", BOND, FREE) for key in sorted(keys)),
+            accounts=(Allotment(compute_peer_id(self.requester), FREE),),
+            parameters=Parameters(),
+            semantics=SUPPORTED,
+        )
+        # Draws depend on the network's id: it stays the same when a genesis gets another field.
+        network = _digest("network", seed)
+        members = genesis.get_member_keys()
+        committee = Committee(
+            network, compute_committee_id(network, "main"), 0, members, semantics=SUPPORTED
+        )
+        self.state = EconomyState(genesis, committee, _check_receipt)
+        self.rows: dict[bytes, TaskRow] = {}
+        self.jobs = [self._make_job(f"{kind}-{n}", kind) for n, kind in enumerate(KINDS)]
+        cheats = self._rng.randint(0, committee.f)
+        self.agents = {key: self._make_agent(key, n < cheats) for n, key in enumerate(keys)}
+        for job in self.jobs:
+            self._set_price(job, job.price)
+        offered = sorted((each for job in self.jobs for each in job.offered), key=lambda o: o.id)
+        self._execute([(key, Offer(tuple(offered))) for key in keys])
+
+    def draw_request(self) -> tuple[Job, Request]:
+        """Its budget is 3 to 15 times the job's price, which now and then leaps or falls."""
+        rng = self._rng
+        job = rng.choice(self.jobs)
+        if rng.random() < 0.02:
+            self._set_price(job, max(5, round(job.price * rng.choice((0.4, 2.5)))))
+        self._number += 1
+        budget, size = round(job.price * rng.uniform(3, 15)), rng.randint(1, 4_096)
+        return job, Request(self.requester, budget, 60_000, size, rng.choices(STAKES, (1, 2, 1))[0])
+
+    def list_hints(self) -> dict[bytes, int]:
+        """What agents' cards say: the least that each asks for any work."""
+        return {key: min(c.base for c in each.costs.values()) for key, each in self.agents.items()}
+
+    def run(self, job: Job, request: Request, terms: TaskTerms, budget: int) -> tuple[bool, int]:
+        """Submit the request that was drawn last: whether the right result came, and the cost."""
+        state, blob = self.state, _digest("input", self._number)
+        free = state.stake.get(self.requester, "free")
+        (id_,) = (each.id for each in job.offered if each.verification == terms.verification)
+        spec = TaskSpec(id_, blob, request.input_bytes, budget, request.duration_ms, terms)
+        self._execute([(self.requester, OpenTasks((spec,), self._make_receipts(blob)))])
+        if not state.books.tasks:
+            raise RuntimeError(f"the committee refused {spec}")
+        (task,) = state.books.tasks.values()
+        for _ in range(BATCHES_MAX):
+            self._execute([(key, b) for key in task.waiting for b in self._act(key, job, task)])
+            if not state.books.tasks:
+                row = self.rows[task.id]
+                is_right = row.state == "settled" and self._is_right(row.output)
+                return is_right, free - state.stake.get(self.requester, "free")
+        raise RuntimeError(f"no end of {spec}")
+
+    def _make_job(self, name: str, kind: str) -> Job:
+        modes = [mode for mode in MODES[kind] if self._rng.random() < OFFERED_SHARE]
+        offered = tuple(
+            OfferedCapability(
+                _digest(self._seed, name, mode),
+                name,
+                mode,
+                mode,
+                FORM if mode == "votes" else UNSET,
+            )
+            for mode in modes or MODES[kind]
+        )
+        return Job(name, kind, self._rng.randint(10, 60), offered)
+
+    def _make_agent(self, key: bytes, cheats: bool) -> Agent:
+        costs: dict[bytes, Cost] = {}
+        agree = partial(_agree, key)
+        planner = Planner(self.state.committee, key, _digest(key), cost_plus, costs, agree=agree)
+        rate = self._rng.uniform(0.6, 1.0) if cheats else self._rng.uniform(0.7, 1.3)
+        return Agent(planner, costs, self._rng.uniform(0.7, 0.95), rate, cheats)
+
+    def _set_price(self, job: Job, price: int) -> None:
+        job.price = price
+        for agent in self.agents.values():
+            agent.costs.update({o.id: Cost(round(price * agent.rate), 1) for o in job.offered})
+
+    def _make_receipts(self, blob: bytes) -> tuple[bytes, ...]:
+        committee = self.state.committee
+        return tuple(key + blob for key in committee.members[: committee.f + 1])
+
+    def _get_answer(self, off_by: int = 0) -> bytes:
+        return ANSWERS[(self._number + off_by) % len(ANSWERS)].encode()
+
+    def _is_right(self, output: bytes | None) -> bool:
+        spellings = (self._get_answer() + key for key in (b"", *self.agents))
+        return any(hashlib.sha256(each).digest() == output for each in spellings)
+
+    def _act(self, key: bytes, job: Job, task: Task) -> list[AnyBody]:
+        """What somebody submits that the task waits for. The requester cannot tell right from
+        wrong, and accepts all."""
+        if key == self.requester:
+            asking = plan_asking(self.state, key, partial(_agree, key))
+            return [asking or AcceptWork(task.id, task.round, PPM)]
+        agent, place = self.agents[key], (task.id, task.round)
+        if task.stage in ("bid_commit", "bid_reveal"):
+            return agent.planner.plan_operations(self.state, {})
+        luck = Random(_digest(self._number, key))
+        knows = luck.random() < agent.skill or job.kind in ("computation", "unsteady")
+        off_by = 0 if knows else luck.randrange(1, len(ANSWERS))
+        if agent.cheats and task.verification != "exact":
+            knows, off_by = False, 1
+        answer = self._get_answer(off_by) + key * (job.kind == "unsteady")
+        output = Output(hashlib.sha256(answer).digest(), len(answer))
+        findings = Findings(
+            scores={place: 90 if knows == self._is_right(self.rows[task.id].output) else 10},
+            receipts={task.id: self._make_receipts(output.digest)},
+            answers={place: read_output(task.terms.votes, answer)} if task.terms.votes else {},
+        )
+        return agent.planner.plan_operations(self.state, {task.id: output}, findings=findings)
+
+    def _execute(self, said: list[tuple[bytes, AnyBody]]) -> None:
+        """One batch, with at most one operation of each account."""
+        state, position = self.state, self.state.position + 1
+        ordered = [
+            OrderedOperation(_digest(position, key), key, Operation(state.next_nonce(key), body))
+            for key, body in said
+        ]
+        seed = _digest(self._seed, position)
+        for fact in state.execute(position, state.time_ms + 100, seed, ordered):
+            task = get_task(fact)
+            if task and (row := fold_task(self.rows.get(task), fact, state.time_ms)):
+                self.rows[task] = row
