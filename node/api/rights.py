@@ -76,7 +76,8 @@ RIGHTS: dict[Right, tuple[str, ...]] = {
         "GET /v1/views",
         "GET /v1/views/events",
         "POST /mcp",  # its tools ask the other routes with the same token
-        "POST /v1/proofs/verify",  # these two only ask
+        "POST /v1/ask/plan",  # these three only ask
+        "POST /v1/proofs/verify",
         "POST /v1/tasks/plan",
     ),
     "trade": (
@@ -85,6 +86,7 @@ RIGHTS: dict[Right, tuple[str, ...]] = {
         "POST /v1/actors/call",
         "POST /v1/actors/payments",
         "POST /v1/actors/send",
+        "POST /v1/ask",
         "POST /v1/auctions",
         "POST /v1/auctions/{prefix}/acceptances",
         "POST /v1/auctions/{prefix}/bids",

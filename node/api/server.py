@@ -33,6 +33,7 @@ from node.api.idempotency import Idempotent
 from node.api.problems import answer_problems
 from node.api.rights import Gate
 from node.api.routes.actors import ActorRoutes
+from node.api.routes.ask import AskRoutes
 from node.api.routes.auctions import AuctionRoutes
 from node.api.routes.cells import CellRoutes
 from node.api.routes.crossings import CrossingRoutes
@@ -149,6 +150,7 @@ def make_app(
         ActorRoutes(node),
         OfferRoutes(node),
         TaskRoutes(node),
+        AskRoutes(node),
         GraphRoutes(node),
         AuctionRoutes(node),
         MarketRoutes(node),

@@ -30,6 +30,8 @@ ADDING = frozenset(
     for name in (
         *("auctions", "bonds", "crossings", "fundings", "graphs", "invitations", "tasks"),
         *("actors/payments", "transfers", "unbondings"),
+        *("ask", "auctions", "bonds", "crossings", "fundings", "graphs", "invitations", "tasks"),
+        *("transfers", "unbondings"),
     )
 )
 """What comes on top each time that it is asked for. Other changes may be made twice: the second
@@ -131,7 +133,7 @@ class HttpClient:
     def _send(
         self, method: str, path: str, params: Mapping[str, Any], content: bytes = b""
     ) -> Answer:
-        given = {**params, "committee": self.committee}
+        given = {"committee": self.committee, **params}
         if method == "POST" and path in ADDING:
             return self._add(path, given, content)
         with _explain():
