@@ -10,13 +10,16 @@ import threading
 import time
 from collections.abc import AsyncGenerator, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
+from typing import Any
 
-from econode.caller import Caller
-from econode.errors import Error, LeaseLost, Refused
+from econode.cell import SHOWN_CHARS_MAX, Cell, Patience
+from econode.errors import Error, LeaseLost, NoAnswer, NotRunning, Refused
 from econode.transport import finish
 
-PATH = "/v1/cells/value"
 LEASE_S = 30.0
+LEASE_S_MIN = 0.1
+LATE_MAX = 5
+"""So often in a row a lease may be granted too late to be used."""
 RENEWALS = 3
 """How often a lease is written in the time that it lasts."""
 SAFE_PART = 0.8
@@ -27,16 +30,18 @@ RELEASE_S_MAX = 5.0
 class Lease:
     """`name` is held since the block began; `fence` grows with each holder."""
 
-    def __init__(self, caller: Caller, name: str, owner: str | None, seconds: float) -> None:
-        self.name, self.fence = name, 0
-        self._caller, self._seconds = caller, seconds
-        self._given = {"name": name, "owner": owner}
-        self._value = f"{socket.gethostname()} {os.getpid()}".encode()
+    def __init__(self, cell: Cell, seconds: float, value: str | None = None) -> None:
+        if not LEASE_S_MIN <= seconds < float("inf"):
+            detail, remedy = f"it cannot last {seconds} s", f"give {LEASE_S_MIN} seconds or more"
+            raise Error("invalid-request", detail, f"lease {cell.name}", remedy)
+        self.name, self.fence = cell.name, 0
+        self._cell, self._seconds = cell, seconds
+        self._value = f"{socket.gethostname()} {os.getpid()}" if value is None else value
         self._until = 0.0
 
     @property
     def is_held(self) -> bool:
-        """False before anybody else can hold it."""
+        """False before anybody else can hold it, and from then on."""
         return self.left_s > 0
 
     @property
@@ -46,60 +51,95 @@ class Lease:
     @property
     def pause_s(self) -> float:
         """Until it has to be written again."""
-        return self._seconds / RENEWALS
+        return max(0.0, self.left_s - self._seconds * (SAFE_PART - 1 / RENEWALS))
 
     async def take(self, wait: float | None) -> None:
-        """Wait until nobody holds it. Raises Refused after `wait` seconds."""
-        begun = time.monotonic()
-        while True:
-            try:
-                await self._write(expected=0)
+        """Wait until nobody holds it. Raises Refused after `wait` seconds, and LeaseLost where
+        the committee is too slow for so short a lease."""
+        patience = Patience(wait)
+        for _ in range(LATE_MAX):
+            while not (until := await self._write()):
+                self.fence = 0
+                await self._wait_until_free(patience)
+            # An answer that took long, as when the committee changes its leader, leaves no time to
+            # renew the lease, or is of one that is over. The next write finds out which.
+            if until - time.monotonic() > self._seconds * SAFE_PART / 2:
+                self._until = until
                 return
-            except Refused as refused:
-                left = None if wait is None else begun + wait - time.monotonic()
-                if refused.type != "wrong-revision" or (left is not None and left <= 0):
-                    raise
-            found = await self._caller.ask_json("GET", PATH, self._given)
-            if found["revision"]:
-                news = {"changed_from": found["revision"]}
-                if left is not None:
-                    news["seconds"] = min(20, max(1, round(left)))
-                await self._caller.ask_json("GET", PATH, self._given | news)
+        raise LeaseLost(self.name, f"the committee is too slow for a lease of {self._seconds:g} s")
 
     async def renew(self) -> None:
         """Raises LeaseLost once it is somebody else's, or over."""
         try:
-            await self._write(expected=self.fence)
+            until = await self._write()
         except Refused as refused:
             self._until = 0.0
             raise LeaseLost(self.name, refused.detail) from None
+        if self.is_held:
+            self._until = until
+        if not until:
+            raise LeaseLost(self.name, "it is over, or somebody has written its cell")
+
+    async def conclude(self) -> None:
+        """Called after a block that ended without an error, before `release`."""
 
     async def release(self) -> None:
         """Let others have it now; without this they wait until it ends."""
         self._until = 0.0
         with suppress(Error):
-            await self._caller.send("DELETE", PATH, self._given | {"expected": self.fence})
+            await self._cell.delete(self.fence)
 
-    async def _write(self, expected: int) -> None:
+    async def _write(self) -> float:
+        """Until when it can be relied on; 0 if the cell has another revision than `fence`."""
         begun = time.monotonic()
-        wanted = {"expected": expected, "lasts_ms": round(self._seconds * 1000)}
-        done = await self._caller.ask_json("PUT", PATH, self._given | wanted, content=self._value)
-        self.fence = done["revision"]
-        self._until = begun + self._seconds * SAFE_PART
+        revision = await self._cell.swap(self.fence, self._value, self._seconds)
+        if not revision:
+            return 0.0
+        self.fence = revision
+        return begun + self._seconds * SAFE_PART
+
+    async def _wait_until_free(self, patience: Patience) -> None:
+        found = await self._cell.read()
+        while found["revision"]:
+            self._check_holder(found)
+            if not patience.left_s:
+                detail = f"it is held by {(found['text'] or '')[:SHOWN_CHARS_MAX]!r}"
+                raise Refused(409, "wrong-revision", detail, f"lease {self.name}", "wait longer")
+            found = await self._cell.watch(found["revision"], patience)
+
+    def _check_holder(self, found: Any) -> None:
+        """Raises where it is of no use to wait for what the cell holds."""
+        if found["left_ms"] is None:
+            raise self._cell.explain_other_use(found, "lease")
 
 
 @asynccontextmanager
 async def hold(lease: Lease, wait: float | None) -> AsyncGenerator[Lease, None]:
+    """Take a lease, and `keep` it."""
+    await lease.take(wait)
+    async with keep(lease):
+        yield lease
+
+
+@contextmanager
+def hold_blocking(lease: Lease, wait: float | None) -> Iterator[Lease]:
+    finish(lease.take(wait))
+    with keep_blocking(lease):
+        yield lease
+
+
+@asynccontextmanager
+async def keep(lease: Lease) -> AsyncGenerator[None, None]:
     """The block runs while the lease is held; it is cancelled, with LeaseLost, before another can
     hold it."""
     import anyio
 
-    await lease.take(wait)
     try:
         async with anyio.create_task_group() as group:
-            group.start_soon(_keep, lease)
-            yield lease
+            group.start_soon(_renew, lease)
+            yield
             group.cancel_scope.cancel()
+        await lease.conclude()
     except BaseExceptionGroup as errors:
         if len(errors.exceptions) > 1:
             raise
@@ -110,32 +150,35 @@ async def hold(lease: Lease, wait: float | None) -> AsyncGenerator[Lease, None]:
                 await lease.release()
 
 
-async def _keep(lease: Lease) -> None:
+async def _renew(lease: Lease) -> None:
     import anyio
 
     while True:
         await anyio.sleep(lease.pause_s)
-        with anyio.move_on_after(lease.left_s):
+        with anyio.move_on_after(lease.left_s), suppress(NotRunning, NoAnswer):
             await lease.renew()
         if not lease.is_held:
             raise LeaseLost(lease.name, "it could not be renewed in time")
 
 
 @contextmanager
-def hold_blocking(lease: Lease, wait: float | None) -> Iterator[Lease]:
+def keep_blocking(lease: Lease) -> Iterator[None]:
     """The same without an event loop. Nothing can interrupt the block: it looks at `is_held`."""
-    finish(lease.take(wait))
     ended = threading.Event()
 
-    def keep() -> None:
+    def renew() -> None:
         while not ended.wait(lease.pause_s) and lease.is_held:
-            with suppress(Error):  # while it is held it is tried again
-                finish(lease.renew())
+            try:
+                with suppress(Error):  # while it is held it is tried again
+                    finish(lease.renew())
+            except RuntimeError:
+                if not ended.is_set():  # else the connection was closed under a last request
+                    raise
 
-    keeper = threading.Thread(target=keep, daemon=True)
-    keeper.start()
+    threading.Thread(target=renew, daemon=True).start()
     try:
-        yield lease
+        yield
+        finish(lease.conclude())
     finally:
         ended.set()
         if lease.is_held:

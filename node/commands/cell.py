@@ -50,9 +50,11 @@ WriterArgument = Annotated[
 def split_name(text: str) -> tuple[str | None, str]:
     """The owner, where one is named, and the cell's name. A usage error for what is none."""
     first, slash, rest = text.partition("/")
-    owner, name = (
-        (read_peer(first), rest) if slash and first.startswith("12D3Koo") else (None, text)
-    )
+    is_foreign = slash and first.startswith("12D3Koo")
+    try:
+        owner, name = (read_peer(first), rest) if is_foreign else (None, text)
+    except ValueError as error:
+        raise typer.BadParameter(str(error), param_hint="NAME") from None
     if not re.fullmatch("[A-Za-z0-9][A-Za-z0-9._/-]{0,63}", name):
         raise typer.BadParameter(
             f"{name!r} is no name of a cell: 1 to 64 of A-Z a-z 0-9 . _ - /, and first one of the "

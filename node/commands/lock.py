@@ -5,17 +5,20 @@ import os
 import shutil
 import signal
 import subprocess
+import time
 from collections.abc import Iterator
+from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from node.commands.cell import split_name
+from node.commands.cell import CellArgument, split_name
 from node.commands.common import MAIN, CommitteeOption, HomeOption, open_home, parse_duration
 from node.problem import Problem
 
 if TYPE_CHECKING:
     from econode.lease import Lease
+    from econode.node import Node
 
 ENDING = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 LEAST_MS = 2_000
@@ -23,10 +26,6 @@ LOOK_S = 0.2
 LOST = 75
 """The exit code of a command that was ended since its lease was: as for `try again later`."""
 
-NameArgument = Annotated[
-    str,
-    typer.Argument(metavar="NAME", help="Of this node, or PEERID/NAME of another.", parser=str),
-]
 CommandArgument = Annotated[
     list[str], typer.Argument(metavar="COMMAND", help="With its arguments, behind --.")
 ]
@@ -39,7 +38,7 @@ WaitOption = Annotated[
 
 
 def lock(
-    name: NameArgument,
+    name: CellArgument,
     command: CommandArgument,
     lasts: LastsOption = "30s",
     wait: WaitOption = None,
@@ -58,29 +57,61 @@ def lock(
       econode lock backup -- tar czf /mnt/backup.tgz /home
       econode lock 12D3KooW…/deploy --wait 10m -- make deploy
     """
-    import econode
+    check_command(command)
+    (owner, path), seconds, wait_s = split_name(name), read_lasts(lasts), read_wait(wait)
+    with (
+        connect(home, committee) as node,
+        node.lock(path, owner=owner, seconds=seconds, wait=wait_s) as lease,
+    ):
+        raise typer.Exit(run_under(lease, command))
 
+
+def check_command(command: list[str]) -> None:
     if shutil.which(command[0]) is None:
         raise Problem("no-such-command", f"there is no command {command[0]!r}", remedy="see $PATH")
-    owner, path = split_name(name)
-    seconds = parse_duration(lasts, least_ms=LEAST_MS) / 1000
-    wait_s = None if wait is None else parse_duration(wait, least_ms=0) / 1000
-    with econode.connect(open_home(home).path, committee=committee) as node:
-        try:
-            with node.lock(path, owner=owner, seconds=seconds, wait=wait_s) as lease:
-                code = _run(command, lease)
-        except econode.Refused as refused:
-            raise Problem(refused.type, refused.detail, remedy=refused.remedy) from None
-    raise typer.Exit(code)
 
 
-def _run(command: list[str], lease: "Lease") -> int:
-    """The command's exit code; LOST if it was ended because the lease was."""
+def read_lasts(text: str) -> float:
+    return parse_duration(text, least_ms=LEAST_MS) / 1000
+
+
+def read_wait(text: str | None) -> float | None:
+    return None if text is None else parse_duration(text, least_ms=0) / 1000
+
+
+@contextlib.contextmanager
+def connect(home: Path | None, committee: str) -> Iterator["Node"]:
+    """The node, as programs see it. What goes wrong is a Problem, or the exit code LOST."""
+    import econode
+
+    try:
+        with econode.connect(open_home(home).path, committee=committee) as node:
+            yield node
+    except econode.LeaseLost as lost:
+        typer.echo(f"error: {lost}", err=True)
+        raise typer.Exit(LOST) from None
+    except econode.NoAnswer as error:
+        remedy = "it may have been done: look with `econode cell list`"
+        raise Problem(error.type, error.detail, remedy=remedy) from None
+    except econode.Error as error:
+        raise Problem(error.type, error.detail, where=error.where, remedy=error.remedy) from None
+
+
+def run_under(lease: "Lease", command: list[str]) -> int:
+    """The command's exit code. Raises LeaseLost if it was ended because the lease was."""
+    from econode import LeaseLost
+    from node.machine.guard import UNTIL
     from node.machine.installation import make_command
 
+    def tell_guard() -> None:
+        with contextlib.suppress(BrokenPipeError, BlockingIOError):  # it has ended, or is stopped
+            os.write(writing, UNTIL.pack(time.monotonic() + lease.left_s))
+
     reading, writing = os.pipe()
+    os.set_blocking(writing, False)
     told = os.environ | {"ECONODE_FENCE": str(lease.fence), "ECONODE_LOCK": lease.name}
     with open(writing, "wb"):  # closes however this process ends
+        tell_guard()
         process = subprocess.Popen(
             [*make_command("node.machine.guard"), str(reading), *command],
             env=told,
@@ -89,15 +120,15 @@ def _run(command: list[str], lease: "Lease") -> int:
         )
         os.close(reading)
         with _pass_on(process):
-            while lease.is_held:
+            while lease.is_held and process.returncode is None:
+                tell_guard()
                 with contextlib.suppress(subprocess.TimeoutExpired):
-                    code = process.wait(LOOK_S)
-                    _end(process)  # what it left running
-                    return code
-            _end(process)
-            process.wait()
-    typer.echo(f"error: the lock {lease.name} was lost: the command was ended", err=True)
-    return LOST
+                    process.wait(LOOK_S)
+            _end(process)  # or what it left running
+            code = process.wait()
+    if code == -signal.SIGKILL:  # of the guard: for the command it says 128 and the signal
+        raise LeaseLost(lease.name, "the lock was lost: the command was ended")
+    return code if code >= 0 else 128 - code
 
 
 @contextlib.contextmanager

@@ -52,7 +52,7 @@ class FakeCells:
             del self._cells[found.owner, name]
             return self._tell(found)
         self._revision += 1
-        made = self._make(found.owner, name, value, self._revision)
+        made = self._make(found.owner, name, value, self._revision, lasts_ms)
         self._cells[found.owner, name] = made
         return self._tell(made)
 
@@ -64,7 +64,9 @@ class FakeCells:
         fact = facts.WriterNamed(account=account, writer=parse_peer_id(writer), may_write=may_write)
         return Executed(operation="00" * 32, position=22, fact=describe_fact(fact))
 
-    def _make(self, owner: str, name: str, value: bytes | None, revision: int) -> service.Cell:
+    def _make(
+        self, owner: str, name: str, value: bytes | None, revision: int, lasts_ms: int = 0
+    ) -> service.Cell:
         is_there = value is not None
         return service.Cell(
             owner=owner,
@@ -73,7 +75,7 @@ class FakeCells:
             base64=base64.b64encode(value).decode() if value is not None else None,
             text=value.decode(errors="replace") if value is not None else None,
             holder=self._peer_id if is_there else None,
-            left_ms=None,
+            left_ms=lasts_ms or None,
         )
 
     def _tell(self, cell: service.Cell) -> service.CellWritten:

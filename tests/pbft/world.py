@@ -187,8 +187,7 @@ class Node:
 
     def start(self) -> None:
         world = self.world
-        self.application = NonceApplication(world.committee)
-        self.application.padding = world.padding
+        self.application = world.make_application()
         rows = [*self.rows.values(), *self.states.load(self.application)]
         trail = Trail(CHECKPOINT_BATCHES, self.ledger[-1].seq if self.ledger else 0)
         for done in self.ledger:
@@ -311,6 +310,11 @@ class World:
         self.nodes = [Node(self, key) for key in self.keys]
         self.client = PrivateKey(hashlib.sha256(b"client").digest())
         self.nonce = 0
+
+    def make_application(self) -> NonceApplication:
+        application = NonceApplication(self.committee)
+        application.padding = self.padding
+        return application
 
     def note(self, node: Node, step: Step) -> None:
         """Called with every step before it is driven."""
