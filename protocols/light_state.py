@@ -62,6 +62,11 @@ def encode_state(bundle: StateBundle) -> bytes:
     return cbor.encode([FORMAT, VERSION, hashlib.sha256(payload).digest(), payload])
 
 
+def is_state(data: bytes) -> bool:
+    """Whether a proof says that it is one of a state, and not of facts."""
+    return data.startswith(cbor.encode(FORMAT), 1)
+
+
 def decode_state(data: bytes) -> StateBundle:
     """Raises InvalidBytes for anything but a whole bundle. Nothing is proven by that."""
     match cbor.decode(data, size_max=BUNDLE_BYTES_MAX):

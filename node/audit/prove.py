@@ -9,8 +9,9 @@ from crdt.auctions import get_subject
 from crdt.facts import decode_fact, find_epoch_began
 from identity.certificate import Certificate
 from identity.errors import EconodeError
+from node.audit.proven import is_about_cell, split_cell
 from node.ledger.epoch_ends import list_ends
-from node.ledger.file import damaged, not_held, open_readonly
+from node.ledger.file import damaged, find_begin, not_held, open_readonly
 from node.ledger.rows import compute_id_range
 from node.problem import Problem
 from protocols.light import (
@@ -57,6 +58,8 @@ def prove_about(path: Path, network: bytes, committee: bytes, about: str, id_: s
             match about:
                 case "account" | "reputation":
                     return encode_state(reader.prove_state(network))
+                case "cell":
+                    return reader.prove_cell(network, *split_cell(id_))
                 case "members":
                     return encode_bundle(reader.prove_members(network))
                 case "evidence":
@@ -113,6 +116,26 @@ class ProofReader:
             if getattr(decode_fact(data), "offence", None) == offence:
                 return self.prove_item(network, position, item)
         raise self._not_held("punishment of offence", offence.hex())
+
+    def prove_cell(self, network: bytes, owner: bytes, name: str) -> bytes:
+        """The bytes that prove the last change of a cell; or the state, if the log that is held
+        begins behind that. Problem: not-found."""
+        begin = find_begin(self._connection, self._committee)
+        last = (0, 0)
+        for kind in ("cell_written", "cell_ended"):
+            rows = self._connection.execute(
+                "SELECT position, item, data FROM records INDEXED BY records_by_kind "
+                "WHERE committee = ? AND kind = ? AND position >= ? "
+                "AND instr(data, ?) AND instr(data, ?) ORDER BY position DESC, item DESC",
+                (self._committee, kind, last[0] or (begin or 0) + 1, owner, name.encode()),
+            )
+            places = (row[:2] for row in rows if is_about_cell(decode_fact(row[2]), owner, name))
+            last = max(last, next(places, last))
+        if last[0]:
+            return encode_bundle(self.prove_item(network, *last))
+        if begin is None:
+            raise self._not_held("cell", name, "`econode cell list` shows this node's")
+        return encode_state(self.prove_state(network))
 
     def prove_members(self, network: bytes) -> Bundle:
         """The proof of the newest certified entry, without its facts: who the members are."""

@@ -14,7 +14,7 @@ from typing import Annotated, Literal
 import msgspec
 
 from crdt.auctions import get_subject
-from crdt.facts import AnyFact, MarketHalted, Slashed, TaskEnded
+from crdt.facts import AnyFact, CellEnded, CellWritten, Fact, MarketHalted, Slashed, TaskEnded
 from identity.errors import EconodeError, InvalidBytes, InvalidSchema
 from identity.keys import compute_peer_id, parse_peer_id
 from node.answers.answer import Answer, FactDocument
@@ -24,10 +24,19 @@ from node.text.files import explain_json, parse_json
 from protocols.economy.chain import Chain
 from protocols.genesis import Genesis
 from protocols.light import Anchor, decode_bundle, verify_bundle
-from protocols.light_state import decode_state, verify_state
+from protocols.light_state import decode_state, is_state, verify_state
 
 About = Literal[
-    "task", "result", "auction", "variable", "halt", "evidence", "members", "account", "reputation"
+    "task",
+    "result",
+    "auction",
+    "variable",
+    "halt",
+    "evidence",
+    "members",
+    "account",
+    "reputation",
+    "cell",
 ]
 STATES: tuple[About, ...] = ("account", "reputation")
 """What a whole state proves; the others are proven by facts."""
@@ -74,8 +83,8 @@ class Trust:
 
 def make_document(about: About, id_: str, proof: bytes, trust: Trust, now_ms: int) -> Proven:
     """What `proof` says about `id_`. Raises StaleAnchor, or InvalidBytes when that is nothing."""
-    if about in STATES:
-        return _prove_account(about, id_, proof, trust, now_ms)
+    if about in STATES or (about == "cell" and is_state(proof)):
+        return _prove_state(about, id_, proof, trust, now_ms)
     proven = verify_bundle(decode_bundle(proof), trust.anchor, now_ms)
     _check_about(about, id_, proven.facts)
     return Proven(
@@ -116,12 +125,10 @@ def _sort(data: bytes) -> str:
         raise InvalidSchema(f"not an answer with a proof: {error}") from None
 
 
-def _prove_account(about: About, id_: str, proof: bytes, trust: Trust, now_ms: int) -> Proven:
+def _prove_state(about: About, id_: str, proof: bytes, trust: Trust, now_ms: int) -> Proven:
     bundle = decode_state(proof)
     proven = verify_state(bundle, trust.anchor, now_ms)
     chain = _load(trust.genesis, bundle.state, proven.position, proven.head)
-    key, state = parse_peer_id(id_), chain.state
-    view = state.stake
     return Proven(
         about=about,
         id=id_,
@@ -131,17 +138,49 @@ def _prove_account(about: About, id_: str, proof: bytes, trust: Trust, now_ms: i
         certified_position=proven.position,
         signers=proven.signers,
         members=tuple(map(compute_peer_id, proven.committee.members)),
-        facts=(),
-        account=ProvenAccount(
-            free=view.get(key, "free"),
-            bonded=view.get(key, "bonded"),
-            locked=view.get(key, "locked"),
-            escrow=view.get(key, "escrow"),
-            score_ppm=state.reputation.score_ppm(key),
-            banned=state.is_banned(key),
-        ),
+        facts=_describe_cell(chain, id_) if about == "cell" else (),
+        account=None if about == "cell" else _describe_account(chain, id_),
         proof=base64.b64encode(proof).decode(),
     )
+
+
+def _describe_account(chain: Chain, id_: str) -> ProvenAccount:
+    key, state = parse_peer_id(id_), chain.state
+    view = state.stake
+    return ProvenAccount(
+        free=view.get(key, "free"),
+        bonded=view.get(key, "bonded"),
+        locked=view.get(key, "locked"),
+        escrow=view.get(key, "escrow"),
+        score_ppm=state.reputation.score_ppm(key),
+        banned=state.is_banned(key),
+    )
+
+
+def _describe_cell(chain: Chain, id_: str) -> tuple[FactDocument, ...]:
+    """The fact that wrote what the state holds, without its moves; none where it holds nothing."""
+    cell = chain.state.books.cells.get(*split_cell(id_), chain.state.time_ms)
+    if cell is None:
+        return ()
+    written = CellWritten(
+        account=cell.holder,
+        owner=cell.owner,
+        name=cell.name,
+        value=cell.value,
+        revision=cell.revision,
+        ends_ms=cell.ends_ms,
+    )
+    return (describe_fact(written),)
+
+
+def split_cell(id_: str) -> tuple[bytes, str]:
+    """Owner and name of PEERID/NAME."""
+    owner, _, name = id_.partition("/")
+    return parse_peer_id(owner), name
+
+
+def is_about_cell(fact: Fact, owner: bytes, name: str) -> bool:
+    return isinstance(fact, CellWritten | CellEnded) and (fact.owner, fact.name) == (owner, name)
 
 
 def _load(genesis: Genesis, state: bytes, position: int, head: bytes) -> Chain:
@@ -159,6 +198,8 @@ def _check_about(about: About, id_: str, facts: Sequence[AnyFact]) -> None:
     """Raise InvalidSchema unless these facts, and nothing else, are about what was asked."""
     if about == "members":
         is_right = not facts and id_ == ""
+    elif about == "cell":
+        is_right = len(facts) == 1 and is_about_cell(facts[0], *split_cell(id_))
     elif about == "evidence":
         is_right = len(facts) == 1 and all(
             isinstance(fact, Slashed) and fact.offence.hex() == id_ for fact in facts

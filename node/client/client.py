@@ -355,8 +355,11 @@ class NodeClient(HttpClient):
         """What is certified of something, with its proof: the bytes of a
         `node.audit.proven.Proven`."""
         from econode.async_node import SUBJECTS
+        from econode.cell import split_owner
 
         path, parameter = SUBJECTS[about]
+        if about == "cell":
+            return self.ask_bytes(path, proof=True, **split_owner(name))
         if parameter is not None:
             return self.ask_bytes(path, proof=True, **{parameter: name})
         return self.ask_bytes(path.format(quote(name)) if "{}" in path else path, proof=True)

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
 
+from node.commands.cell import split_name
 from node.commands.common import (
     HomeOption,
     JsonOption,
@@ -23,7 +24,16 @@ if TYPE_CHECKING:
     from protocols.graphs.receipt import Checked, Receipt
 
 Asked = Literal[
-    "task", "result", "auction", "variable", "halt", "evidence", "members", "account", "reputation"
+    "task",
+    "result",
+    "auction",
+    "variable",
+    "halt",
+    "evidence",
+    "members",
+    "account",
+    "reputation",
+    "cell",
 ]
 DETAIL_CHARS_MAX = 160
 
@@ -37,9 +47,8 @@ def get(
         str,
         typer.Argument(
             metavar="[ID]",
-            help="First digits of an id, a variable's or a capability's name, a PeerId. For "
-            "members: nothing.",
-            parser=read_subject,
+            help="First digits of an id, the name of a variable, capability or cell, a PeerId. "
+            "For members: nothing.",
         ),
     ] = "",
     out: Annotated[Path, typer.Option("--out", metavar="FILE", help="Where to write it.")] = Path(
@@ -60,6 +69,7 @@ def get(
     """
     from node.text.outputs import write_output
 
+    name = _read_name(about, name)
     if (about == "members") == bool(name):
         raise typer.BadParameter("give an ID, except for members")
     with open_client(home) as client:
@@ -68,6 +78,15 @@ def get(
     found = {"file": str(out), "bytes": len(data)}
     show(found, json, lambda: render_pairs(list(found.items())))
     hint_check("proof verify", out, home, json)
+
+
+def _read_name(about: Asked, text: str) -> str:
+    if about == "cell":  # its capitals count
+        return "/".join(filter(None, split_name(text)))
+    try:
+        return read_subject(text)
+    except ValueError as error:
+        raise typer.BadParameter(str(error), param_hint="ID") from None
 
 
 @app.command("verify")
@@ -136,6 +155,14 @@ def _render_receipt(receipt: "Receipt", checked: "Checked") -> list[str]:
     return [*render_pairs(pairs), *render_table(("step", "task", "input", "output", "paid"), rows)]
 
 
+def _describe_cell(proven: "Proven") -> list[tuple[str, object]]:
+    if not proven.facts or proven.facts[0]["kind"] == "cell_ended":
+        return [("cell", "there is none")]
+    (fact,) = proven.facts
+    value = bytes.fromhex(fact["value"]).decode(errors="backslashreplace")
+    return [("value", value), ("revision", fact["revision"]), ("written by", fact["account"])]
+
+
 def _render(proven: "Proven") -> list[str]:
     signed = f"{proven.signers} of {len(proven.members)} members of epoch {proven.epoch}"
     pairs: list[tuple[str, object]] = [("proof", "sound"), ("about", proven.about)]
@@ -145,6 +172,8 @@ def _render(proven: "Proven") -> list[str]:
     if proven.account is not None:
         account = proven.account
         pairs += [(name, getattr(account, name)) for name in account.__struct_fields__]
+    if proven.about == "cell":
+        return render_pairs([*pairs, *_describe_cell(proven)])
     lines = render_pairs(pairs)
     for fact in proven.facts:
         fields = [f"{key}={value}" for key, value in fact.items() if key not in ("kind", "moves")]

@@ -118,10 +118,14 @@ def not_held(
 ) -> Problem:
     """That it is not there, and who may have it where this ledger lacks a part of the log. `known`
     says in words what shows the things that are here."""
-    row = connection.execute(
+    return explain_absence(find_begin(connection, committee), kind, name, known)
+
+
+def find_begin(connection: sqlite3.Connection, committee: bytes) -> int | None:
+    """The position behind which this ledger holds all of the log; None: from the genesis on."""
+    return connection.execute(
         "SELECT max(position) FROM snapshots WHERE committee = ? AND kind = 'begin'", (committee,)
-    ).fetchone()
-    return explain_absence(row[0], kind, name, known)
+    ).fetchone()[0]
 
 
 def explain_absence(begin: int | None, kind: str, name: str, known: str = "") -> Problem:

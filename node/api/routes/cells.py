@@ -17,6 +17,7 @@ from node.api.checks import (
     Cursor,
     Limit,
     PeerId,
+    Proof,
     check_digits,
     check_peer,
     invalid,
@@ -70,12 +71,17 @@ class CellRoutes:
         owner: PeerId | None = None,
         changed_from: _Revision = None,
         seconds: Annotated[int, Query(ge=0, le=WAIT_S_MAX), BeforeValidator(check_digits)] = 20,
+        proof: Proof = False,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
         """What a cell holds. With `changed_from` once its revision is another, or after so many
-        `seconds`."""
-        cells = self._node.at(committee).cells
-        return answer(await cells.get(_check(owner), name, changed_from, seconds))
+        `seconds`. With `proof`: its last change."""
+        at = self._node.at(committee)
+        found = await at.cells.get(_check(owner), name, changed_from, seconds)
+        if proof:
+            id_ = f"{found.owner}/{name}"
+            return answer(await self._node.proofs.prove(at.get_id(), "cell", id_))
+        return answer(found)
 
     async def _write(
         self,
