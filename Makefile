@@ -1,10 +1,12 @@
 # Everything a person or CI does with Econode; `make` lists it. Needs Python 3.11 to 3.13 with venv.
 .SUFFIXES:
 .NOTPARALLEL:
-.PHONY: help setup setup-dev setup-market setup-mcp setup-a2a setup-otel setup-scripts guest test test-full lint types api-test browser-test check devnet soak chaos bench sim-nightly market-nightly fuzz fuzz-nightly lock debian-test image-test install-test clean alerts-check deploy-check
+.PHONY: help setup setup-dev setup-market setup-mcp setup-a2a setup-otel setup-scripts example examples-test guest test test-full lint types api-test browser-test check devnet soak chaos bench sim-nightly market-nightly fuzz fuzz-nightly lock debian-test image-test install-test clean alerts-check deploy-check
 
 BIN = .venv/bin
 ARGS =
+NAME =
+NODES = $(if $(filter ensemble federated,$(NAME)),8,4)
 ON_TWO = -n 2 --dist loadfile
 
 # What was made by a Python that has gone, or in another folder, is made anew.
@@ -68,6 +70,10 @@ setup-scripts: .venv/project.stamp .venv/scripts.stamp ## The same as setup, wit
 	@$(BIN)/python -m node.scripts.prepare
 	@touch $@
 
+.venv/examples.stamp: .venv/scripts.stamp requirements/requirements-examples.lock
+	@sh requirements/install.sh examples
+	@touch $@
+
 .venv/browser.stamp: .venv/dev.stamp requirements/requirements-browser.lock
 	@sh requirements/install.sh browser
 	@touch $@
@@ -103,6 +109,14 @@ check: test lint types ## Tests, style and types
 
 devnet: setup ## Run the main job on a local network; ARGS="--nodes 7 --exit"
 	@$(BIN)/econode devnet $(ARGS)
+
+example: export PROGRAM = python docs/examples/$(NAME).py $(ARGS)
+example: .venv/examples.stamp ## Run a program of docs/examples on a network of its own; NAME=ensemble
+	@test -f "docs/examples/$(NAME).py" || { echo "give a NAME from the examples in README.md" >&2; exit 2; }
+	@$(BIN)/econode devnet --nodes $(NODES) --run "$$PROGRAM"
+
+examples-test: setup-dev .venv/examples.stamp ## Test the README's examples, with scikit-learn and Optuna
+	@$(BIN)/python -m pytest tests/system/test_examples.py $(ARGS)
 
 soak: setup ## Let real nodes live through an hour of everything; ARGS="--minutes 120"
 	@$(BIN)/econode soak $(ARGS)

@@ -8,6 +8,7 @@ import tempfile
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Literal, cast
 
@@ -106,6 +107,14 @@ LiveOption = Annotated[
         "--live", help="Repeat the job, and let go wrong what you type, like: kill 3. Ctrl-D ends."
     ),
 ]
+RunOption = Annotated[
+    str | None,
+    typer.Option(
+        metavar="COMMAND",
+        help="Run this in place of the job, and end with its exit code. ECONODE_HOME is the first "
+        "node's home; DEVNET_HOMES lists the others, with colons between.",
+    ),
+]
 KeepOption = Annotated[bool, typer.Option("--keep", help="Keep the folder with the nodes' homes.")]
 
 
@@ -124,6 +133,7 @@ def devnet(
     plan_file: ManifestOption = None,
     storm: StormOption = None,
     live: LiveOption = False,
+    run: RunOption = None,
 ) -> None:
     """Run a local network with a real job.
 
@@ -141,8 +151,7 @@ def devnet(
       econode devnet --storm 7
       econode devnet --live
     """
-    from devnet import manifest, workload
-    from devnet.processes import Interrupted, raise_on_signals
+    from devnet import manifest, own_job, workload
 
     roles: list[Byzantine] = ["liar" for _ in range(byzantine)]
     roles += cast("list[Byzantine]", role or [])
@@ -152,24 +161,41 @@ def devnet(
     _check_size(nodes, len(roles) if byzantine >= 0 else byzantine)
     if live and chaos is None:
         chaos = _make_calm(nodes, roles, seed)
+    if run is not None and (chaos or job or json or restart != "none"):
+        raise typer.BadParameter("--run takes the place of the job, and of its options")
+    command = None if run is None else own_job.read_command(run)
     files = workload.choose_files(job, seed)[: chaos.tasks if chaos else None]
     interactive = sys.stdout.isatty() and sys.stderr.isatty() and not json
     holds = interactive and not leave and chaos is None
     wish = _Wish(files, restart, interactive, holds, json, keep or bool(home), chaos, live)
+    open_plan = partial(manifest.open_folder, nodes=nodes, byzantine=roles, seed=seed)
+    raise typer.Exit(_run_in_folder(home, open_plan, wish, command))
+
+
+def _run_in_folder(
+    home: Path | None, open_plan: "partial[Manifest]", wish: "_Wish", command: list[str] | None
+) -> int:
+    """The exit code of the job, or of the user's `command`."""
+    from devnet import own_job
+    from devnet.processes import Interrupted, raise_on_signals
+
     with contextlib.ExitStack() as stack:
-        folder, done = _open_folder(stack, home, keep)
+        folder, done = _open_folder(stack, home, wish.keeps)
         stack.enter_context(raise_on_signals())
         try:
-            plan = manifest.open_folder(folder, nodes, roles, seed, wired=chaos is not None)
-            with _make_small_disks(folder, plan, chaos):
-                summary = _run(folder, plan, wish)
+            plan = open_plan(folder, wired=wish.chaos is not None)
+            with _make_small_disks(folder, plan, wish.chaos):
+                if command is not None:
+                    code = own_job.run(folder, plan, command)
+                else:
+                    code = 0 if _run(folder, plan, wish).ok else 1
         except Interrupted as interrupted:
-            hint(f"ended by {interrupted}; all nodes were stopped", json)
+            hint(f"ended by {interrupted}; all nodes were stopped", wish.json)
             done.append(True)
             raise typer.Exit(INTERRUPTED) from None
-        if summary.ok:
+        if code == 0:
             done.append(True)
-    raise typer.Exit(0 if summary.ok else 1)
+    return code
 
 
 def _find_chaos(plan_file: Path | None, storm: int | None) -> "Plan | None":

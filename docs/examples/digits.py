@@ -1,7 +1,6 @@
 """Seven agents that have learnt little read handwritten digits, and vote on them.
 
-    pip install --require-hashes -r requirements/requirements-digits.lock
-    python docs/examples/digits.py
+    make example NAME=digits
 
 tells how often they are right alone and together, when none, two or three of them agree on one lie.
 

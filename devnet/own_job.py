@@ -1,0 +1,65 @@
+"""Runs a user's command on a devnet, in place of the main job."""
+
+import contextlib
+import os
+import shlex
+import shutil
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import typer
+
+from devnet.manifest import Manifest, get_home
+from devnet.orchestrator import Devnet
+from devnet.reporter import PlainReporter
+from node.machine.installation import make_command
+
+END_S_MAX = 5.0
+
+
+def read_command(text: str) -> list[str]:
+    """Its words, the first one as a path. A usage error for what cannot be run."""
+    try:
+        program, *arguments = shlex.split(text) or [""]
+    except ValueError as error:
+        raise typer.BadParameter(f"{text!r}: {error}", param_hint="--run") from None
+    found = shutil.which(program, path=_make_path())
+    if found is None:
+        detail = f'there is no command {program!r}: give one such as "python job.py"'
+        raise typer.BadParameter(detail, param_hint="--run")
+    return [found, *arguments]
+
+
+def run(folder: Path, plan: Manifest, command: list[str]) -> int:
+    """The command's exit code."""
+    first, *others = (str(get_home(folder, node).path) for node in plan.nodes)
+    told = {"ECONODE_HOME": first, "DEVNET_HOMES": os.pathsep.join(others), "PATH": _make_path()}
+    network = Devnet(folder, plan, PlainReporter(sys.stderr))
+    try:
+        network.start()
+        network.leave_alone()
+        bound = [*make_command("devnet.launcher"), str(os.getpid()), *command]
+        process = subprocess.Popen(bound, env=os.environ | told, start_new_session=True)
+        try:
+            code = process.wait()
+        finally:
+            _end(process)
+    finally:
+        for fault in network.stop():
+            typer.echo(fault, err=True)
+    return code if code >= 0 else 128 - code
+
+
+def _end(process: "subprocess.Popen[bytes]") -> None:
+    """With all that it has started."""
+    for number in (signal.SIGTERM, signal.SIGKILL):
+        with contextlib.suppress(ProcessLookupError, subprocess.TimeoutExpired):
+            os.killpg(process.pid, number)
+            process.wait(END_S_MAX)
+
+
+def _make_path() -> str:
+    """`python` and `econode` are those of this installation."""
+    return os.pathsep.join([str(Path(sys.executable).parent), *os.get_exec_path()])

@@ -1,0 +1,81 @@
+"""The README's examples, each by the command that its table gives. `make examples-test` installs
+what they need."""
+
+import re
+import shlex
+import subprocess
+from importlib.util import find_spec
+
+import pytest
+
+from tests.system.network import ROOT, make_environment
+
+pytestmark = [
+    pytest.mark.full,
+    pytest.mark.timeout(900),
+    pytest.mark.skipif(find_spec("optuna") is None, reason="run `make examples-test`"),
+]
+
+
+def make(name, *arguments):
+    command = ["make", "-s", "example", f"NAME={name}", f"ARGS={shlex.join(map(str, arguments))}"]
+    return subprocess.run(command, cwd=ROOT, env=make_environment(), capture_output=True, text=True)
+
+
+def run(name, *arguments):
+    done = make(name, *arguments)
+    assert done.returncode == 0, done.stderr
+    assert "Traceback" not in done.stderr, done.stderr
+    return done.stdout
+
+
+def read_shares(text):
+    return [float(share) for share in re.findall(r"([\d.]+)%", text)]
+
+
+def test_each_one_in_the_table_has_a_test():
+    names = re.findall(r"`make example NAME=(\w+)`", (ROOT / "README.md").read_text())
+    assert names
+    assert {f"test_{name}" for name in names} <= set(globals())
+
+
+def test_best_answer():
+    notice, *ranked = run("best_answer").splitlines()
+    assert "scripted stand-in" in notice
+    assert [line.split(":")[0] for line in ranked] == [" 81 thorough", " 19 curt", "  9 vain"]
+
+
+def test_tuning():
+    told = run("tuning")
+    first, *_, last = map(int, re.findall(r"(\d+) mistakes", told))
+    assert "failed" not in told
+    assert last <= min(first, 20)
+
+
+def test_federated():
+    plain, trimmed = read_shares(run("federated"))
+    assert plain < 50 < 80 < trimmed
+
+
+def test_map_reduce(tmp_path):
+    folder = tmp_path / "my texts"
+    (folder / "more").mkdir(parents=True)
+    (folder / "a.txt").write_text("Tea, tea and café\r\n", encoding="utf-16")
+    (folder / "more" / "b.txt").write_text("café tea", encoding="utf-8-sig")
+    (folder / "empty.txt").touch()
+    (folder / "image.png").write_bytes(b"\x89PNG\xff\xfe\x00")
+    assert run("map_reduce", folder).splitlines() == ["3 tea", "2 café", "1 and"]
+
+
+def test_shared_counter():
+    assert run("shared_counter").startswith("visit 1\nonly I write the report now")
+
+
+def test_digits():
+    none, two, three = map(read_shares, run("digits").splitlines()[2:])
+    assert all(by_skill > alone for alone, _, by_skill in (none, two, three))
+
+
+def test_ensemble():
+    alone, voted, stacked = read_shares(run("ensemble"))
+    assert 70 < alone < voted < stacked
