@@ -5,11 +5,16 @@ from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, aclosing
 from typing import Any, Literal, Unpack
 
-from econode import graphs, work
+from econode import counter, election, graphs, work
+from econode.barrier import Barrier
 from econode.caller import Caller
+from econode.cell import PATH as CELL
+from econode.cell import Cell, split_owner
+from econode.counter import Count
+from econode.election import Leader
 from econode.graphs import GraphResult, Job
 from econode.lease import LEASE_S, Lease, hold
-from econode.lease import PATH as CELL
+from econode.once import Once, do_once
 from econode.script import CAPABILITY, ScriptResult, pack, unpack
 from econode.tracing import trace_call, trace_each
 from econode.work import BUDGET, FINAL_STATES, SECONDS, Accept, Done, Input, Result, Terms
@@ -20,7 +25,16 @@ AHEAD = 128
 LOOK_S = 0.5
 Topic = Literal["entries", "tasks", "auctions", "peers", "views"]
 Subject = Literal[
-    "task", "result", "auction", "variable", "halt", "evidence", "members", "account", "reputation"
+    "task",
+    "result",
+    "auction",
+    "variable",
+    "halt",
+    "evidence",
+    "members",
+    "account",
+    "reputation",
+    "cell",
 ]
 SUBJECTS: Mapping[Subject, tuple[str, str | None]] = {
     "task": ("/v1/tasks/{}", None),
@@ -32,6 +46,7 @@ SUBJECTS: Mapping[Subject, tuple[str, str | None]] = {
     "members": ("/v1/members", None),
     "account": ("/v1/stake", "account"),
     "reputation": ("/v1/reputation", "agent"),
+    "cell": (CELL, "name"),
 }
 
 
@@ -249,7 +264,58 @@ class AsyncNode:
     ) -> AbstractAsyncContextManager[Lease]:
         """A block that one program at a time runs, of all that name the same: `async with`. The
         others wait, `wait` seconds at most. If its holder dies they go on after `seconds`."""
-        return hold(Lease(self._caller, name, owner, seconds), wait)
+        return hold(Lease(Cell(self._caller, name, owner), seconds), wait)
+
+    def elect(
+        self,
+        name: str,
+        value: str | None = None,
+        *,
+        owner: str | None = None,
+        seconds: float = LEASE_S,
+        wait: float | None = None,
+    ) -> AbstractAsyncContextManager[Lease]:
+        """A `lock` whose holder leads: `leader` tells others its `value`, an address say."""
+        return hold(Lease(Cell(self._caller, name, owner), seconds, value), wait)
+
+    async def leader(self, name: str, owner: str | None = None) -> Leader | None:
+        """Who leads, as far as this node knows."""
+        return await election.find(Cell(self._caller, name, owner))
+
+    def watch_leader(
+        self, name: str, owner: str | None = None
+    ) -> AsyncGenerator[Leader | None, None]:
+        """The same, and again whenever that changes; without end."""
+        return election.follow(Cell(self._caller, name, owner))
+
+    def once(
+        self,
+        name: str,
+        *,
+        owner: str | None = None,
+        seconds: float = LEASE_S,
+        wait: float | None = None,
+    ) -> AbstractAsyncContextManager[Lease | None]:
+        """A `lock` for a job that is done once a block ends without an error. From then on all
+        blocks get None in place of a lease."""
+        return do_once(Once(Cell(self._caller, name, owner), seconds), wait)
+
+    async def barrier(
+        self,
+        name: str,
+        parties: int,
+        *,
+        owner: str | None = None,
+        party: str | None = None,
+        wait: float | None = None,
+    ) -> int:
+        """Wait until so many `parties` do: the fence that they share. After `wait` seconds it
+        leaves, and raises Error. All with the same name as `party` count as one."""
+        return await Barrier(Cell(self._caller, name, owner), parties, party).cross(wait)
+
+    async def count(self, name: str, by: int = 1, *, owner: str | None = None) -> Count:
+        """Add to the number in a cell, whoever else does so: the new `value`, and its `fence`."""
+        return await counter.add(Cell(self._caller, name, owner), by)
 
     async def open_auction(self, order: Document, *, key: str | None = None) -> Document:
         """Sell or buy: `order` is an AuctionOrder."""
@@ -286,6 +352,8 @@ class AsyncNode:
         """What a quorum has certified about something, with its proof, for `check_proof`."""
         path, parameter = SUBJECTS[about]
         params = {"proof": True, **({parameter: name} if parameter else {})}
+        if about == "cell":
+            params |= split_owner(name)
         return (await self._caller.send("GET", path.format(name), params)).content
 
     async def ask(

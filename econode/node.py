@@ -6,9 +6,14 @@ from contextlib import AbstractContextManager
 from typing import Any, Unpack
 
 from econode.async_node import AHEAD, AsyncNode, Document, Subject, Topic
+from econode.barrier import Barrier
 from econode.caller import Caller
+from econode.cell import Cell
+from econode.counter import Count
+from econode.election import Leader
 from econode.graphs import GraphResult, Job
 from econode.lease import LEASE_S, Lease, hold_blocking
+from econode.once import Once, do_once_blocking
 from econode.script import ScriptResult
 from econode.transport import finish, iterate
 from econode.work import BUDGET, SECONDS, Accept, Done, Input, Result, Terms
@@ -153,7 +158,48 @@ class Node:
         wait: float | None = None,
     ) -> AbstractContextManager[Lease]:
         """With `with`. Nothing can interrupt the block: a long one looks at `is_held`."""
-        return hold_blocking(Lease(self._caller, name, owner, seconds), wait)
+        return hold_blocking(Lease(Cell(self._caller, name, owner), seconds), wait)
+
+    def elect(
+        self,
+        name: str,
+        value: str | None = None,
+        *,
+        owner: str | None = None,
+        seconds: float = LEASE_S,
+        wait: float | None = None,
+    ) -> AbstractContextManager[Lease]:
+        return hold_blocking(Lease(Cell(self._caller, name, owner), seconds, value), wait)
+
+    def leader(self, name: str, owner: str | None = None) -> Leader | None:
+        return finish(self._node.leader(name, owner))
+
+    def watch_leader(self, name: str, owner: str | None = None) -> Iterator[Leader | None]:
+        return iterate(self._node.watch_leader(name, owner))
+
+    def once(
+        self,
+        name: str,
+        *,
+        owner: str | None = None,
+        seconds: float = LEASE_S,
+        wait: float | None = None,
+    ) -> AbstractContextManager[Lease | None]:
+        return do_once_blocking(Once(Cell(self._caller, name, owner), seconds), wait)
+
+    def barrier(
+        self,
+        name: str,
+        parties: int,
+        *,
+        owner: str | None = None,
+        party: str | None = None,
+        wait: float | None = None,
+    ) -> int:
+        return Barrier(Cell(self._caller, name, owner), parties, party).cross_blocking(wait)
+
+    def count(self, name: str, by: int = 1, *, owner: str | None = None) -> Count:
+        return finish(self._node.count(name, by, owner=owner))
 
     def open_auction(self, order: Document, *, key: str | None = None) -> Document:
         return finish(self._node.open_auction(order, key=key))

@@ -30,6 +30,7 @@ from node.commands import (
     member,
     network,
     proof,
+    recipes,
     reputation,
     run,
     serve,
@@ -51,7 +52,7 @@ _TITLES = {
     "Run a node": "init join id start dashboard status peers doctor config token hook completion",
     "Buy and sell": "run task graph serve auction market variable mcp a2a",
     "Credits and members": "stake invite member committee genesis upgrade",
-    "Share with others": "data cell lock",
+    "Share with others": "data cell lock elect once barrier count",
     "Know your peers": "directory reputation",
     "Check and prove": "ledger proof evidence trace anomalies debug",
     "Develop": "devnet bench sim soak vectors",
@@ -163,6 +164,7 @@ app.add_typer(directory.app, name="directory")
 app.add_typer(data.app, name="data")
 app.add_typer(cell.app, name="cell")
 app.command("lock")(lock.lock)
+recipes.register(app)
 app.add_typer(member.app, name="member")
 app.add_typer(token.app, name="token")
 app.add_typer(hook.app, name="hook")
