@@ -32,6 +32,7 @@ from node.commands import (
     member,
     network,
     proof,
+    recipes,
     reputation,
     run,
     serve,
@@ -54,6 +55,7 @@ _TITLES = {
     "Buy and sell": "ask run task graph serve auction market variable mcp a2a",
     "Credits and members": "stake invite member committee genesis upgrade",
     "Share with others": "actor data cell lock",
+    "Share with others": "data cell lock elect once barrier count",
     "Know your peers": "directory reputation",
     "Check and prove": "ledger proof evidence trace anomalies debug",
     "Develop": "devnet bench sim soak vectors",
@@ -167,6 +169,7 @@ app.add_typer(data.app, name="data")
 app.add_typer(actor.app, name="actor")
 app.add_typer(cell.app, name="cell")
 app.command("lock")(lock.lock)
+recipes.register(app)
 app.add_typer(member.app, name="member")
 app.add_typer(token.app, name="token")
 app.add_typer(hook.app, name="hook")
