@@ -5,12 +5,10 @@ from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, aclosing
 from typing import Any, Literal, Unpack
 
-from econode import graphs, work
+from econode import asking, counter, election, graphs, work
 from econode.actor import ActorRef
 from econode.actor_calls import CALL_S, refer
-from econode import asking, graphs, work
 from econode.asking import Explained, Wishes
-from econode import counter, election, graphs, work
 from econode.barrier import Barrier
 from econode.caller import Caller
 from econode.cell import PATH as CELL
@@ -19,11 +17,9 @@ from econode.counter import Count
 from econode.election import Leader
 from econode.graphs import GraphResult, Job
 from econode.lease import LEASE_S, Lease, hold
-from econode.lease import PATH as CELL
+from econode.once import Once, do_once
 from econode.script import ScriptResult, pack, unpack
 from econode.script_terms import choose_terms
-from econode.once import Once, do_once
-from econode.script import CAPABILITY, ScriptResult, pack, unpack
 from econode.tracing import trace_call, trace_each
 from econode.work import BUDGET, FINAL_STATES, SECONDS, Accept, Done, Input, Result, Terms
 

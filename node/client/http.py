@@ -28,10 +28,8 @@ PATIENCE_S = 1.0
 ADDING = frozenset(
     f"/v1/{name}"
     for name in (
-        *("auctions", "bonds", "crossings", "fundings", "graphs", "invitations", "tasks"),
-        *("actors/payments", "transfers", "unbondings"),
         *("ask", "auctions", "bonds", "crossings", "fundings", "graphs", "invitations", "tasks"),
-        *("transfers", "unbondings"),
+        *("actors/payments", "transfers", "unbondings"),
     )
 )
 """What comes on top each time that it is asked for. Other changes may be made twice: the second
