@@ -26,10 +26,12 @@ FOUND_BY = {
     "mail_wakes_nobody": 0,
 }
 """From `econode sim actors --defects`."""
+KEPT = (14_667,)
+"""A change of hosts that no disk knows as decided still needs the former ones."""
 
 
 def test_nothing_is_lost_or_doubled():
-    verdicts = [run_seed(seed) for seed in {*range(20), *FOUND_BY.values()}]
+    verdicts = [run_seed(seed) for seed in {*range(20), *KEPT, *FOUND_BY.values()}]
     assert [each[:2] for each in verdicts if each.violation] == []
     assert {name for each in verdicts for name in each.counts} >= set(FAULTS)
 

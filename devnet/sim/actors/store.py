@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Iterable
 from copy import copy
 
-from protocols.actors.messages import GroupRow
+from protocols.actors.messages import GroupHead, GroupRow
 from protocols.actors.step import Standing
 
 
@@ -22,6 +22,12 @@ class MemoryStore:
     def crash(self) -> None:
         self.standings, self.rows = self._synced[0], defaultdict(dict, self._synced[1])
         self.sync()
+
+    def list_heads(self, group: bytes) -> list[GroupHead]:
+        """Those that it knows now, and those that it would know after a crash."""
+        found = [each[group] for each in (self.standings, self._synced[0]) if group in each]
+        accepted = [each.accepted.head for each in found if each.accepted]
+        return [*(each.head for each in found if each.head.index), *accepted]
 
     def has_vote(self, group: bytes) -> bool:
         """Also after a crash."""

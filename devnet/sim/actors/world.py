@@ -230,10 +230,7 @@ class World:
         """Whether a majority survives, of every list of hosts that still counts or soon may."""
         for group in self._groups:
             stores = [machine.store for machine in self.machines.values()]
-            standings = [store.standings[group] for store in stores if group in store.standings]
-            heads = [each.head for each in standings if each.head.index]
-            heads += [each.accepted.head for each in standings if each.accepted]
-            lists = {head.hosts for head in heads}
+            lists = {head.hosts for store in stores for head in store.list_heads(group)}
             lists |= {machine.deployment.hosts for machine in self.machines.values()}
             others = (machine for machine in self.machines.values() if machine is not lost)
             left = [machine.key for machine in others if machine.store.has_vote(group)]
