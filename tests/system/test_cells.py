@@ -13,7 +13,7 @@ from tests.system.network import ROOT, make_environment, wait_until
 LOCK = "deploy"
 
 
-def start_lock(node, *words, seconds="2s"):
+def start_lock(node, *words, seconds="5s"):
     """`econode lock` as a process of its own, which others can kill."""
     name = f"{node.owner}/{LOCK}" if node.owner else LOCK
     flags = ["--home", str(node.home.path), "--lasts", seconds]
@@ -34,7 +34,7 @@ def test_of_two_changes_one_is_made(pair):
     first, second = pair
     done = first.econode("cell", "set", "speed", "80", "--expect", 0, "--json").document
     with econode.connect(second.home.path) as node:
-        found = node.get_cell("speed", first.peer_id)
+        found = next(cell for cell in node.watch_cell("speed", first.peer_id) if cell["revision"])
         assert (found["text"], found["revision"]) == ("80", done["revision"])
         faster = node.set_cell("speed", "90", owner=first.peer_id, expected=found["revision"])
         assert faster > found["revision"]
@@ -50,8 +50,8 @@ def test_one_command_runs_at_a_time_and_dies_with_its_lock(pair, tmp_path):
     log = tmp_path / "log"
     script = f'echo "$ECONODE_FENCE" >> {log}; sleep 60 & echo $! > {tmp_path}/child; wait'
     holder = start_lock(first, "sh", "-c", script)
-    wait_until(lambda: (tmp_path / "child").exists() and log.exists(), "the first one runs")
-    child = int((tmp_path / "child").read_text())
+    noted = tmp_path / "child"
+    child = int(wait_until(lambda: noted.exists() and noted.read_text(), "the first one runs"))
     waiting = start_lock(second, "sh", "-c", f'echo "$ECONODE_FENCE" >> {log}; exit 7')
     try:
         with econode.connect(second.home.path) as node:
