@@ -99,9 +99,19 @@ def collector():
 def network(tmp_path_factory, collector):
     """Four nodes that count words; `summary` is accepted by whoever asked, and not run again. They
     send their spans to `collector`."""
+    yield from run_counting(tmp_path_factory, collector.environment)
+
+
+@pytest.fixture(scope="module")
+def own_network(tmp_path_factory):
+    """The same for one file alone, whose tests depend on what came before or leave cells behind."""
+    yield from run_counting(tmp_path_factory, {})
+
+
+def run_counting(tmp_path_factory, environment):
     network = Network(tmp_path_factory.mktemp("programs"), 4, parameters=FAST)
     for node in network.nodes:
-        node.environment = collector.environment
+        node.environment = environment
         (node.home.path / "words.py").write_text(COUNTER)
         target = {"kind": "python", "target": "words:count"}
         offered = [

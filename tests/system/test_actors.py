@@ -224,12 +224,13 @@ def test_nothing_is_lost_with_a_holder_and_its_disk(town, node):
 def test_ten_thousand_calls_while_hosts_are_killed_and_the_actor_moves(town):
     """Prints the longest time without an answer."""
     ended, answers, kills, moves = threading.Event(), [], [], []
+    began = time.monotonic()
 
     def call(_):
         with econode.connect(town.owner.home.path) as node:
-            for _ in range(1_250):
+            for turn in range(1_250):
                 answers.append((node.actor("probe/busy").add(), time.monotonic()))
-                ended.wait(0.05)
+                ended.wait(began + turn * 0.056 - time.monotonic())  # 70 s at least
 
     def kill():
         while not ended.wait(20 - 6 * bool(kills)):

@@ -11,10 +11,9 @@ from tests.system.test_programs import run
 
 
 @pytest.fixture
-def node(network):
-    wait_until(lambda: count_offers(network) >= 8, "all capabilities offered")
-    yield network.nodes[0]
-    network.nodes[0].home.ask_path.unlink(missing_ok=True)
+def node(own_network):
+    yield own_network.nodes[0]
+    own_network.nodes[0].home.ask_path.unlink(missing_ok=True)
 
 
 def connect(holder):

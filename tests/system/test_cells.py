@@ -22,9 +22,9 @@ def start_lock(node, *words, seconds="5s"):
 
 
 @pytest.fixture(scope="module")
-def pair(village):
+def pair(own_network):
     """Two nodes; the second may write the first one's cells."""
-    first, second = village.nodes[0], village.nodes[1]
+    first, second = own_network.nodes[0], own_network.nodes[1]
     assert first.econode("cell", "allow", second.peer_id).code == 0
     first.owner, second.owner = "", first.peer_id
     return first, second
@@ -77,8 +77,8 @@ def _runs(pid):
     return True
 
 
-def test_many_are_paid_at_once(village):
-    first, *others = village.nodes
+def test_many_are_paid_at_once(own_network):
+    first, *others = own_network.nodes
     free = [node.client.stake(node.peer_id).accounts[0].free for node in others]
     assert first.econode("stake", "pay", *(f"{node.peer_id}=7" for node in others)).code == 0
     with econode.connect(first.home.path) as node:

@@ -52,7 +52,7 @@ def wait_ended(network: Network, task: str):
 
 
 def held(stake):
-    """What each account holds in escrow and in deposits: other tests' cells hold some for good."""
+    """What each account holds in escrow and in deposits."""
     return {account.peer_id: (account.escrow, account.locked) for account in stake.accounts}
 
 

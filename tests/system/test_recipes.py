@@ -12,9 +12,9 @@ from tests.system.network import ROOT, start_process, wait_until
 
 
 @pytest.fixture(scope="module")
-def nodes(village):
+def nodes(own_network):
     """Three that may write the cells of the first of them."""
-    first, *others = village.nodes[1:]
+    first, *others = own_network.nodes[1:]
     for other in others:
         first.client.cells.name_writer(other.peer_id, True)
     return first, *others

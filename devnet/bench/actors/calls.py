@@ -1,11 +1,13 @@
 """Calls a second, their latency, and the memory of actors that sleep."""
 
 import json
+import sqlite3
 import subprocess
 import sys
 import tempfile
 from collections import defaultdict
 from collections.abc import Callable, Sequence
+from contextlib import closing
 from functools import partial
 from pathlib import Path
 
@@ -99,9 +101,16 @@ def _measure_others(
 def _add_sleepers(
     recorder: Recorder, caller: ActorRef, count: int, client: NodeClient, home: Home
 ) -> None:
-    memory, disk = client.status().rss_bytes, home.actors_path.stat().st_size
+    memory, disk = client.status().rss_bytes, _measure_file(home)
     for first in range(0, count, MANY):
         caller.wake("local", first, min(count, first + MANY))
     recorder.add("rss_before_sleepers", "MiB", [memory / _MIB])
     recorder.add("rss_with_sleepers", "MiB", [client.status().rss_bytes / _MIB])
-    recorder.add("disk_per_sleeper", "bytes", [(home.actors_path.stat().st_size - disk) / count])
+    recorder.add("disk_per_sleeper", "bytes", [(_measure_file(home) - disk) / count])
+
+
+def _measure_file(home: Home) -> int:
+    """With the pages that are still in its write-ahead log."""
+    with closing(sqlite3.connect(home.actors_path)) as db:
+        query = "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size"
+        return db.execute(query).fetchone()[0]
