@@ -51,5 +51,5 @@ def make_facts(kind: type[Fact]) -> tuple[Fact, ...]:
         each["moves"] = []
     made = list(plain.values())
     for one, other in itertools.permutations(("least", "most")):
-        made += [plain[one] | {field: plain[other][field]} for field in kind.__struct_fields__]
+        made += [plain[one] | {field: value} for field, value in plain[other].items()]
     return tuple(schema.convert(each, kind) for each in made)
