@@ -72,6 +72,7 @@ TRIED_ELSEWHERE = {
     "node/agents/bidder.py:_count_won": "an auction that this node won",
     "node/consensus/driver.py:_tell": "the whole driver",
     "node/consensus/driver.py:on_executed": "a protocol",
+    "node/audit/proven.py:is_about_cell": "a proof of a cell: tests/system/test_recipes.py",
     "node/audit/verify_committee.py:_check_accounts": "a ledger with proofs",
     "node/owner/cells.py:_find_revision": "an operation of this node's own",
     "node/owner/orders.py:order_fact": "an operation of this node's own",
