@@ -22,6 +22,8 @@ BUNDLE = 100
 """Payments in each operation of the last phase; its figures are those of payments."""
 REPETITIONS = 3
 WARM_UP_SHARE = 0.3
+EXTENSIONS_MAX = 20
+"""A phase goes on, up to so many times its length, until as many ended as are under way."""
 _MIB = 1 << 20
 
 Samples = dict[tuple[str, str], list[float]]
@@ -99,8 +101,11 @@ async def _run_phase(
     await group.set_load(outstanding, bundle)
     await trio.sleep(seconds * WARM_UP_SHARE)
     before = await group.read()
-    await trio.sleep(seconds * (1 - WARM_UP_SHARE))
-    after = await group.read()
+    for _ in range(EXTENSIONS_MAX):
+        await trio.sleep(seconds * (1 - WARM_UP_SHARE))
+        after = await group.read()
+        if after[-1].operations - before[-1].operations >= outstanding:
+            break
     await group.set_load(0)
     return before, after
 
