@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 AMOUNT_MAX = (1 << 63) - 1
 NOBODY = "nobody"
 
-app = make_app("Programs with a state that outlive machines.")
+app = make_app("Programs that outlive their machine.")
 
 ActorArgument = Annotated[
     str, typer.Argument(metavar="ACTOR", help="NAME, NAME/KEY, NAME@OWNER.", parser=read_text)

@@ -36,7 +36,7 @@ def elect(
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
 ) -> None:
-    """Run a service on one machine, while others stand by.
+    """Run a service while others stand by.
 
     As `econode lock`, but a leader that is cut off stands by again after its command was ended.
     `econode cell get NAME` tells who leads; the revision is that leader's ECONODE_FENCE. A command
@@ -70,7 +70,7 @@ def once(
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
 ) -> None:
-    """Run a command unless it has succeeded on some machine.
+    """Run a command unless it was done.
 
     It runs as under `econode lock`. Exit code 0 marks the job as done, until its cell is deleted:
     all who wait, or come later, end with 0 and run nothing. If it fails or its machine dies, the
@@ -106,7 +106,7 @@ def barrier(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Wait until so many wait under the same name.
+    """Wait until so many have come.
 
     It prints the round's fence: the same for all of them, and higher in the next round. A party
     that is killed with kill -9 still counts; with --as it is not counted again when it comes back.
@@ -131,7 +131,7 @@ def count(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Add to a number that machines share, and print it.
+    """Add to a number that machines share.
 
     It begins at 0. Of all who count up at the same time each gets another number. --json tells its
     fence, too.

@@ -75,7 +75,7 @@ def run(
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
 ) -> None:
-    """Have others run a Python script or a WASI module.
+    """Have others run Python or WebAssembly.
 
     It gets its input, arguments and files, and no network; a script has Python's standard library.
     What it prints comes out here, and its exit code is this command's.
