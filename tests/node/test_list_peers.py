@@ -19,6 +19,7 @@ def test_members_of_the_genesis_come_first_and_the_rest_by_room():
         genesis=SimpleNamespace(members=members),
         config=SimpleNamespace(network=SimpleNamespace(peers=peers)),
         places={},
+        actor_peers={},
         neighbours=SimpleNamespace(list_addresses=lambda _: []),
         logs=SimpleNamespace(directory=Directory()),
     )
@@ -38,6 +39,7 @@ def test_a_member_that_moved_is_found_by_its_card():
         genesis=SimpleNamespace(members=[SimpleNamespace(peer=p, address=home) for p in NAMES[:2]]),
         config=SimpleNamespace(network=SimpleNamespace(peers={})),
         places={},
+        actor_peers={},
         neighbours=SimpleNamespace(list_addresses=lambda _: []),
         logs=SimpleNamespace(directory=SimpleNamespace(get_card=cards.get)),
     )
