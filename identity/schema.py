@@ -67,6 +67,8 @@ def _to_plain(value: msgspec.Struct) -> Any:
     shape = _find_shape(type(value))
     if shape is None:
         return cbor.put_in_order(msgspec.to_builtins(value, builtin_types=(bytes,)))
+    if shape.is_array and not shape.nested and len(shape.frame) == len(value.__struct_fields__):
+        return astuple(value)
     content = shape.frame.copy()
     content.update(zip(value.__struct_encode_fields__, astuple(value), strict=True))
     for name in shape.nested:

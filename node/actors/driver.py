@@ -5,7 +5,6 @@ the disk ends the hosting as a crash would, and it begins again; the rest of the
 """
 
 import logging
-import math
 import random
 from collections import defaultdict
 from collections.abc import Callable, Iterable
@@ -18,7 +17,7 @@ import trio
 from crdt.facts import CellEnded, CellWritten
 from identity.errors import EconodeError
 from node.actors.registry import FENCE_CELL, PREFIX, Registry
-from node.actors.runner import Job, Runner
+from node.actors.runner import Job, Replied, Runner
 from node.actors.store import ActorStore
 from node.logger.lines import about
 from node.machine.clock import read_timer_ms
@@ -65,7 +64,8 @@ class Actors:
         self.messages = 0
         self._inputs: list[Input] = []
         self._frames: dict[bytes, int] = defaultdict(int)
-        self._waiting = trio.CancelScope()
+        self._news = trio.Event()
+        self._timer_set = trio.Event()
         self._owners: set[bytes] = set()
         self._programs: dict[bytes, bytes] = {}
         self._troubles: dict[str, str] = {}
@@ -79,6 +79,7 @@ class Actors:
         async with trio.open_nursery() as nursery:
             self._runner = Runner(nursery, read_limits(node.config), self._scratch, self._ask_other)
             nursery.start_soon(self._draw_fences)
+            nursery.start_soon(self._keep_time)
             task_status.started()
             while True:
                 try:
@@ -104,7 +105,7 @@ class Actors:
 
     def _post(self, work: Input) -> None:
         self._inputs.append(work)
-        self._waiting.cancel()
+        self._news.set()
 
     def handle(self, peer: bytes, message: AboutActors) -> None:
         if self._frames[peer] < FRAMES_MAX:
@@ -150,20 +151,22 @@ class Actors:
             await has_answer.wait()
         return answers[-1]
 
-    async def _ask_other(self, run: Run, letter: Letter) -> tuple[bool, bytes]:
+    def _ask_other(self, run: Run, letter: Letter, replied: Replied) -> None:
         """The same run makes the same ids: if it runs again, its calls take effect once."""
         to = letter.to
         found = self.registry.find(to.owner, to.name)
         if found is None or found.state != "running":
-            return False, b"no such actor runs"
+            replied(False, b"no such actor runs")
+            return
         if len(letter.arguments) > VALUE_BYTES_MAX:
-            return False, b"the arguments are too large"
+            replied(False, b"the arguments are too large")
+            return
         asked = (letter.number, to.key, letter.method, letter.arguments)
         id_ = compute_id(run.group, run.message.id, *asked)
         group = found.name_group(found.find_group(to.key))
         call = ActorCall(group, id_, 0, run.actor, to.key, "call", letter.method, letter.arguments)
-        answer = await self.ask(found, call, self._node.config.limits.wall_s)
-        return (answer.outcome == "done", answer.value) if answer else (False, b"no answer")
+        ms = int(self._node.config.limits.wall_s * 1000)
+        self._post(lambda host: host.calls.start(found, call, ms, partial(_pass_on, replied)))
 
     async def try_program(self, name: str, program: bytes) -> Effect:
         """Load it in a worker. Its methods are the reply."""
@@ -185,7 +188,7 @@ class Actors:
     async def _drive(self, store: ActorStore) -> None:
         node, reads = self._node, (self.registry.find, self.registry.count_paid)
         setting = Setting(node.key.public, store, *reads, random.randrange, read_timer_ms())
-        host, timer_ms = Host(setting), 0
+        host = Host(setting)
         self.groups = host.groups
         self._follow(host)
         while True:
@@ -194,15 +197,21 @@ class Actors:
             self._frames.clear()
             for work in inputs:
                 work(host)
-            if setting.now_ms >= timer_ms:
-                timer_ms = setting.now_ms + TIMER_MS
+            if not self._timer_set.is_set() and (host.groups or len(host.calls)):
+                self._timer_set.set()
                 host.on_timer()
             await self._step(host, store)
             if not self._inputs:
-                is_idle = not host.groups and not len(host.calls)
-                pause_s = math.inf if is_idle else max(0, timer_ms - read_timer_ms()) / 1000
-                with trio.move_on_after(pause_s) as self._waiting:
-                    await trio.sleep_forever()
+                self._news = trio.Event()
+                await self._news.wait()
+
+    async def _keep_time(self) -> None:
+        """Wakes the driver for its timer. It rests while there are no groups and no calls."""
+        while True:
+            await self._timer_set.wait()
+            await trio.sleep(TIMER_MS / 1000)
+            self._timer_set = trio.Event()
+            self._post(lambda _: None)
 
     async def _step(self, host: Host, store: ActorStore) -> None:
         step = host.take_step()
@@ -281,3 +290,10 @@ class Actors:
 def _take_own(parts: Iterable[AnyPart], host: Host) -> None:
     for part in parts:
         host.handle(host.setting.me, part)
+
+
+def _pass_on(replied: Replied, answer: ActorAnswer | None) -> None:
+    if answer is None:
+        replied(False, b"no answer")
+    else:
+        replied(answer.outcome == "done", answer.value)

@@ -160,6 +160,7 @@ class ClassProgram:
             name: (inspect.signature(method), get_type_hints(method, include_extras=True))
             for name, method in inspect.getmembers(self._class, inspect.iscoroutinefunction)
         }
+        self._recall_places = lru_cache(16)(self._list_places)
         self.methods = [name for name in self._methods if not name.startswith("_")]
         if not self.methods:
             raise Mistake(f"{self._class.__name__} has no method that begins with `async def`")
@@ -173,31 +174,37 @@ class ClassProgram:
         name, is_owner = run.message.method, run.message.caller == run.actor.owner
         if name not in (self._methods if is_owner else self.methods):
             raise Mistake(f"there is no async method {name!r}, only {', '.join(self.methods)}")
-        bound = self._bind(name, msgspec.json.decode(run.message.arguments, type=Arguments))
+        given = msgspec.json.decode(run.message.arguments, type=Arguments)
+        arguments, keywords = self._bind(name, given)
         actor = self._load(msgspec.json.decode(state))
         actor._turn = turn
-        reply = await getattr(actor, name)(*bound.args[1:], **bound.kwargs)
+        reply = await getattr(actor, name)(*arguments, **keywords)
         turn.check_awaited()
         return msgspec.json.encode(reply), self._dump(actor)
 
-    def _bind(self, method: str, given: Arguments) -> inspect.BoundArguments:
+    def _bind(self, method: str, given: Arguments) -> tuple[list[Any], dict[str, Any]]:
+        """The arguments and keywords, each as the type of its parameter."""
         signature, kinds = self._methods[method]
         read: Callable[[Any, Any], Any] = _read_word if given.are_words else msgspec.convert
-        name = ""
+        name, arguments, keywords = "", given.arguments, given.keywords
         try:
-            bound = signature.bind(None, *given.arguments, **given.keywords)
-            for name, value in list(bound.arguments.items())[1:]:
-                kind, sort = kinds.get(name, Any), signature.parameters[name].kind
-                if sort is inspect.Parameter.VAR_POSITIONAL:
-                    bound.arguments[name] = tuple(read(each, kind) for each in value)
-                elif sort is inspect.Parameter.VAR_KEYWORD:
-                    bound.arguments[name] = {key: read(each, kind) for key, each in value.items()}
-                else:
-                    bound.arguments[name] = read(value, kind)
+            for name, place in self._recall_places(method, len(arguments), *keywords):
+                holder: Any = arguments if isinstance(place, int) else keywords
+                holder[place] = read(holder[place], kinds.get(name, Any))
         except (TypeError, msgspec.ValidationError) as error:
             wanted = ", ".join(map(str, list(signature.parameters.values())[1:]))
             raise Mistake(f"{method}({wanted}): {name and f'{name}: '}{error}") from None
-        return bound
+        return arguments, keywords
+
+    def _list_places(self, method: str, count: int, *keywords: str) -> list[tuple[str, int | str]]:
+        """Which parameter takes each of so many arguments, and each keyword. Raises TypeError."""
+        bound = self._methods[method][0].bind(-1, *range(count), **{key: key for key in keywords})
+        return [
+            (name, place)
+            for name, taken in bound.arguments.items()
+            for place in (taken if isinstance(taken, tuple | dict) else (taken,))
+            if place != -1
+        ]
 
     def _load(self, state: dict[str, Any]) -> Actor:
         if unknown := [name for name in state if name not in self._fields]:

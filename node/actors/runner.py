@@ -5,9 +5,10 @@ process of its own, and fails only if that happens there, too.
 """
 
 import sys
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import asdict, dataclass, field
+from functools import partial
 from itertools import count
 from pathlib import Path
 from secrets import token_hex
@@ -32,8 +33,10 @@ _MAIN = (
     "from node.actors.worker import Worker; Worker(float(sys.argv[3])).serve()"
 )
 
-AskOther = Callable[[Run, Letter], Awaitable[tuple[bool, bytes]]]
-"""Calls an actor for a run: whether it is done, and its reply or the reason."""
+Replied = Callable[[bool, bytes], None]
+"""Gets whether a call is done, and its reply or the reason."""
+AskOther = Callable[[Run, Letter, Replied], None]
+"""Calls an actor for a run."""
 
 
 @dataclass(slots=True)
@@ -60,6 +63,9 @@ class _Shift:
     def send(self, told: pipe.Start | pipe.Reply) -> None:
         self.unsent.append(pipe.frame(told))
         self.news.set()
+
+    def reply(self, number: int, is_done: bool, value: bytes) -> None:
+        self.send(pipe.Reply(number, is_done, value))
 
 
 class Runner:
@@ -155,15 +161,15 @@ class Runner:
             while shift.jobs or not shift.is_alone:
                 for told in map(pipe.read_of_worker, splitter.feed(await process.receive())):
                     if isinstance(told, pipe.Ask):
-                        nursery.start_soon(self._answer, shift, told)
+                        self._answer(shift, told)
                     elif job := shift.jobs.pop(told.number, None):
                         job.then(told.effect)
         except (WorkerEnded, FrameViolation, msgspec.DecodeError, ValueError) as error:
             shift.end = str(error)
         nursery.cancel_scope.cancel()
 
-    async def _answer(self, shift: _Shift, ask: pipe.Ask) -> None:
-        told = (False, b"the method that made this call has ended")
+    def _answer(self, shift: _Shift, ask: pipe.Ask) -> None:
         if job := shift.jobs.get(ask.run):
-            told = await self._ask_other(job.run, ask.letter)
-        shift.send(pipe.Reply(ask.number, *told))
+            self._ask_other(job.run, ask.letter, partial(shift.reply, ask.number))
+        else:
+            shift.reply(ask.number, False, b"the method that made this call has ended")

@@ -12,6 +12,7 @@ from protocols.actors.records import dump, load
 from protocols.actors.step import Standing
 
 VERSION = 1
+CACHE_KIB = 16_384
 FORGOTTEN_MAX = 20_000
 """Rows at one time: the node waits meanwhile."""
 _TABLES = (
@@ -36,6 +37,7 @@ class ActorStore:
     @cached_property
     def _db(self) -> sqlite3.Connection:
         db = open_private(self._path, _TABLES, VERSION, "newer-actors")
+        db.execute(f"PRAGMA cache_size = -{CACHE_KIB}")
         db.execute("BEGIN")
         return db
 

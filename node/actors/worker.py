@@ -11,8 +11,9 @@ import select
 import sys
 import threading
 import time
-from collections import deque
-from concurrent.futures import Future
+from collections import defaultdict, deque
+from collections.abc import Iterable
+from contextlib import suppress
 from functools import partial
 from itertools import count
 
@@ -23,6 +24,7 @@ from node.links.framing import FRAME_BYTES_MAX, FrameSplitter
 from protocols.actors.records import Effect, Letter
 
 LOOPS_MAX = 32
+ROUND_MESSAGES_MAX = 64
 HELD_UP_S = 0.02
 STACK_BYTES = 2 << 20
 
@@ -52,27 +54,39 @@ class Worker:
         self._woken: set[asyncio.AbstractEventLoop] = set()
         """Those that were told of waiting messages, and have not looked yet."""
         self._tasks: set[asyncio.Task[None]] = set()
-        self._asked: dict[int, Future[pipe.Reply]] = {}
+        self._asked: dict[int, asyncio.Future[pipe.Reply]] = {}
+        self._is_flush_due = False
         self._numbers = count()
 
     def serve(self) -> None:
         """Until the node closes the pipe."""
         splitter = FrameSplitter()
         while True:
-            if select.select([self._input], [], [], HELD_UP_S if self._waiting else None)[0]:
+            is_busy = self._waiting or self._tasks or self._is_flush_due
+            if select.select([self._input], [], [], HELD_UP_S if is_busy else None)[0]:
                 if not (data := os.read(self._input, 1 << 16)):
                     return
-                for told in map(pipe.read_of_node, splitter.feed(data)):
-                    self._take(told)
+                self._take(splitter.feed(data))
+            self._flush()  # the loop that meant to may be held up
             if self._waiting and (not self._woken or time.monotonic() - self._taken_at > HELD_UP_S):
                 self._wake_loop()
 
-    def _take(self, told: pipe.Start | pipe.Reply) -> None:
-        if isinstance(told, pipe.Start):
-            self._programs.update(told.programs)
-            self._waiting.append(told)
-        elif (future := self._asked.pop(told.number)).set_running_or_notify_cancel():
-            future.set_result(told)
+    def _take(self, frames: Iterable[bytes]) -> None:
+        replies = defaultdict(list)
+        for told in map(pipe.read_of_node, frames):
+            if isinstance(told, pipe.Start):
+                self._programs.update(told.programs)
+                self._waiting.append(told)
+            elif future := self._asked.get(told.number):
+                replies[future.get_loop()].append(told)
+        for loop, own in replies.items():
+            with suppress(RuntimeError):  # a method's own loop, which it has closed
+                loop.call_soon_threadsafe(self._hand_out, own)
+
+    def _hand_out(self, replies: list[pipe.Reply]) -> None:
+        for reply in replies:
+            if (future := self._asked.get(reply.number)) and not future.done():
+                future.set_result(reply)
 
     def _wake_loop(self) -> None:
         loop = next((each for each in self._loops if each not in self._woken), None)
@@ -85,20 +99,22 @@ class Worker:
             loop.call_soon_threadsafe(self._begin_next, loop)
 
     def _begin_next(self, loop: asyncio.AbstractEventLoop) -> None:
-        """One in each round of the loop: the others stay where another loop can take them."""
         self._woken.discard(loop)
+        if waiting := min(len(self._waiting), ROUND_MESSAGES_MAX):
+            self._woken.add(loop)
+            for _ in range(waiting):
+                task = loop.create_task(self._run_next())
+                self._tasks.add(task)
+                task.add_done_callback(self._tasks.discard)
+            loop.call_soon(self._begin_next, loop)
+
+    async def _run_next(self) -> None:
+        """Until its task begins, a message stays where another loop can take it."""
         try:
             start = self._waiting.popleft()
         except IndexError:
             return
         self._taken_at = time.monotonic()
-        self._woken.add(loop)
-        task = loop.create_task(self._run(start))
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
-        loop.call_soon(self._begin_next, loop)
-
-    async def _run(self, start: pipe.Start) -> None:
         turn = Turn(start.run, partial(self._ask, start.number))
         async with asyncio.timeout(self._seconds_max) as limit:
             effect = await run_message(start.run, self._programs, turn)
@@ -109,18 +125,29 @@ class Worker:
             self._tell(pipe.Ended(start.number, too_large))
 
     async def _ask(self, run: int, letter: Letter) -> bytes:
-        number, future = next(self._numbers), Future[pipe.Reply]()
-        self._asked[number] = future
-        if not self._tell(pipe.Ask(number, run, letter)):
-            self._take(pipe.Reply(number, False, b"the arguments are too large"))
-        reply = await asyncio.wrap_future(future)
+        number = next(self._numbers)
+        future = self._asked[number] = asyncio.get_running_loop().create_future()
+        try:
+            if not self._tell(pipe.Ask(number, run, letter)):
+                raise ActorFailed(letter.to.name, "the arguments are too large")
+            reply: pipe.Reply = await future
+        finally:
+            del self._asked[number]
         if not reply.is_done:
             raise ActorFailed(letter.to.name, reply.value.decode(errors="replace"))
         return reply.value
 
     def _tell(self, told: pipe.Ended | pipe.Ask) -> bool:
+        """What one round of a loop tells leaves in one write. False if it is too large."""
         data = pipe.frame(told)
-        if len(data) <= FRAME_BYTES_MAX:
-            self._output.write(data)
-            self._output.flush()
-        return len(data) <= FRAME_BYTES_MAX
+        if len(data) > FRAME_BYTES_MAX:
+            return False
+        self._output.write(data)
+        if not self._is_flush_due:
+            self._is_flush_due = True
+            asyncio.get_running_loop().call_soon(self._flush)
+        return True
+
+    def _flush(self) -> None:
+        self._is_flush_due = False
+        self._output.flush()

@@ -2,6 +2,7 @@
 
 import hashlib
 import re
+from functools import lru_cache
 from typing import Annotated, Literal
 
 import msgspec
@@ -29,6 +30,11 @@ def compute_id(*parts: bytes | str | int) -> bytes:
     return hashlib.sha256(cbor.encode_ordered(parts)).digest()[:16]
 
 
+_recall_id = lru_cache(4_096)(compute_id)
+"""For the ids that each call needs again."""
+
+
+@lru_cache(4_096)
 def split_address(text: str) -> tuple[str, str, str]:
     """Name, key and owner of NAME[/KEY][@OWNER]. Raises ValueError."""
     rest, _, owner = text.rpartition("@") if "@" in text else (text, "", "")
@@ -90,11 +96,11 @@ class Deployment(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
         return msgspec.structs.replace(self, hosts=hosts, former=former, hosts_version=version)
 
     def name_group(self, number: int) -> bytes:
-        return compute_id("group", self.owner, self.name, self.generation, number)
+        return _recall_id("group", self.owner, self.name, self.generation, number)
 
     def find_group(self, key: str) -> int:
         """The number of the group that the actor with this key belongs to."""
-        return int.from_bytes(compute_id("key", key)) % self.groups if self.groups > 1 else 0
+        return int.from_bytes(_recall_id("key", key)) % self.groups if self.groups > 1 else 0
 
     def rank_hosts(self, group: bytes) -> list[bytes]:
         """In the order in which they offer to run the group, and in which callers try them."""
