@@ -96,7 +96,7 @@ def _open(value: Any, depth: int = 0) -> Any:
             return [_open(item, depth) for item in value]
         case bytes() if value and value[0] >> 5 in (4, 5) and depth < DEPTH_MAX:
             try:
-                return Inner([_open(cbor.decode_hop(value, size_max=OPENED_BYTES_MAX), depth + 1)])
+                return Inner([_open(cbor.load(value, OPENED_BYTES_MAX), depth + 1)])
             except EconodeError:
                 return value
     return value
@@ -104,7 +104,7 @@ def _open(value: Any, depth: int = 0) -> Any:
 
 def _open_statement(value: list[Any], cose: bytes) -> Signed | None:
     try:
-        match cbor.decode_hop(cose, size_max=OPENED_BYTES_MAX):
+        match cbor.load(cose, OPENED_BYTES_MAX):
             case [bytes(protected), _, bytes(payload), _] if len(protected) == 38:
                 return Signed([*value[:3], protected[6:], payload])
     except EconodeError:
@@ -151,14 +151,12 @@ def mutate_structure(
     """Change what `frame` says, with parts of `other`; what was signed is signed again, for
     `network`. Bytes that hold no CBOR are changed as such."""
     try:
-        value, donor = (
-            _open(cbor.decode_hop(each, size_max=OPENED_BYTES_MAX)) for each in (frame, other)
-        )
+        value, parts = _open(cbor.load(frame, OPENED_BYTES_MAX)), _list_parts(other)
     except EconodeError:
         return mutate_bytes(draw, frame)
     whole = [value]
     for _ in range(draw.choice([1, 1, 2, 4])):
-        _change(draw, list_slots(whole), list_slots([donor]))
+        _change(draw, list_slots(whole), parts)
         if not whole:
             return b""
     try:
@@ -166,6 +164,11 @@ def mutate_structure(
     # A part was replaced by what cannot stand there: then it cannot be written or signed.
     except Exception:
         return mutate_bytes(draw, frame)
+
+
+@lru_cache(512)
+def _list_parts(frame: bytes) -> list[tuple[Any, Any]]:
+    return list_slots([_open(cbor.load(frame, OPENED_BYTES_MAX))])
 
 
 def _change(
