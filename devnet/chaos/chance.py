@@ -8,6 +8,8 @@ CHANCE = 0.25
 """That a kind of trouble befalls a node."""
 KINDS: tuple[What, ...] = ("kill", "pause", "partition", "disturb", "clock")
 WAIT_S_MAX = 30.0
+TASKS = 8
+"""Of the job, which is repeated while there are troubles."""
 
 
 def draw_plan(seed: int) -> Plan:
@@ -24,7 +26,14 @@ def draw_plan(seed: int) -> Plan:
     for what, group in troubles:
         faults.append(_draw_fault(rng, what, group, at_s))
         at_s += faults[-1].for_s + rng.uniform(0, 2)
-    return Plan(nodes=nodes, seed=seed, links=links, faults=tuple(faults), wait_s_max=WAIT_S_MAX)
+    return Plan(
+        nodes=nodes,
+        seed=seed,
+        tasks=TASKS,
+        links=links,
+        faults=tuple(faults),
+        wait_s_max=WAIT_S_MAX,
+    )
 
 
 def _draw_groups(rng: random.Random, nodes: int) -> list[tuple[int, ...]]:
