@@ -140,10 +140,17 @@ class Devnet:
             self.job.submitted = True
             self._step = "working"
             self._follow_job(restart)
+            if self.conductor is not None:
+                self._rest(self.conductor)
         if self.conductor is not None:
             prober.stop()
         self._job_s = time.monotonic() - start_s
         self._wait(extras.is_over, EXTRAS_S_MAX, "judges, or sales, failed")
+
+    def _rest(self, conductor: Conductor) -> None:
+        end_s = time.monotonic() + conductor.plan.rest_s
+        while time.monotonic() < end_s and not conductor.is_over():
+            self.tick()
 
     def wait_at_rest(self) -> None:
         """Wait until all nodes report the same position. A timeout is no error here: the ledgers

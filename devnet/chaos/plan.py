@@ -71,6 +71,8 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
     roles: tuple[Byzantine, ...] = ()
     seed: int = 0
     tasks: Annotated[int, msgspec.Meta(ge=1)] | None = None
+    rest_s: Seconds = 0.0
+    """Between one job and the next. Payments go on meanwhile."""
     links: Disturbance = Disturbance()
     regions: tuple[tuple[Number, ...], ...] = ()
     near: Disturbance = Disturbance()
