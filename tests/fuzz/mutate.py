@@ -155,13 +155,13 @@ def mutate_structure(
     except EconodeError:
         return mutate_bytes(draw, frame)
     whole = [value]
-    for _ in range(draw.choice([1, 1, 2, 4])):
-        _change(draw, list_slots(whole), parts)
-        if not whole:
-            return b""
     try:
+        for _ in range(draw.choice([1, 1, 2, 4])):
+            _change(draw, list_slots(whole), parts)
+            if not whole:
+                return b""
         return cbor.encode(_write(whole[0], network))
-    # A part was replaced by what cannot stand there: then it cannot be written or signed.
+    # A part cannot be copied, or stands where it cannot be written or signed.
     except Exception:
         return mutate_bytes(draw, frame)
 

@@ -70,6 +70,8 @@ def look(name: str, inputs: int) -> bool:
     for path in sorted(set(OUT.glob(f"{name}-*")) - before):
         print(f"  FOUND {path}; {log} says why")
         print(f"  again: .venv/bin/python -m tests.fuzz.again {name} {path}")
+    if status:
+        print(f"  ENDED EARLY; see {log}", flush=True)
     return status == 0 and told["grown_bytes"] <= GROWTH_BYTES_MAX
 
 
