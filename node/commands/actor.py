@@ -175,7 +175,7 @@ def call(
 ) -> None:
     """Run a method and print its reply.
 
-    Put -- before arguments that begin with a minus.
+    Put -- before arguments that begin with a minus and are no numbers.
 
     \b
     Example:

@@ -1,5 +1,6 @@
 """Groups of verbs that suggest a known verb when an unknown one is typed."""
 
+import re
 from typing import Any
 
 import typer
@@ -7,6 +8,9 @@ from typer.core import TyperArgument, TyperCommand, TyperGroup
 
 _BEHIND = ("--home", "--committee", "--json")
 """Options of verbs, which many programs take before the verb."""
+_FREE = ("value", "words")
+"""Arguments that may be any text."""
+_NEGATIVE = re.compile(r"-\.?[0-9]")
 
 
 class Verb(TyperCommand):
@@ -17,6 +21,21 @@ class Verb(TyperCommand):
         for each in self.params:
             if isinstance(each, TyperArgument):
                 each.display_type = lambda ctx: ""  # type: ignore[method-assign]
+
+    def make_parser(self, ctx: Any) -> Any:
+        """Where any text may be given, -5 is a value. The library takes it for an option."""
+        parser = super().make_parser(ctx)
+        take_option = parser._process_opts
+
+        def take(arg: str, state: Any) -> None:
+            if _NEGATIVE.match(arg):
+                state.largs.append(arg)
+            else:
+                take_option(arg, state)
+
+        if any(isinstance(each, TyperArgument) and each.name in _FREE for each in self.params):
+            parser._process_opts = take  # type: ignore[method-assign]
+        return parser
 
 
 class Group(TyperGroup):

@@ -105,3 +105,15 @@ def test_ids_are_read_as_they_are_copied():
     assert parse_identity(f"{IP6}/p2p/{PEER}", None) == (PEER, IP6)
     with pytest.raises(Problem, match="nobody can dial"):
         parse_identity(f"{PEER}@0.0.0.0:4710", None)
+
+
+@pytest.mark.parametrize(
+    "words", ["actor call a m", "actor send a m", "cell set a", "data set a b", "variable set a"]
+)
+def test_a_value_may_be_a_number_below_zero(words):
+    group, name, *given = words.split()
+    verb = typer.main.get_command(cli.app).commands[group].commands[name]
+    read = verb.make_context(name, [*given, "-1.5", "--json"]).params
+    assert (read.get("value") or read["words"][0], read["json"]) == ("-1.5", True)
+    with pytest.raises(typer.TyperException, match="No such option"):
+        verb.make_context(name, [*given, "--jsno"])
