@@ -43,7 +43,8 @@ class Named(NamedTuple):
         """Its content; of a script the text, however it was saved. Raises Error."""
         try:
             data = self.path.read_bytes()
-            return decode(data).encode() if self.where.endswith(".script") else data
+            is_text = self.where.endswith(".script") and not self.mention.lower().endswith(".wasm")
+            return decode(data).encode() if is_text else data
         except OSError as error:
             raise _explain_absence(self.path, str(error.strerror), self.where) from None
         except NotText as error:

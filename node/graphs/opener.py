@@ -24,7 +24,7 @@ from node.replication.receipts import NotHeld
 from protocols.economy.model import compute_task_id
 from protocols.economy.operations.operation import BLOB_BYTES_MAX, OpenTasks, TaskSpec
 from protocols.economy.task_terms import compute_escrow
-from protocols.graphs.graph import SCRIPT, GraphError, Step
+from protocols.graphs.graph import GraphError, Step
 from protocols.graphs.inputs import Place as At
 from protocols.graphs.walk import Opening
 from protocols.requests import parse_request
@@ -196,6 +196,6 @@ def compute_cost(place: Place, step: Step, verification: Verification) -> int:
 
 def make_terms(step: Step, verification: Verification) -> TaskTerms:
     """The terms of a step's tasks."""
-    lease_ms = 1_000 * RATES[SCRIPT].compute_lease_s(step.fuel)
+    lease_ms = 1_000 * RATES[step.name_work()].compute_lease_s(step.fuel) if step.script else 0
     accept_ms = ACCEPT_MS if verification == "accepted" else 0
     return TaskTerms(verification=verification, accept_ms=accept_ms, lease_ms=lease_ms)

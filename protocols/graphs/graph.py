@@ -13,6 +13,7 @@ import msgspec
 
 from crdt.facts_tasks import Verification
 from econode.fuel import RATES
+from econode.script import CAPABILITY, MODULE_CAPABILITY
 from identity.errors import EconodeError
 from identity.schema import U63_MAX, Positive
 
@@ -23,8 +24,6 @@ RETRIES_MAX = 100
 SECONDS_MAX = 30 * 24 * 3_600
 TEXT_CHARS_MAX = 16_384
 ARGUMENTS_MAX = 100
-SCRIPT = "python"
-"""The capability that runs scripts."""
 _NAME = re.compile(r"[A-Za-z0-9_-]{1,64}", re.ASCII)
 _SOURCES = ("text", "file", "files", "from")
 
@@ -44,7 +43,7 @@ class GraphError(EconodeError):
 class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
     """One task, or one for each element of a list.
 
-    It runs a `capability`, or the Python file `script` with `arguments`, `fuel` and files `attach`.
+    It runs a `capability`, or `script` (.py or .wasm) with `arguments`, `fuel` and files `attach`.
     The input is `text`, a `file`, one of the `files` of a pattern for each task, or what the steps
     in `from` gave, one after the other. `each` makes one task for each `line` of that, for each
     `member` of the JSON list that it is, or for each `output` of those steps; at `most` so many.
@@ -55,7 +54,7 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
     script: _Text = ""
     arguments: Annotated[tuple[_Text, ...], msgspec.Meta(max_length=ARGUMENTS_MAX)] = ()
     attach: Annotated[tuple[_Text, ...], msgspec.Meta(max_length=ARGUMENTS_MAX)] = ()
-    fuel: Annotated[int, msgspec.Meta(ge=1, le=RATES[SCRIPT].most)] | None = None
+    fuel: Annotated[int, msgspec.Meta(ge=1, le=RATES[CAPABILITY].most)] | None = None
     text: _Text | None = None
     file: _Text = ""
     files: _Text = ""
@@ -73,7 +72,11 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
 
     def name_work(self) -> str:
         """The capability that does it."""
-        return self.capability or SCRIPT
+        return self.capability or (MODULE_CAPABILITY if self.is_module else CAPABILITY)
+
+    @property
+    def is_module(self) -> bool:
+        return self.script.lower().endswith(".wasm")
 
 
 class Graph(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
@@ -232,6 +235,8 @@ def _check_step(graph: Graph, name: str, step: Step) -> None:
     if step.capability and (step.arguments or step.attach or step.fuel):
         key = "arguments" if step.arguments else "attach" if step.attach else "fuel"
         raise GraphError("only a script takes that", f"{where}.{key}", "leave it out")
+    if step.fuel and step.fuel > (most := RATES[step.name_work()].most):
+        raise GraphError(f"a module has at most {most} of fuel", f"{where}.fuel", "split the work")
     values = (step.text is not None, step.file, step.files, step.sources)
     given = [key for key, value in zip(_SOURCES, values, strict=True) if value]
     if len(given) > 1 or not (given or step.script):

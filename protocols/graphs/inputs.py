@@ -100,7 +100,8 @@ class Inputs:
         return join([read_piece(piece, contents) for piece in pieces])
 
     def _pack(self, step: Step, value: bytes, contents: Mapping[bytes, bytes]) -> bytes:
-        source = contents[self._job.get_files(step.script)[0]].decode(errors="replace")
+        code = contents[self._job.get_files(step.script)[0]]
+        source = code if step.is_module else code.decode(errors="replace")
         attached = {
             self._job.files[mention][0].name: contents[self._job.get_files(mention)[0]]
             for mention in step.attach

@@ -26,6 +26,7 @@ TEXT = {**WORK, "text": "t"}
             "'capability'?",
         ),
         ({"a": {**TEXT, "budget": "5"}}, "expected `int`", "step.a.budget", ""),
+        ({"a": {"script": "x.wasm", "fuel": 10**11}}, "a module has", "step.a.fuel", "split"),
         ({"a": {**TEXT, "script": "x.py"}}, "one thing", "step.a", "capability = "),
         ({"a": WORK}, "one input; it has none", "step.a", "text, file, files, from"),
         ({"a": {**TEXT, "file": "x"}}, "it has text and file", "step.a", ""),

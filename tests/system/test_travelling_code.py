@@ -68,3 +68,12 @@ def test_a_step_of_a_graph_buys_fuel(requester, tmp_path):
         ended = node.run_graph(tmp_path / "job.toml")
     assert ended.results == {"one": b"1\n"}
     assert ended.paid >= 10 + 25
+
+
+def test_a_step_of_a_graph_runs_a_module(requester, tmp_path):
+    (tmp_path / "one.wasm").write_bytes(JOINS)
+    (tmp_path / "job.toml").write_text('[step.one]\nscript = "one.wasm"\ntext = "given"')
+    with econode.connect(requester.home.path) as node:
+        alone = node.run_script(JOINS, "given").output
+        assert node.run_graph(tmp_path / "job.toml").results == {"one": alone}
+    assert b"given" in alone
