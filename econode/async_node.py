@@ -18,6 +18,7 @@ from econode.election import Leader
 from econode.graphs import GraphResult, Job
 from econode.lease import LEASE_S, Lease, hold
 from econode.once import Once, do_once
+from econode.proofs import Subject
 from econode.script import ScriptResult, pack, unpack
 from econode.script_terms import choose_terms
 from econode.tracing import trace_call, trace_each
@@ -28,18 +29,6 @@ Document = dict[str, Any]
 AHEAD = 128
 LOOK_S = 0.5
 Topic = Literal["entries", "tasks", "auctions", "peers", "views"]
-Subject = Literal[
-    "task",
-    "result",
-    "auction",
-    "variable",
-    "halt",
-    "evidence",
-    "members",
-    "account",
-    "reputation",
-    "cell",
-]
 SUBJECTS: Mapping[Subject, tuple[str, str | None]] = {
     "task": ("/v1/tasks/{}", None),
     "result": ("/v1/tasks/{}/result", None),

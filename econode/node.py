@@ -8,7 +8,7 @@ from typing import Any, Unpack
 from econode.actor import ActorRef
 from econode.actor_calls import CALL_S, refer
 from econode.asking import Explained, Wishes
-from econode.async_node import AHEAD, AsyncNode, Document, Subject, Topic
+from econode.async_node import AHEAD, AsyncNode, Document, Topic
 from econode.barrier import Barrier
 from econode.caller import Caller
 from econode.cell import Cell
@@ -17,6 +17,7 @@ from econode.election import Leader
 from econode.graphs import GraphResult, Job
 from econode.lease import LEASE_S, Lease, hold_blocking
 from econode.once import Once, do_once_blocking
+from econode.proofs import Subject
 from econode.script import ScriptResult
 from econode.transport import finish, iterate
 from econode.work import BUDGET, SECONDS, Accept, Done, Input, Result, Terms

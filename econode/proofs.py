@@ -4,11 +4,25 @@ import os
 import time
 from importlib.util import find_spec
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
 from econode.errors import Error
 
 _PACKAGES = Path(__file__).parents[1]
+
+Subject = Literal[
+    "task",
+    "result",
+    "auction",
+    "variable",
+    "halt",
+    "evidence",
+    "members",
+    "account",
+    "reputation",
+    "cell",
+]
+"""What a node gives proofs of."""
 
 
 def check_proof(

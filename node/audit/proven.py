@@ -9,12 +9,13 @@ import base64
 import json
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Annotated, Literal
+from typing import Annotated
 
 import msgspec
 
 from crdt.auctions import get_subject
 from crdt.facts import AnyFact, CellEnded, CellWritten, Fact, MarketHalted, Slashed, TaskEnded
+from econode.proofs import Subject
 from identity.errors import EconodeError, InvalidBytes, InvalidSchema
 from identity.keys import compute_peer_id, parse_peer_id
 from node.answers.answer import Answer, FactDocument
@@ -26,18 +27,7 @@ from protocols.genesis import Genesis
 from protocols.light import Anchor, decode_bundle, verify_bundle
 from protocols.light_state import decode_state, is_state, verify_state
 
-About = Literal[
-    "task",
-    "result",
-    "auction",
-    "variable",
-    "halt",
-    "evidence",
-    "members",
-    "account",
-    "reputation",
-    "cell",
-]
+About = Subject
 STATES: tuple[About, ...] = ("account", "reputation")
 """What a whole state proves; the others are proven by facts."""
 DOCUMENT_BYTES_MAX = 96 * 1024 * 1024

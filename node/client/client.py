@@ -37,7 +37,7 @@ from node.problem import Problem
 from node.text.shell import render_command
 
 if TYPE_CHECKING:  # `prove` alone needs it
-    from econode.async_node import Subject
+    from econode.proofs import Subject
 
 
 def connect(home: Home, tell: Callable[[str], None] = lambda _: None) -> "NodeClient":

@@ -1,10 +1,11 @@
 """econode proof: what a quorum has certified, as a file that anybody checks without a node."""
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Literal
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from econode.proofs import Subject
 from node.commands.cell import split_name
 from node.commands.common import (
     HomeOption,
@@ -23,18 +24,7 @@ if TYPE_CHECKING:
     from node.audit.proven import Proven
     from protocols.graphs.receipt import Checked, Receipt
 
-Asked = Literal[
-    "task",
-    "result",
-    "auction",
-    "variable",
-    "halt",
-    "evidence",
-    "members",
-    "account",
-    "reputation",
-    "cell",
-]
+Asked = Subject
 DETAIL_CHARS_MAX = 160
 
 app = make_app("Proofs of what is certified: get, verify.")
