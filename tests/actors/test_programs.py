@@ -21,9 +21,9 @@ class A(econode.Actor):
 """
 
 
-def run(body, *words, state=b"{}", method="m", caller=OWNER):
+def run(body, *words, state=b"{}", method="m", caller=OWNER, **keywords):
     text = msgspec.json.encode(Program(HEAD + textwrap.indent(body, " "), "a.py", "", ""))
-    arguments = msgspec.json.encode(Arguments(list(words), {}, True))
+    arguments = msgspec.json.encode(Arguments(list(words), keywords, True))
     message, id_ = Message(b"1", caller, method, arguments), compute_id(text)
     job = Run(b"", 1, ActorAddress(OWNER, "a", ""), id_, b"", state, message)
     return asyncio.run(run_message(job, {id_: text}, Turn(job, None)))
@@ -44,6 +44,14 @@ def test_fields_come_back_with_their_types_and_are_not_shared():
 def test_words_are_read_by_the_types():
     body = "async def m(self, a: str, b: int, c: str | None, d, *e: float): return a, b, c, d, e"
     assert json.loads(run(body, "1", "2", "3", "[4]", "5").value) == ["1", 2, "3", [4], [5.0]]
+
+
+def test_keywords_find_their_parameters_whatever_the_call_before_gave():
+    body = "async def m(self, a: str = '', /, b: int = 0, *, c: str = '', **d: float):\n"
+    body += " return a, b, c, d"
+    assert run(body, "1", "2").value == b'["1",2,"",{}]'
+    assert run(body, "1", c="2", b="3", a="4").value == b'["1",3,"2",{"a":4.0}]'
+    assert b"multiple values for argument 'b'" in run(body, "1", "2", b="3").value
 
 
 @pytest.mark.parametrize(

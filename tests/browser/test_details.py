@@ -6,7 +6,8 @@ import json
 import pytest
 
 from tests.browser.pages import go, read_figure, shoot, show
-from tests.system.network import econode
+from tests.browser.scene import do
+from tests.system.network import ROOT, econode, wait_until
 
 
 def download(page, folder):
@@ -156,3 +157,21 @@ def test_what_is_not_there_is_said_without_an_error(open_page, scene):
     assert page.locator("h1").inner_text() == "There is no such view"
     go(page, "entry/999999")
     assert "does not exist yet" in page.locator("main").inner_text()
+
+
+def test_an_actor_is_shown_with_its_host_and_its_rate(network, open_page):
+    node, page = network.nodes[0], open_page()
+    show(page, "Actors")
+    do(node, "actor", "deploy", "shopping", ROOT / "docs" / "examples" / "shopping.py")
+    row = page.get_by_role("row").filter(has_text="shopping")
+    row.get_by_text("1 of 1").wait_for()
+    assert row.locator(f"a[href$='{node.peer_id}']").count() == 2
+
+    def call_and_read_rate():
+        do(node, "actor", "call", "shopping", "add", "milk")
+        return int(row.locator("th, td").nth(4).inner_text())
+
+    wait_until(call_and_read_rate, "a rate above 0")
+    shoot(page, "actors-deployed")
+    do(node, "actor", "stop", "shopping")
+    row.get_by_text("stopped").wait_for()
