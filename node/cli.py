@@ -19,7 +19,8 @@ from identity.errors import EconodeError
 from node.commands.common import make_printable
 from node.commands.copying import complete_commands
 from node.commands.tree import COMMANDS_GROUP as COMMANDS_GROUP
-from node.commands.tree import app
+from node.commands.tree import app as app
+from node.commands.tree import choose_branch
 from node.problem import Problem
 from node.text.json_text import escape_json
 from node.text.shell import remember_command
@@ -39,7 +40,7 @@ def run(arguments: Sequence[str]) -> int:
     as_json = "--json" in arguments
     remember_command(arguments)
     try:
-        code = app(
+        code = choose_branch(arguments)(
             list(arguments),
             prog_name="econode",
             standalone_mode=False,

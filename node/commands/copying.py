@@ -30,12 +30,11 @@ def complete_commands(text: str) -> str:
         return text
     import typer
 
-    from node.commands.tree import app
-
-    root = typer.main.get_command(app)
+    from node.commands.tree import choose_branch
 
     def complete(found: re.Match[str]) -> str:
-        verb, command = _find_verb(root, found[1].split())
+        words = found[1].split()
+        verb, command = _find_verb(typer.main.get_command(choose_branch(words)), words)
         if command is None or verb == _ELSEWHERE:
             return found[0]
         rest = re.split(r"`|\beconode ", text[found.end() :])[0]

@@ -1,5 +1,7 @@
 """All verbs of `econode` as one tree, with those that other packages add."""
 
+from collections.abc import Sequence
+from copy import copy
 from importlib import metadata
 from typing import Annotated, Any
 
@@ -185,3 +187,11 @@ def _root(
     ] = False,
 ) -> None:
     pass
+
+
+def choose_branch(arguments: Sequence[str]) -> typer.Typer:
+    """As much of `app` as these arguments need: the library builds all verbs before it runs one."""
+    branch, named = copy(app), arguments[:1]
+    branch.registered_commands = [each for each in app.registered_commands if each.name in named]
+    branch.registered_groups = [each for each in app.registered_groups if each.name in named]
+    return branch if branch.registered_commands or branch.registered_groups else app
