@@ -9,6 +9,7 @@ import atexit
 import ctypes
 import gc
 import importlib
+import io
 import json
 import os
 import signal
@@ -18,15 +19,15 @@ import sys
 import threading
 import time
 from collections.abc import Mapping, Sequence
+from contextlib import redirect_stdout
 from functools import cache
 from pathlib import Path
 from typing import IO, Any
 
 from devnet.launcher import bind_to
-from node.machine.clock import CLOCK_FILE_VARIABLE
 from node.machine.installation import make_command
 
-_PRELOADED = ("node.cli", "node.main", "node.commands.home", "node.commands.task")
+_PRELOADED = ("node.cli", "node.main", "node.client.client", "httpcore")
 _REQUEST_BYTES_MAX = 128 * 1024
 _POLL_S = 0.005
 _COMMAND_BYTES_MAX = 512
@@ -35,7 +36,7 @@ _COMMAND_BYTES_MAX = 512
 
 def can_start(environment: Mapping[str, str]) -> bool:
     """Whether nothing in `environment` is read while modules load."""
-    read_early = any(name.startswith(("PYTHON", CLOCK_FILE_VARIABLE)) for name in environment)
+    read_early = any(name.startswith("PYTHON") for name in environment)
     return sys.platform == "linux" and not read_early
 
 
@@ -157,6 +158,8 @@ def _show(command: Sequence[str]) -> None:
 def _main() -> None:
     for name in _PRELOADED:
         importlib.import_module(name)
+    with redirect_stdout(io.StringIO()):  # what the first command loads
+        sys.modules["node.cli"].run(["status", "--home", os.devnull, "--json"])
     gc.freeze()  # a collection would copy the pages that the forks share
     arguments = _serve(socket.socket(fileno=int(sys.argv[1])))
     cli = sys.modules["__main__"] = sys.modules["node.cli"]  # what a pool of processes loads

@@ -7,25 +7,33 @@ a node that matters: its readings count in its committee. The node says so in it
 
 import os
 import time
+from functools import cache
 from pathlib import Path
 
 from node.problem import Problem
 
 CLOCK_FILE_VARIABLE = "ECONODE_CLOCK_FILE"
-_FILE = os.environ.get(CLOCK_FILE_VARIABLE)
 
 
 def read_clock_ms() -> int:
     """This node's reading of the time, in milliseconds since 1970."""
-    now_ms = time.time_ns() // 1_000_000
-    return now_ms if _FILE is None else now_ms + _read_ahead_ms(Path(_FILE))
+    now_ms, file = time.time_ns() // 1_000_000, _find_file()
+    return now_ms if file is None else now_ms + _read_ahead_ms(Path(file))
 
 
 def list_shifts() -> list[str]:
     """That the clock is not the machine's, in words; nothing where it is."""
-    if _FILE is None:
+    if (file := _find_file()) is None:
         return []
-    return [f"the clock of this node is set by {_FILE} ({CLOCK_FILE_VARIABLE}): for tests alone"]
+    return [f"the clock of this node is set by {file} ({CLOCK_FILE_VARIABLE}): for tests alone"]
+
+
+@cache
+def _find_file() -> str | None:
+    return os.environ.get(CLOCK_FILE_VARIABLE)
+
+
+os.register_at_fork(after_in_child=_find_file.cache_clear)  # it may get another environment
 
 
 def _read_ahead_ms(path: Path) -> int:
