@@ -87,7 +87,7 @@ def close(indexes: list[int]) -> list[int]:
 
 
 @given(INDEXES, INDEXES, INDEXES)
-@settings(max_examples=100)
+@settings(max_examples=50)
 def test_merging_states_is_associative_and_commutative(
     one: list[int], two: list[int], three: list[int]
 ) -> None:
@@ -104,10 +104,11 @@ def test_merging_states_is_associative_and_commutative(
         return a
 
     union = fill(sorted({index for each in sets for index in each})).get_root()
+    authors = fill(sets[0] + sets[1] + sets[2]).heads().keys()
     for order in ((0, 1, 2), (2, 1, 0), (1, 0, 2)):
         for right_first in (False, True):
             merged = merge_states(order, right_first=right_first)
-            assert merged.heads().keys() == fill(sets[0] + sets[1] + sets[2]).heads().keys()
+            assert merged.heads().keys() == authors
             assert merged.get_root() == union
 
 

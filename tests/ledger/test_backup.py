@@ -3,6 +3,7 @@
 import io
 import random
 import shutil
+import signal
 import sqlite3
 import subprocess
 import sys
@@ -309,9 +310,11 @@ def test_a_copy_is_of_one_moment_however_fast_others_write(tmp_path: Path) -> No
         try:
             assert writer.stdout is not None
             for number in range(3):
+                writer.send_signal(signal.SIGCONT)
                 acknowledged = [int(writer.stdout.readline()) for _ in range(20)][-1]
                 copy = tmp_path / f"copy-{number}"
                 copy_at_one_moment(path, copy, ignore)
+                writer.send_signal(signal.SIGSTOP)  # or each check makes the next one longer
                 with closing(sqlite3.connect(copy)) as connection:
                     (tip,) = read_tips(connection)
                 assert tip.position >= acknowledged

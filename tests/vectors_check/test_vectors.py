@@ -38,6 +38,13 @@ def files():
     return list(read_folder(FOLDER))
 
 
+@pytest.fixture
+def made_once(monkeypatch):
+    """Making the vectors takes seconds. Another test shows that it gives the files here."""
+    made = {path.name: path.read_bytes() for path in FOLDER.glob("*.json") if path.name != MANIFEST}
+    monkeypatch.setattr("devnet.vectors.generate.generate", lambda: made)
+
+
 def test_another_process_with_other_hashes_produces_the_same_bytes():
     assert find_folder() == FOLDER
     code = "from devnet.vectors.generate import *; print(find_differences(find_folder()))"
@@ -248,7 +255,7 @@ def test_the_table_of_kinds_and_flags(capfd, files):
     assert "SmallOrderKey" in capfd.readouterr().out
 
 
-def test_generating_writes_only_what_differs(tmp_path, capfd):
+def test_generating_writes_only_what_differs(tmp_path, capfd, made_once):
     for path in FOLDER.iterdir():
         (tmp_path / path.name).write_bytes(path.read_bytes())
     (tmp_path / "commit.json").write_bytes(b"{}")
@@ -259,7 +266,7 @@ def test_generating_writes_only_what_differs(tmp_path, capfd):
     assert (tmp_path / MANIFEST).read_bytes() == (FOLDER / MANIFEST).read_bytes()
 
 
-def test_generating_leaves_the_files_of_others_alone(tmp_path):
+def test_generating_leaves_the_files_of_others_alone(tmp_path, made_once):
     """What the manifest does not know was not written by the program."""
     stale, own = tmp_path / "of-a-kind-that-was.json", tmp_path / "own.json"
     for path in (stale, own):
