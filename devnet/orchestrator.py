@@ -185,6 +185,8 @@ class Devnet:
         """`look`, while every node runs. Raises Problem for one that has ended."""
         down = self.conductor.deeds.down if self.conductor else set()
         for process in (each for each in self.list_ended() if each.name not in down):
+            if process.is_running():  # it was started again just now
+                continue
             raise Problem(
                 "node-failed",
                 f"{process.name} ended with exit code {process.exit_code}; the end of its "

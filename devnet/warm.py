@@ -56,8 +56,8 @@ class WarmProcess:
         self.returncode: int | None = None
 
     def poll(self) -> int | None:
-        if self.returncode is None:
-            self.returncode = _get_parent().ask({"pid": self.pid})
+        if self.returncode is None and (code := _get_parent().ask({"pid": self.pid})) is not None:
+            self.returncode = code
         return self.returncode
 
     def wait(self, timeout: float | None = None) -> int:
@@ -80,7 +80,7 @@ class _Parent:
     """The process that forks."""
 
     def __init__(self) -> None:
-        self._lock = threading.Lock()
+        self._lock, self._asked = threading.Lock(), 0
         self._socket, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         with theirs:
             self._process = subprocess.Popen(
@@ -98,11 +98,13 @@ class _Parent:
 
     def ask(self, request: Mapping[str, Any], *files: int) -> Any:
         with self._lock:
-            socket.send_fds(self._socket, [json.dumps(request).encode()], files)
-            answer = self._socket.recv(_REQUEST_BYTES_MAX)
-        if not answer:
-            raise RuntimeError(f"the process that starts nodes has ended: {self._process.poll()}")
-        return json.loads(answer)
+            self._asked += 1
+            socket.send_fds(self._socket, [json.dumps([self._asked, request]).encode()], files)
+            while data := self._socket.recv(_REQUEST_BYTES_MAX):
+                number, answer = json.loads(data)
+                if number == self._asked:  # else Ctrl-C came while that one was awaited
+                    return answer
+        raise RuntimeError(f"the process that starts nodes has ended: {self._process.poll()}")
 
 
 @cache
@@ -112,22 +114,24 @@ def _get_parent() -> _Parent:
 
 def _serve(requests: socket.socket) -> list[str]:
     """Answer requests. Returns in forked processes alone: the arguments of the command."""
-    parent = os.getpid()
+    parent, codes = os.getpid(), dict[int, int | None]()
     while True:
         data, files, _, _ = socket.recv_fds(requests, _REQUEST_BYTES_MAX, 2)
         if not data:  # whoever asked has ended
             os._exit(0)
-        request = json.loads(data)
-        if "pid" in request:
-            pid, status = os.waitpid(request["pid"], os.WNOHANG)
-            code = os.waitstatus_to_exitcode(status) if pid else None
-            requests.send(json.dumps(code).encode())
-        elif os.fork():
+        number, request = json.loads(data)
+        if pid := request.get("pid"):
+            if codes[pid] is None:  # the system tells it once, and two threads may ask
+                ended, status = os.waitpid(pid, os.WNOHANG)
+                codes[pid] = os.waitstatus_to_exitcode(status) if ended else None
+            requests.send(json.dumps([number, codes[pid]]).encode())
+        elif pid := os.fork():
+            codes[pid] = None
             for file in files:
                 os.close(file)
         else:
             _become(parent, files, request["environment"], request["arguments"])
-            requests.send(json.dumps(os.getpid()).encode())  # its group can be signalled now
+            requests.send(json.dumps([number, os.getpid()]).encode())  # it has its group now
             requests.close()
             arguments: list[str] = request["arguments"]
             return arguments

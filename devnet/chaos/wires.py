@@ -61,7 +61,9 @@ class Wires:
     def __init__(self, ports: Mapping[Way, int], targets: Mapping[int, int], seed: int) -> None:
         self._ports, self._targets, self._seed = dict(ports), dict(targets), seed
         self._weather: Mapping[Way, Weather] = {}
-        self._thread = threading.Thread(target=trio.run, args=(self._serve,), name="wires")
+        self._thread = threading.Thread(
+            target=trio.run, args=(self._serve,), name="wires", daemon=True
+        )
         self._is_up = threading.Event()
         self._token: trio.lowlevel.TrioToken | None = None
         self._thread.start()
