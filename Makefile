@@ -123,6 +123,7 @@ soak: setup ## Let real nodes live through an hour of everything; ARGS="--minute
 
 chaos: setup ## Let things go wrong in a local network, one plan after the other; ARGS="--storms 48"
 	@$(BIN)/python -m devnet.chaos.table $(ARGS)
+	@test -n "$(ARGS)" || $(BIN)/econode bench floods
 
 bench: setup ## Measure; ARGS="limits"
 	@$(BIN)/econode bench $(ARGS)

@@ -96,6 +96,7 @@ class Crowd:
 
 async def _run(home: Home, names: Sequence[str], peers: int, seconds: float) -> None:
     crowd = Crowd(home)
+    print(flush=True)  # the measurement begins
     before_s = time.process_time()
     with trio.move_on_after(seconds):
         await crowd.run(names, peers)

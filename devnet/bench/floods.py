@@ -147,6 +147,7 @@ def _measure(names: Sequence[str], seconds: float, directory: Path | None) -> Me
             join_often(target, keys[:NEWCOMERS], seconds)
             quiet = _take(payers)
             crowd = _Crowd(homes[0], names, seconds)
+            _take(payers)  # while the crowd was loading
             joined_ms = join_often(target, keys[NEWCOMERS:], seconds)
             did = crowd.finish()
             loaded = _take(payers)
@@ -183,6 +184,8 @@ class _Crowd:
         self._stopping = threading.Event()
         command = [*make_command("devnet.bench.crowd"), str(home.path), str(PEERS), str(seconds)]
         self._process = subprocess.Popen([*command, *names], stdout=subprocess.PIPE, text=True)
+        assert self._process.stdout is not None
+        self._process.stdout.readline()
         self._thread = threading.Thread(target=self._watch, daemon=True)
         self._thread.start()
 
