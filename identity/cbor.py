@@ -132,7 +132,7 @@ def decode_hop(data: bytes, *, size_max: int) -> Any:
     so their spelling does not matter. Raises InvalidCbor.
     """
     if len(data) <= size_max and has_more_items(data, ITEMS_MAX):
-        raise InvalidCbor(f"more than {ITEMS_MAX} items")
+        raise BrokenCbor(f"more than {ITEMS_MAX} items")
     value = load(data, size_max)
     _check_plain(value, is_ordered=False)
     return value

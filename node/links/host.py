@@ -167,8 +167,9 @@ class GuardedSwarm(Swarm):
         self.auto_connector: Any = NoAutoConnector()
         self._is_reserved, self._is_account = is_reserved, is_account
         self._on_inbound, self._on_violation = on_inbound, on_violation
-        paces = [Turnstile(OTHERS_SHARE, OTHERS_BURST_SECONDS / OTHERS_SHARE) for _ in range(3)]
-        self._handshake_pace, self._stranger_pace, self._account_pace = paces
+        self._handshake_pace = Turnstile(OTHERS_SHARE, OTHERS_BURST_SECONDS / OTHERS_SHARE)
+        self._stranger_pace = self._handshake_pace.add_beside()
+        self._account_pace = self._handshake_pace.add_beside()
         self._pending: dict[_Pending, None] = {}  # oldest first, as all dicts here
         self._strangers: dict[SwarmConn, tuple[bool, str]] = {}  # is it an account; where from
 

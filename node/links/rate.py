@@ -44,7 +44,15 @@ class Turnstile(Pace):
     def __init__(self, per_second: float, burst_seconds: float = 1.0) -> None:
         super().__init__(per_second, burst_seconds)
         self._lock = trio.Lock()
+        self._row = [self]
+
+    def add_beside(self) -> "Turnstile":
+        """Another one with a queue of its own. Those that are in use share the pace equally."""
+        other = Turnstile(self._per_second, self._burst_seconds)
+        other._row = self._row
+        self._row.append(other)
+        return other
 
     async def wait(self, count: float) -> None:
         async with self._lock:
-            await super().wait(count)
+            await super().wait(count * sum(each._lock.locked() for each in self._row))

@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from identity import cbor
-from identity.errors import InvalidCbor
+from identity.errors import BrokenCbor, InvalidCbor
 from tests.identity.spelling import head, spell
 
 SIZE_MAX = 1 << 16
@@ -189,7 +189,7 @@ def test_a_hop_message_of_too_many_items_is_refused_before_it_is_built(item):
     assert len(value[0]) == count
     tracemalloc.start()
     try:
-        with pytest.raises(InvalidCbor, match="more than 131072 items"):
+        with pytest.raises(BrokenCbor, match="more than 131072 items"):
             cbor.decode_hop(make(count + 1, text), size_max=1 << 20)
         assert tracemalloc.get_traced_memory()[1] < 1 << 20
     finally:

@@ -44,3 +44,20 @@ async def test_who_waits_longest_passes_first_and_at_the_pace(autojump_clock):
             await trio.lowlevel.checkpoint()
     assert passed == list(range(10))
     assert 0.39 < trio.current_time() < 0.41
+
+
+async def test_turnstiles_in_a_row_let_no_more_pass_than_one(autojump_clock):
+    first = Turnstile(100.0, burst_seconds=0.0)
+    passed = dict.fromkeys((first, first.add_beside()), 0)
+    first.add_beside()  # nobody comes to this one
+
+    async def go(gate):
+        while True:
+            await gate.wait(1)
+            passed[gate] += 1
+
+    with trio.move_on_after(1):
+        async with trio.open_nursery() as nursery:
+            for gate in [*passed, *[first] * 20]:
+                nursery.start_soon(go, gate)
+    assert all(48 <= count <= 52 for count in passed.values())
