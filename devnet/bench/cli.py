@@ -465,6 +465,27 @@ def api(
     _show(measure_api(tasks, repetitions, directory, lambda text: hint(f"... {text}", json)), json)
 
 
+@app.command("compare", context_settings={"ignore_unknown_options": True})
+def compare(
+    commit: Annotated[str, typer.Argument(metavar="COMMIT", help="Of this clone.")],
+    bench: Annotated[
+        list[str] | None, typer.Argument(metavar="[BENCH]...", help="With options. [consensus]")
+    ] = None,
+    rounds: Annotated[int, typer.Option(min=1, max=100, help="Runs of each side.")] = 5,
+    json: JsonOption = False,
+) -> None:
+    """Run a benchmark here and in another commit, in turn: ratios and their spread.
+
+    \b
+    Example:
+      econode bench compare HEAD~1 auctions
+    """
+    from devnet.bench.compare import compare
+
+    words = bench or ["consensus", "--seconds", "20", "--repetitions", "1"]
+    _show(compare(commit, words, rounds, lambda text: hint(f"... {text}", json)), json)
+
+
 def _show(report: "Report", as_json: bool) -> None:
     from devnet.bench.report import render
 

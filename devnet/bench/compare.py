@@ -1,0 +1,69 @@
+"""One benchmark in this checkout and in another commit of it, in turn: what a change costs."""
+
+import os
+import subprocess
+import tempfile
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+import msgspec
+
+from devnet.bench.report import Recorder, Report
+from node.machine.installation import make_command
+from node.problem import Problem
+
+TREE = Path(__file__).resolve().parents[2]
+
+
+def compare(
+    commit: str, words: Sequence[str], rounds: int, progress: Callable[[str], None]
+) -> Report:
+    """`words` follow `econode bench`. Both use the libraries of this Python. Raises Problem."""
+    recorder = Recorder("compare", {"commit": commit, "bench": " ".join(words), "rounds": rounds})
+    ours, theirs = list[Report](), list[Report]()
+    with tempfile.TemporaryDirectory(prefix="econode-bench-") as folder:
+        _unpack(commit, Path(folder))
+        sides = [("this checkout", TREE, ours), (commit, Path(folder), theirs)]
+        for number in range(rounds):
+            for name, tree, reports in sides:
+                progress(f"round {number + 1} of {rounds}: {name}")
+                reports.append(_measure(name, tree, words))
+            sides.reverse()  # a machine that slows down must favour neither
+    add_ratios(recorder, ours, theirs)
+    return recorder.finish()
+
+
+def add_ratios(recorder: Recorder, ours: Sequence[Report], theirs: Sequence[Report]) -> None:
+    """Of each figure that all reports have: both sides, and ours over theirs round by round."""
+    known = [{figure.name for figure in report.figures} for report in (*ours, *theirs)]
+    for figure in ours[0].figures:
+        if all(figure.name in names for names in known):
+            here, there = ([each.get(figure.name) for each in side] for side in (ours, theirs))
+            recorder.add(figure.name, figure.unit, here)
+            recorder.add(f"{figure.name}_other", figure.unit, there)
+            if all(there):
+                ratios = [one / other for one, other in zip(here, there, strict=True)]
+                recorder.add(f"{figure.name}_ratio", "ratio", ratios)
+
+
+def _unpack(commit: str, folder: Path) -> None:
+    try:
+        command = ["git", "-C", str(TREE), "archive", "--end-of-options", commit]
+        files = subprocess.run(command, capture_output=True, check=True).stdout
+        subprocess.run(["tar", "-x"], input=files, cwd=folder, capture_output=True, check=True)
+    except subprocess.CalledProcessError as error:
+        said = error.stderr.decode(errors="replace").strip()
+        remedy = "run it from a clone, with a commit that `git log` shows"
+        raise Problem("bench-commit", said, where=commit, remedy=remedy) from None
+
+
+def _measure(name: str, tree: Path, words: Sequence[str]) -> Report:
+    command = [*make_command("node.cli"), "bench", *words, "--json"]
+    environment = os.environ | {"PYTHONPATH": str(tree)}
+    done = subprocess.run(command, capture_output=True, text=True, cwd=tree, env=environment)
+    try:
+        return msgspec.json.decode(done.stdout, type=Report)
+    except msgspec.DecodeError:
+        said = " ".join((done.stdout or done.stderr).split())[-400:]
+        remedy = "name a benchmark, and options, that both sides have"
+        raise Problem("bench-compare", f"no figures: {said}", where=name, remedy=remedy) from None
