@@ -24,6 +24,7 @@ QUESTIONS = (
     *("stake show", "reputation top", "reputation show", "directory find", "data list soak"),
     *("evidence list", "ledger log", "ledger verify", "upgrade status", "upgrade list"),
     *("stake show --committee work", "member list --committee work", "status --json"),
+    *("actor list", "cell list", "graph list"),
 )
 """Commands that change nothing; any node answers them at any time."""
 UNSURE = ("doctor", "config check")

@@ -16,6 +16,7 @@ from devnet.soak import growth
 from devnet.soak.changes import CHANGES, form_second, type_command
 from devnet.soak.chores import CHORES, Chore
 from devnet.soak.growth import Growth
+from devnet.soak.programs import PROGRAMS, deploy_counters
 from devnet.soak.tally import Tally, Wrong
 from devnet.soak.town import FOUNDERS, Node, found_town, make_home, make_process, wait_ready
 from devnet.soak.trades import TRADES
@@ -88,6 +89,7 @@ class Conductor:
                 node.process.start()
             wait_ready(town.nodes, FOUNDERS)
             form_second(town)
+            deploy_counters(town)
             self._say(
                 f"{len(town.nodes)} nodes in two committees; dashboard of {town.first.name}: "
                 f"{town.first.home.find_dashboard()}"
@@ -106,7 +108,7 @@ class Conductor:
     # --- the time between -------------------------------------------------------------------------
 
     def _live(self, seconds: float) -> None:
-        chores = [*CHORES, *TRADES, *CHANGES]
+        chores = [*CHORES, *TRADES, *CHANGES, *PROGRAMS]
         threads = [
             threading.Thread(target=self._repeat, args=(chore, self._draw.random()), daemon=True)
             for chore in chores

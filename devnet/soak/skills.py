@@ -10,6 +10,11 @@ def turn(data: bytes) -> bytes:
     return data[::-1]
 
 
+def measure(data: bytes) -> bytes:
+    """Its length; agents vote on it."""
+    return b"%d" % len(data)
+
+
 def rhyme(data: bytes) -> bytes:
     """Two lines about the first word; a panel scores them."""
     words = data.decode(errors="replace").split()

@@ -44,6 +44,13 @@ SKILLS = (
     Capability(
         name="turn", kind="python", target="devnet.soak.skills:turn", verification="accepted"
     ),
+    Capability(
+        name="length",
+        kind="python",
+        target="devnet.soak.skills:measure",
+        verification="votes",
+        answers="number",
+    ),
 )
 
 T = TypeVar("T")
@@ -65,7 +72,7 @@ class Node:
 
     def wait(self, question: Callable[[NodeClient], T], what: str) -> T:
         """Repeat the request until the answer is true, whatever happens to the node meanwhile.
-        Raises Problem `not-in-time`. Only for requests that change nothing."""
+        Raises Problem `not-in-time`. Only for requests that may be repeated."""
         deadline = time.monotonic() + ANSWER_S_MAX
         last = ""
         while time.monotonic() < deadline:

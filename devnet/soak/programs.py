@@ -1,0 +1,87 @@
+"""Chores of programs that use the package `econode`: votes, graphs, cells and actors."""
+
+import random
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import econode
+from devnet.bench.actors import programs as counters
+from devnet.soak.chores import BUDGET, DURATION_MS, WORDS, Chore
+from devnet.soak.tally import Wrong
+from devnet.soak.town import Node, Town
+from econode.node import Node as Connected
+from node.answers.actors import ActorOrder
+from node.problem import Problem
+
+COUNTERS = 50
+SECONDS = DURATION_MS // 1_000
+
+
+@contextmanager
+def _connect(node: Node) -> Iterator[Connected]:
+    """Raises Problem for the package's errors."""
+    try:
+        with econode.connect(node.home.path) as connected:
+            yield connected
+    except econode.Error as error:
+        raise Problem(error.type, error.detail) from None
+
+
+def have_lengths_voted(town: Town, draw: random.Random) -> None:
+    """`ask` finds out by itself that agents vote on this work."""
+    word = draw.choice(WORDS)
+    with _connect(draw.choice(town.nodes)) as node:
+        result = node.ask_for("length", word, budget=BUDGET, seconds=SECONDS)
+    if float(result) != len(word):
+        raise Wrong(f"task {result.task}: the vote gave {word!r} another length")
+
+
+def turn_twice(town: Town, draw: random.Random) -> None:
+    """A graph that turns two words round, and back."""
+    words, work = draw.sample(WORDS, 2), {"capability": "turn", "seconds": SECONDS}
+    steps = {
+        "there": {**work, "text": "\n".join(words), "each": "line", "most": len(words)},
+        "back": {**work, "from": "there", "each": "output"},
+    }
+    with _connect(draw.choice(town.nodes)) as node:
+        ended = node.run_graph({"step": steps})
+    if ended.results["back"].decode().split() != words:
+        raise Wrong(f"graph {ended.graph} gave other words")
+
+
+def count_under_lock(town: Town, draw: random.Random) -> None:
+    with _connect(draw.choice(town.nodes)) as node, node.lock("soak/lock"):
+        first, second = node.count("soak/count"), node.count("soak/count")
+    if second.value != first.value + 1 or second.fence <= first.fence:
+        raise Wrong(f"a cell counted {second} after {first}")
+
+
+def deploy_counters(town: Town) -> None:
+    """On the node whose memory is watched, and on two that are killed."""
+    for node in town.nodes[1:3]:
+        node.ask(lambda client: client.actors.consent(town.first.peer_id))
+    peers, source = tuple(node.peer_id for node in town.nodes), Path(counters.__file__).read_text()
+    order = ActorOrder(
+        "counter", source, class_name="Counter", hosts=peers[:3], callers=peers[3:], groups=3
+    )
+    town.first.wait(lambda client: client.actors.deploy(order), "actors are deployed")
+
+
+def call_a_counter(town: Town, draw: random.Random) -> None:
+    """Two nodes add to an actor in turn. Each repeats its call until it is answered."""
+    address = f"counter/{draw.randrange(COUNTERS)}@{town.first.peer_id}"
+
+    def add(caller: Node, key: str) -> int:
+        def call(_: object) -> int:
+            with _connect(caller) as node:
+                return int(node.actor(address, key=key).add(1))
+
+        return caller.wait(call, f"an answer of {address}")
+
+    first, second = (add(node, draw.randbytes(8).hex()) for node in draw.sample(town.nodes, 2))
+    if second != first + 1:
+        raise Wrong(f"{address} counted {second} after {first}")
+
+
+PROGRAMS: tuple[Chore, ...] = (have_lengths_voted, turn_twice, count_under_lock, call_a_counter)
