@@ -55,8 +55,10 @@ def measure_graphs(width: int, wait_s: float, workers: int, tell: Callable[[str]
 
 def count_turns(width: int, runs: int, workers: int) -> int:
     """Runs in a row that no schedule avoids. Two levels take their path, or their work shared
-    among all workers; the last one begins after them."""
-    return max(2 * runs, math.ceil(2 * width * runs / workers)) + runs
+    among all workers, or their tasks shared among the agreements that agents may hold, each until
+    it is verified. The last level begins after them."""
+    waves = max(2, math.ceil(2 * width / (AGENTS * RULES.awards_active_max)))
+    return max(waves * runs, math.ceil(2 * width * runs / workers)) + runs
 
 
 def _write_graph(folder: Path, capability: str, width: int, wait_s: float) -> Path:

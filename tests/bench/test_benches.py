@@ -64,7 +64,9 @@ def test_replicated_data():
 
 def test_the_least_time_of_a_graph():
     assert count_turns(49, 1, 24) == 5 + 1
-    assert count_turns(49, 2, 1_000) == 3 * 2  # its path
+    assert count_turns(9, 2, 1_000) == 3 * 2  # its path
+    assert count_turns(49, 2, 1_000) == (5 + 1) * 2  # agreements
+    assert count_turns(49, 2, 3) == 66 + 2  # workers
 
 
 @pytest.mark.full
