@@ -9,7 +9,7 @@ import econode
 from econode.script import pack
 from node.home.built_in import PYTHON, WASM
 from node.scripts.prepare import compile_python
-from tests.scripts.test_modules import GIVEN, JOINS
+from tests.scripts.test_modules import GIVEN, JOINS, make, move
 from tests.system.conftest import count_offers
 from tests.system.network import Network, wait_until
 
@@ -71,9 +71,9 @@ def test_a_step_of_a_graph_buys_fuel(requester, tmp_path):
 
 
 def test_a_step_of_a_graph_runs_a_module(requester, tmp_path):
-    (tmp_path / "one.wasm").write_bytes(JOINS)
+    (tmp_path / "one.wasm").write_bytes(
+        make(move("fd_read", 0, 64, 5) + move("fd_write", 1, 64, 5))
+    )
     (tmp_path / "job.toml").write_text('[step.one]\nscript = "one.wasm"\ntext = "given"')
     with econode.connect(requester.home.path) as node:
-        alone = node.run_script(JOINS, "given").output
-        assert node.run_graph(tmp_path / "job.toml").results == {"one": alone}
-    assert b"given" in alone
+        assert node.run_graph(tmp_path / "job.toml").results == {"one": b"given"}
