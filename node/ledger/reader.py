@@ -1,7 +1,8 @@
 """Reading the ledger: every answer is bounded, and pages follow on `after` or `start`."""
 
 import sqlite3
-from collections.abc import Awaitable, Callable, Sequence
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -21,7 +22,7 @@ from node.ledger.rows import (
     FactRow,
     LedgerError,
     compute_id_range,
-    decode_list,
+    load_batch,
     make_marks,
 )
 from node.ledger.states import SELECT_GAPS, StoredState, read_checkpoint
@@ -152,8 +153,7 @@ class LedgerReader:
         # A batch may be large: rows are fetched in small groups, so that memory stays bounded.
         while len(batches) < min(count_max, READ_COUNT_MAX):
             rows = await self._fetch(sql, committee, start + len(batches), 16)
-            for row in rows:
-                batch = await self._load_batch(committee, row)
+            for batch in await self._load_batches(committee, rows):
                 size += batch.count_bytes()
                 if batches and size > min(bytes_max, READ_BYTES_MAX):
                     return batches
@@ -469,14 +469,12 @@ class LedgerReader:
         """Lots won in auctions that have ended, by what they were wanted for."""
         return dict(await self._fetch("SELECT want, sum(won) FROM bids GROUP BY want"))
 
-    async def _load_batch(self, committee: bytes, row: Any) -> ExecutedBatch:
-        position, digest, time_ms, operations, proof, *entry = row
-        header = log.Header(committee, position, *entry)
-        items = tuple(await self._read_items(committee, position))
-        return ExecutedBatch(
-            *(committee, position, digest, time_ms, decode_list(operations), decode_list(proof)),
-            log.Entry(header, items),
-        )
+    async def _load_batches(self, committee: bytes, rows: list[Any]) -> Iterator[ExecutedBatch]:
+        sql = "SELECT position, data FROM records WHERE committee = ? AND position BETWEEN ? AND ?"
+        items, ends = defaultdict(list), (rows[0][0], rows[-1][0]) if rows else (1, 0)
+        for position, data in await self._fetch(f"{sql} ORDER BY position, item", committee, *ends):
+            items[position].append(data)
+        return (load_batch(committee, row, items[row[0]]) for row in rows)
 
     async def _read_items(self, committee: bytes, position: int) -> list[bytes]:
         rows = await self._fetch(

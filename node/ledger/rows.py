@@ -253,3 +253,12 @@ class Rows:
 
 def build_log_entry_row(entry: log.Entry, proof: bytes) -> tuple[Any, ...]:
     return (entry.header.author, entry.header.position, schema.encode(entry), proof)
+
+
+def load_batch(committee: bytes, row: tuple[Any, ...], items: list[bytes]) -> ExecutedBatch:
+    """From its columns of `batches` and `entries`, and its records."""
+    position, digest, time_ms, operations, proof, *entry = row
+    return ExecutedBatch(
+        *(committee, position, digest, time_ms, decode_list(operations), decode_list(proof)),
+        log.Entry(log.Header(committee, position, *entry), tuple(items)),
+    )
