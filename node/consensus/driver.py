@@ -48,6 +48,10 @@ SERVE_WAITING_MAX = 64
 LOCAL_INPUTS_MAX = 10_000
 READ_SECONDS = 0.0005
 """What reading a batch from the ledger takes of the node's time, about."""
+SLOW_READ_FACTOR = 4
+"""It counts as up to so much more where it took longer: the machine is slow, or the node busy."""
+VIOLATION_BYTES = 128 * 1024
+"""A broken frame counts once more for each so many of its bytes."""
 RESIGN_S_MAX = 1.0
 RESIGN_POLL_S = 0.01
 
@@ -100,7 +104,9 @@ class Driver:
         self._executed: dict[bytes, int] = {}
         self._news = trio.Event()
         self._serving = Serving(ledger)
-        self._serve_turns: Turns[Serve] = Turns(transport.is_member, SERVE_WAITING_MAX, 0)
+        self._serve_turns: Turns[Serve] = Turns(
+            transport.is_member, SERVE_WAITING_MAX, 0, sharing=transport.sharing
+        )
 
     def add_listener(self, committee: bytes, listener: Listener) -> None:
         """Tell `listener` of one committee's batches and certificates."""
@@ -226,7 +232,8 @@ class Driver:
         try:
             return decode_frame(inbound.frame)
         except BrokenCbor as error:
-            self._transport.faults.note(inbound.peer, str(error), VIOLATION)
+            points = VIOLATION * (1 + len(inbound.frame) // VIOLATION_BYTES)
+            self._transport.faults.note(inbound.peer, str(error), points)
             return None
 
     # --- effects ------------------------------------------------------------------------------
@@ -359,13 +366,16 @@ class Driver:
         """Answer peers that catch up, from the ledger."""
         async for serve in self._serve_turns:
             await self._ledger.flush()
+            asked = time.perf_counter()
             answers = await self._serving.answer(serve)
             began = time.perf_counter()
             for answer in answers:
                 self.send(Send(serve.to, answer))
             took = time.perf_counter() - began
             batches = sum(len(answer.batches) for answer in answers if isinstance(answer, Batches))
-            self._serve_turns.charge(serve.to, (1 + batches) * READ_SECONDS + took)
+            usual = (1 + batches) * READ_SECONDS
+            read = min(max(usual, began - asked), SLOW_READ_FACTOR * usual)
+            self._serve_turns.charge(serve.to, read + took)
 
 
 def to_batch(executed: Executed) -> ExecutedBatch:

@@ -44,7 +44,7 @@ from identity.keys import PEER_ID_BYTES, compute_peer_id, parse_peer_id
 from node.links import libp2p_shims
 from node.links.libp2p_shims import NoAutoConnector
 from node.links.names import resolve
-from node.links.rate import Pace, Turnstile
+from node.links.rate import Pace, Sharing, Turnstile
 from node.links.turns import OTHERS_BURST_SECONDS, OTHERS_SHARE
 from node.links.yamux import BoundedYamux, shield_for
 from node.logger.lines import about
@@ -60,6 +60,8 @@ PENDING_MAX = 128  # handshakes under way
 PENDING_PER_ADDRESS_MAX = 32
 STRANGERS_MAX = 128  # connections of peers that are not configured
 STRANGERS_PER_ADDRESS_MAX = 64
+STRANGERS_SHARE = 0.1  # of the time, for reading what they send: gossip alone is of use
+CONNECTION_SECONDS = 0.012  # what making and ending one takes of a slow machine's time
 CONNECTIONS_PER_PEER_MAX = 4  # both sides dialling at once makes two
 CONNECTIONS_MAX = 2048  # libp2p's own limit, above all of ours together
 NO_STREAM = "no stream"
@@ -167,9 +169,9 @@ class GuardedSwarm(Swarm):
         self.auto_connector: Any = NoAutoConnector()
         self._is_reserved, self._is_account = is_reserved, is_account
         self._on_inbound, self._on_violation = on_inbound, on_violation
-        self._handshake_pace = Turnstile(OTHERS_SHARE, OTHERS_BURST_SECONDS / OTHERS_SHARE)
-        self._stranger_pace = self._handshake_pace.add_beside()
-        self._account_pace = self._handshake_pace.add_beside()
+        self.sharing, shares = Sharing(), (OTHERS_SHARE, STRANGERS_SHARE, OTHERS_SHARE)
+        paces = [Turnstile(each, OTHERS_BURST_SECONDS / each, self.sharing) for each in shares]
+        self._handshake_pace, self._stranger_pace, self._account_pace = paces
         self._pending: dict[_Pending, None] = {}  # oldest first, as all dicts here
         self._strangers: dict[SwarmConn, tuple[bool, str]] = {}  # is it an account; where from
 
@@ -229,6 +231,8 @@ class GuardedSwarm(Swarm):
 
     async def add_conn(self, muxed_conn: Any, direction: str = "unknown") -> SwarmConn:
         key = read_public_key(muxed_conn.peer_id)
+        if direction == "inbound" and not (key and self._is_reserved(key)):
+            self._handshake_pace.owe(CONNECTION_SECONDS)
         if key is not None:
             muxed_conn.on_violation = partial(self._on_violation, key)
             muxed_conn.find_pace = partial(self._find_pace, key)

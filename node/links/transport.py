@@ -116,7 +116,6 @@ class Transport:
         self.protocol = f"/econode/1/{network_id.hex()[:16]}/frames"
         self._links: dict[bytes, Link] = {}
         self._readers: dict[bytes, trio.CancelScope] = {}
-        self.inbound: Turns[Inbound] = Turns(self.is_member, inbound_frames_max, INBOUND_BYTES_MAX)
         self._bans = Bans()
         self._host = Host(
             seed,
@@ -125,6 +124,11 @@ class Transport:
             is_kept_out=self._is_kept_out,
             is_account=allow,
             on_violation=lambda peer, reason: self.faults.note(peer, reason, VIOLATION),
+        )
+        self.sharing = self._host.swarm.sharing
+        """Of the time for those who are no members."""
+        self.inbound: Turns[Inbound] = Turns(
+            self.is_member, inbound_frames_max, INBOUND_BYTES_MAX, sharing=self.sharing
         )
         self.reach = Reach(self._host, self._list_members, list_own or self._host.list_addresses)
         """How others reach this node."""

@@ -13,6 +13,7 @@ from typing import Generic, Self, TypeVar
 
 import trio
 
+from node.links.rate import Sharing
 from protocols.bounded import put_newest
 
 OTHERS_SHARE = 0.25
@@ -99,6 +100,7 @@ class Turns(Generic[T]):
         count_max: int,
         bytes_max: int,
         read_seconds: Callable[[], float] = trio.current_time,
+        sharing: Sharing | None = None,
     ) -> None:
         """Members may fill `count_max` and `bytes_max`; all others as many, and OTHERS_SHARE of
         the bytes."""
@@ -107,6 +109,7 @@ class Turns(Generic[T]):
         self._others: _Lane[T] = _Lane(count_max, int(bytes_max * OTHERS_SHARE))
         self._credit = OTHERS_BURST_SECONDS
         self._credit_at = -math.inf
+        self._weigh = (sharing or Sharing()).join(lambda: self._count_pause() > 0)
         self._news = trio.Event()
         self._seekers: dict[bytes, trio.Event] = {}
 
@@ -133,7 +136,7 @@ class Turns(Generic[T]):
             self._members.charge(peer, seconds)
         else:
             self._others.charge(peer, seconds)
-            self._credit = max(self._credit - seconds, -DEBT_SECONDS_MAX)
+            self._credit = max(self._credit - seconds * self._weigh(), -DEBT_SECONDS_MAX)
 
     def receive_nowait(self) -> T:
         """The next item. Raises trio.WouldBlock when there is none, or only of those who have to

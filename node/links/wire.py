@@ -12,15 +12,17 @@ has no socket of its own, and always takes the library's way.
 """
 
 import os
+import time
 from typing import Any, Protocol
 
 import trio
 from libp2p.io.exceptions import ConnectionClosedError
 
 from node.links.circuit import RelayedStream
+from node.links.rate import Pace
 
 LIBRARY_VARIABLE = "ECONODE_LIBRARY_LINKS"
-READ_BYTES = 64 * 1024
+READ_BYTES, PACED_BYTES = 64 * 1024, 8 * 1024
 PLAIN_BYTES_MAX = 65_535 - 16
 """What one Noise message holds beside its authentication tag."""
 _LENGTH_BYTES = 2
@@ -29,8 +31,9 @@ _LENGTH_BYTES = 2
 class Wire(Protocol):
     """One task reads. Several may write, one after the other."""
 
-    async def read(self) -> bytes:
-        """What has arrived, at least one byte. Raises what ended the connection."""
+    async def read(self, pace: Pace | None = None) -> bytes:
+        """What has arrived, at least one byte. Raises what ended the connection. With `pace` it is
+        one large message or a few small ones, and decrypting them is owed there."""
 
     def write_now(self, data: bytes) -> memoryview:
         """Write what goes without waiting; gives what `write_rest` must still write. Raises
@@ -72,7 +75,7 @@ class LibraryWire:
     def __init__(self, secured: Any) -> None:
         self._secured = secured
 
-    async def read(self) -> bytes:
+    async def read(self, pace: Pace | None = None) -> bytes:
         data: bytes = await self._secured.read(None)
         return data
 
@@ -96,19 +99,23 @@ class DirectWire:
         self._plain: bytes = secured._drain(None) + self._open(bytes(tcp._received))
         tcp._received.clear()
 
-    async def read(self) -> bytes:
+    async def read(self, pace: Pace | None = None) -> bytes:
         data, self._plain = self._plain, b""
         while not data:
             await trio.lowlevel.wait_readable(self._socket)
+            size = max(PACED_BYTES, self._due - len(self._partial)) if pace else READ_BYTES
             try:
-                received = os.read(self._socket.fileno(), READ_BYTES)
+                received = os.read(self._socket.fileno(), size)
             except BlockingIOError:
                 continue
             except ConnectionError as error:
                 raise ConnectionClosedError("reset by the peer", transport="tcp") from error
             if not received:
                 raise ConnectionClosedError("closed by the peer", transport="tcp")
+            began = time.thread_time() if pace else 0.0
             data = self._open(received)
+            if pace:
+                pace.owe(time.thread_time() - began)
         return data
 
     def _open(self, received: bytes) -> bytes:

@@ -61,6 +61,7 @@ INBOUND_STREAMS_MAX = 64  # open streams a peer may have started on one connecti
 OTHERS_STREAMS_MAX = 16  # of one who is no member
 STREAMS_PER_SECOND_MAX = 4.0  # that one who is no member opens on one connection, after a burst
 STREAMS_BURST_MAX = 32
+TURN_FRAMES_MAX = 256  # of one who is no member, before others have their turn
 BYTE_SECONDS = 10e-9
 """What a byte from or to a peer takes of the node's time, about: encryption, copies."""
 READ_SECONDS, STREAM_SECONDS = 0.0005, 0.001
@@ -254,15 +255,11 @@ class BoundedYamux(Yamux):
         buffer = bytearray()
         try:
             while not self.event_shutting_down.is_set():
-                received = await self._wire.read()
-                buffer += received
-                began = time.thread_time()
-                self._parse(buffer)
-                if (pace := self.find_pace()) is not None:
-                    took = READ_SECONDS + time.thread_time() - began
-                    opened, self._opened = self._opened, 0
-                    self.last_heard = math.inf  # it is this node that does not listen
-                    await pace.wait(took + len(received) * BYTE_SECONDS + opened * STREAM_SECONDS)
+                buffer += await self._wire.read(self.find_pace())
+                if (pace := self.find_pace()) is None:
+                    self._parse(buffer)
+                else:
+                    await self._parse_in_turns(buffer, pace)
                 self.last_heard = trio.current_time()
         except YamuxViolation as error:
             self.ended_because = str(error)
@@ -281,9 +278,20 @@ class BoundedYamux(Yamux):
                 "connection of %s ended: %r", self.peer_id, error, extra=about("connection_ended")
             )
 
-    def _parse(self, buffer: bytearray) -> None:
+    async def _parse_in_turns(self, buffer: bytearray, pace: Pace) -> None:
+        """The turn comes before the work, or all who rested could have theirs at one moment."""
+        self.last_heard, has_more = math.inf, True  # it is this node that does not listen
+        while has_more:
+            await pace.wait(READ_SECONDS)
+            began, size, self._opened = time.thread_time(), len(buffer), 0
+            has_more = self._parse(buffer, TURN_FRAMES_MAX)
+            later = (size - len(buffer)) * BYTE_SECONDS + self._opened * STREAM_SECONDS
+            pace.owe(time.thread_time() - began + later)
+
+    def _parse(self, buffer: bytearray, frames_left: float = math.inf) -> bool:
+        """Takes whole frames out of `buffer`. True if it stopped at their number."""
         at, end = 0, len(buffer)
-        while end - at >= HEADER_SIZE:
+        while end - at >= HEADER_SIZE and (frames_left := frames_left - 1) >= 0:
             version, kind, flags, stream_id, length = _HEADER.unpack_from(buffer, at)
             if version != 0 or kind > TYPE_GO_AWAY:
                 raise YamuxViolation(f"unknown frame version {version} type {kind}")
@@ -302,6 +310,7 @@ class BoundedYamux(Yamux):
                 at += HEADER_SIZE
                 self._accept_control(kind, flags, stream_id, length)
         del buffer[:at]
+        return frames_left < 0 and not self._broken
 
     def _check_window(self, stream_id: int, length: int) -> None:
         stream = self.streams.get(stream_id)

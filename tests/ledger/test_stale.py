@@ -135,7 +135,7 @@ def test_a_listener_that_fails_is_told_of_and_ends_nothing():
     good = SimpleNamespace(on_certified=heard.append)
     troubles = Troubles()
     inert = SimpleNamespace(troubles=troubles)
-    driver = Driver(inert, inert, inert, SimpleNamespace(is_member=inert))
+    driver = Driver(inert, inert, inert, SimpleNamespace(is_member=inert, sharing=None))
     event = Certified(b"c" * 16, 7, None)
     for listener in (bad, good):
         driver.add_listener(event.committee, listener)

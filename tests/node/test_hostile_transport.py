@@ -8,6 +8,7 @@ import contextlib
 import logging
 import os
 import struct
+from itertools import pairwise
 
 import pytest
 import trio
@@ -336,6 +337,21 @@ async def test_more_bytes_than_the_window_ends_the_connection():
                 for _ in range(200):
                     await stream.write(bytes(60_000))
             await until(lambda: enemy.libp2p.get_id() not in victim._host.swarm.connections)
+
+
+async def test_tiny_frames_are_handled_a_few_at_a_turn():
+    async with attacked() as victim, attacker(victim) as (enemy, connection):
+        stream = await enemy.open_stream(connection, victim.protocol)
+        number = stream.muxed_stream.stream_id
+        (there,) = victim._host.swarm.connections[enemy.libp2p.get_id()]
+        heard = there.muxed_conn.streams[number]
+        windows = [heard.send_window]
+        one_more_byte = PING_SYN.pack(0, 1, 0, number, 1)
+        await connection.muxed_conn._write_frame(one_more_byte * 2_000)
+        while windows[-1] < windows[0] + 2_000:
+            await trio.lowlevel.checkpoint()
+            windows.append(heard.send_window)
+        assert max(b - a for a, b in pairwise(windows)) == yamux.TURN_FRAMES_MAX
 
 
 async def test_asking_for_replies_and_reading_none(monkeypatch):

@@ -4,7 +4,7 @@ import itertools
 
 import trio
 
-from node.links.rate import RateLimit, Turnstile
+from node.links.rate import RateLimit, Sharing, Turnstile
 
 
 def test_after_a_burst_so_many_a_second_pass():
@@ -46,10 +46,10 @@ async def test_who_waits_longest_passes_first_and_at_the_pace(autojump_clock):
     assert 0.39 < trio.current_time() < 0.41
 
 
-async def test_turnstiles_in_a_row_let_no_more_pass_than_one(autojump_clock):
-    first = Turnstile(100.0, burst_seconds=0.0)
-    passed = dict.fromkeys((first, first.add_beside()), 0)
-    first.add_beside()  # nobody comes to this one
+async def test_turnstiles_that_share_let_no_more_pass_than_one(autojump_clock):
+    sharing = Sharing()
+    first, second, _unused = (Turnstile(100.0, 0.0, sharing) for _ in range(3))
+    passed = {first: 0, second: 0}
 
     async def go(gate):
         while True:
