@@ -22,7 +22,7 @@ import msgspec
 from devnet.bench.auctions import compute_p99, open_village, wait_connected
 from devnet.bench.crowd import assign, make_account_key
 from devnet.bench.honest import JOIN_SECONDS_MAX, Payer, join_often, make_newcomer_key
-from devnet.bench.misdeeds import BLOB, MISDEEDS, read_target
+from devnet.bench.misdeeds import BLOB, LOOPBACK, MISDEEDS, read_target
 from devnet.bench.report import Machine, Recorder, Setting, describe_machine
 from identity.keys import compute_peer_id
 from node.commands.common import render_pairs, render_table
@@ -162,6 +162,9 @@ def _measure(names: Sequence[str], seconds: float, directory: Path | None) -> Me
     honest |= {compute_peer_id(key.public) for key in keys}
     for peer in sorted(honest & find_kept_out("".join(logs))):
         failures.append(f"{peer} is honest and was kept out")
+    kept_out = find_kept_out(logs[0])
+    if LOOPBACK in kept_out:  # strangers who came later were refused for their address
+        kept_out |= list_culprits(names) - {compute_peer_id(key.public) for key in accounts}
     return Measured(
         quiet=quiet,
         loaded=loaded,
@@ -169,7 +172,7 @@ def _measure(names: Sequence[str], seconds: float, directory: Path | None) -> Me
         memory=crowd.memory,
         crowd=did,
         culprits=list_culprits(names),
-        kept_out=find_kept_out(logs[0]),
+        kept_out=kept_out,
         failures=failures,
     )
 
