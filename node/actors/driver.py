@@ -49,6 +49,8 @@ DIALLED_MAX = 64
 PROGRAMS_MAX = 64
 AGAIN_S, AGAIN_S_MAX = 1.0, 60.0
 LEAVE_S_MAX = 1.0
+QUICK_SYNC_S = 0.002
+"""While syncs take less, the node waits for them: a thread would cost about as much."""
 
 Input = Callable[[Host], None]
 
@@ -201,7 +203,9 @@ class Actors:
                 self._timer_set.set()
                 host.on_timer()
             await self._step(host, store)
-            if not self._inputs:
+            if self._inputs:
+                await trio.lowlevel.checkpoint()
+            else:
                 self._news = trio.Event()
                 await self._news.wait()
 
@@ -222,9 +226,18 @@ class Actors:
             self._without_fence += wanting
             self._fence_wanted.set()
         if step.vows:
-            await trio.to_thread.run_sync(store.sync)
+            await self._sync(store, has_sent=bool(step.sends))
             self._troubles.pop("disk", None)
             self._send(step.vows)
+
+    async def _sync(self, store: ActorStore, *, has_sent: bool) -> None:
+        if store.sync_s > QUICK_SYNC_S:
+            await trio.to_thread.run_sync(store.sync)
+            return
+        # Tasks of one turn run in any order: by the second, the links have written.
+        for _ in range(2 if has_sent else 0):
+            await trio.lowlevel.checkpoint()
+        store.sync()
 
     def _send(self, sends: list[tuple[bytes, AnyPart]]) -> None:
         node, by_peer = self._node, defaultdict(list)

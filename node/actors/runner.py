@@ -153,7 +153,8 @@ class Runner:
             while True:
                 await shift.news.wait()
                 data, shift.unsent, shift.news = b"".join(shift.unsent), [], trio.Event()
-                await process.send(data)
+                if rest := process.send_now(data):
+                    await process.send(rest)
 
     async def _read(self, shift: _Shift, process: WorkerProcess, nursery: trio.Nursery) -> None:
         splitter = FrameSplitter()

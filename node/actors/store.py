@@ -1,6 +1,7 @@
 """actors.sqlite3: this host's copies of groups of actors. It is made for the first one."""
 
 import sqlite3
+import time
 from collections.abc import Iterable, Iterator
 from contextlib import closing
 from functools import cached_property
@@ -33,6 +34,8 @@ class ActorStore:
     def __init__(self, path: Path) -> None:
         self._path = path
         self._changed: dict[bytes, Standing] = {}
+        self.sync_s = 0.0
+        """What a sync has taken of late. One that took long counts for a while."""
 
     @cached_property
     def _db(self) -> sqlite3.Connection:
@@ -43,6 +46,7 @@ class ActorStore:
 
     def sync(self) -> None:
         """May run in another thread, while nothing else is called."""
+        began = time.perf_counter()
         standings = [(group, dump(standing)) for group, standing in self._changed.items()]
         self._changed.clear()
         self._db.executemany(
@@ -51,6 +55,7 @@ class ActorStore:
         )
         self._db.execute("COMMIT")
         self._db.execute("BEGIN")
+        self.sync_s += (time.perf_counter() - began - self.sync_s) / 8
 
     def close(self) -> None:
         """What was not synced is lost."""

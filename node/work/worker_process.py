@@ -13,7 +13,7 @@ import sys
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Self
+from typing import Any, Self, cast
 
 import trio
 
@@ -71,6 +71,7 @@ class WorkerProcess:
         self._process = process
         self._stdin = process.stdin
         self._stdout = process.stdout
+        self._pipes = cast("list[trio.lowlevel.FdStream]", [process.stdin, process.stdout])
         self._stderr = process.stderr
         self._control = control
         self.folder = folder
@@ -166,14 +167,22 @@ class WorkerProcess:
             raise OutputFlood(f"more than {output_bytes_max} bytes")
         return bytes(output), complaint.decode(errors="replace"), await self._ended()
 
+    def send_now(self, data: bytes) -> bytes:
+        """As much as the pipe takes without waiting. Returns the rest, for `send`."""
+        try:
+            return data[os.write(self._pipes[0].fileno(), data) :]
+        except OSError:  # full, or broken: `send` tells which
+            return data
+
     async def send(self, data: bytes) -> None:
         """To a command that stays. Raises trio.BrokenResourceError."""
         await self._stdin.send_all(data)
 
     async def receive(self) -> bytes:
         """What a command that stays writes next. Raises WorkerEnded."""
-        if data := await self._stdout.receive_some(_READ_BYTES):
-            return bytes(data)
+        await trio.lowlevel.wait_readable(self._pipes[1])
+        if data := os.read(self._pipes[1].fileno(), _READ_BYTES):
+            return data
         raise WorkerEnded(await self._ended())
 
     async def _read_exactly(self, size: int) -> bytes:

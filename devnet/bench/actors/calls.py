@@ -1,6 +1,7 @@
 """Calls a second, their latency, and the memory of actors that sleep."""
 
 import json
+import multiprocessing
 import sqlite3
 import subprocess
 import sys
@@ -40,7 +41,11 @@ def measure_actors(
     """`ray`: a Python that has Ray. Raises Problem when a node or a call fails."""
     settings = {"seconds": seconds, "many": MANY, "sleeping": sleeping}
     recorder = Recorder("actors", {**settings, "ray": "measured" if ray else "skipped: no --ray"})
-    floor_ms = (add_links(recorder, seconds) + add_syncs(recorder, seconds, directory)) / 1000
+    link_us = add_links(recorder, seconds)
+    syncs_us = {
+        "sync": add_syncs(recorder, seconds, directory),
+        "shared_sync": _add_shared_syncs(recorder, seconds, directory),
+    }
     found: dict[str, list[list[float]]] = defaultdict(list)
     progress(f"starting {NODES} nodes")
     with open_village(NODES, directory) as homes:
@@ -67,9 +72,18 @@ def measure_actors(
         for place, (end, unit) in enumerate((("rate", "calls/s"), ("p50", "ms"), ("p99", "ms"))):
             recorder.add(f"{name}_{end}", unit, [figures[place] for figures in rounds])
     recorder.add("many_cpu_per_call", "us", cpu_us)
-    ratios = [p50 / floor_ms for _, p50, _ in found["replicated"]]
-    recorder.add("replicated_over_link_and_sync", "ratio", ratios)
+    for name, sync_us in syncs_us.items():
+        ratios = [1000 * p50 / (link_us + sync_us) for _, p50, _ in found["replicated"]]
+        recorder.add(f"replicated_over_link_and_{name}", "ratio", ratios)
     return recorder.finish()
+
+
+def _add_shared_syncs(recorder: Recorder, seconds: float, directory: Path | None) -> float:
+    """A sync while the other hosts sync, too: here they all have one disk."""
+    hosts = len(HOSTS["replicated"])
+    with multiprocessing.get_context("spawn").Pool(hosts) as pool:
+        found = pool.starmap(add_syncs, [(recorder, seconds, directory)] * hosts)
+    return recorder.add("shared_sync", "us", found)
 
 
 def _deploy(clients: Sequence[NodeClient]) -> None:
