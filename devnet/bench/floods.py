@@ -163,7 +163,7 @@ def _measure(names: Sequence[str], seconds: float, directory: Path | None) -> Me
     for peer in sorted(honest & find_kept_out("".join(logs))):
         failures.append(f"{peer} is honest and was kept out")
     kept_out = find_kept_out(logs[0])
-    if LOOPBACK in kept_out:  # strangers who came later were refused for their address
+    if f"/ip4/{LOOPBACK}" in kept_out:  # strangers who came later were refused for their address
         kept_out |= list_culprits(names) - {compute_peer_id(key.public) for key in accounts}
     return Measured(
         quiet=quiet,
