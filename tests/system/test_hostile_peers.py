@@ -19,7 +19,8 @@ from crdt.log import HEAD_KIND, Head
 from devnet.bench.misdeeds import make_garbage
 from identity import envelope, keys, schema
 from identity.envelope import Context
-from identity.keys import PrivateKey, parse_peer_id
+from identity.keys import PrivateKey, compute_peer_id, parse_peer_id
+from node.consensus.driver import VIOLATION_BYTES
 from node.links.host import DialError, Host
 from node.problem import Problem
 from protocols.committee import Committee
@@ -199,7 +200,7 @@ async def test_strangers_are_not_listened_to(siege):
 
 
 async def test_frames_of_garbage(siege, key):
-    frames = make_garbage(siege.committee.id)
+    frames = [each for each in make_garbage(siege.committee.id) if len(each) < VIOLATION_BYTES]
     await send(siege, key, *frames, faults=len(frames))
 
 
@@ -332,3 +333,12 @@ async def test_a_member_that_votes_twice_loses_its_bond_once(siege):
     slashed = [fact for entry in entries for fact in entry.facts if fact["kind"] == "slashed"]
     assert [fact["offender"] for fact in slashed] == [peer_id]
     assert node.client.stake().conserved
+
+
+async def test_three_large_broken_frames_keep_their_sender_out(siege):
+    frames = [each for each in make_garbage(siege.committee.id) if len(each) >= VIOLATION_BYTES]
+    node = siege.network.nodes[0]
+    async with open_frames(siege, OTHER_ACCOUNT, node) as stream:
+        await stream.write(b"".join(len(frame).to_bytes(4) + frame for frame in frames))
+        while f"keeps {compute_peer_id(OTHER_ACCOUNT.public)} out" not in node.read_log():
+            await trio.sleep(POLL_S)
