@@ -87,7 +87,7 @@ def close(indexes: list[int]) -> list[int]:
 
 
 @given(INDEXES, INDEXES, INDEXES)
-@settings(max_examples=50)
+@settings(max_examples=100)
 def test_merging_states_is_associative_and_commutative(
     one: list[int], two: list[int], three: list[int]
 ) -> None:

@@ -73,7 +73,7 @@ async def test_a_peer_learned_inbound_is_answered_over_its_connection():
 
 async def test_four_peers_keep_order_in_every_direction():
     peers = [make(number) for number in range(1, 5)]
-    count = 2_000
+    count = 10_000
     got: dict[tuple[bytes, bytes], int] = {}
 
     async def feed(sender: Transport, receiver: bytes) -> None:
