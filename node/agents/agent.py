@@ -37,6 +37,8 @@ logger = logging.getLogger("econode.agent")
 
 RUNS_MAX = 64
 """Runs that may wait for a worker or run at once; more wait in the committed state."""
+NEXT_RUN_SECONDS, QUICK_RUNS_SECONDS = 0.05, 0.15
+"""See `Agent._await_quick_runs`."""
 OFFER_PAUSE_SECONDS = 5.0
 """Time between two offers, also when the committee has paused this agent again. What the owner
 begins or ends to lend is told at once."""
@@ -62,6 +64,7 @@ class Agent(Woken):
         )
         self._outcomes: dict[bytes, Output | Failure] = {}
         self._running: set[bytes] = set()
+        self._run_ended = trio.Event()
         self._began_at = self._offered_at = float("-inf")
         self._changes = 0
         """See `Offers.changes`: how many the last offer knew of."""
@@ -84,8 +87,11 @@ class Agent(Woken):
                     await self._news.wait()
                 self._news = trio.Event()
                 if not self._place.seat.catch_up.is_behind():
+                    position = self._place.chain.get_position()
+                    await self._await_quick_runs(self._start_work(nursery))
+                    if position == self._place.chain.get_position():
+                        self._news = trio.Event()  # what follows sees the runs that ended
                     self._offer()
-                    self._start_work(nursery)
                     self._finder.start(nursery, self._outcomes)
                     self._submit()
 
@@ -108,14 +114,28 @@ class Agent(Woken):
         if self._place.account.try_submit(Offer(wanted)) is not None:
             self._offered_at, self._changes = trio.current_time(), changes
 
-    def _start_work(self, nursery: trio.Nursery) -> None:
+    def _start_work(self, nursery: trio.Nursery) -> set[bytes]:
+        """Returns the tasks whose runs begin now."""
         state, me = self._place.chain.state, self._node.key.public
         for task in [t for t in self._outcomes if state.get_task(t) is None]:
             del self._outcomes[task]
+        before = set(self._running)
         for duty in list_work(state, me, self._outcomes):
             if duty.task not in self._running and len(self._running) < RUNS_MAX:
                 self._running.add(duty.task)
                 nursery.start_soon(self._work, duty)
+        return self._running - before
+
+    async def _await_quick_runs(self, tasks: set[bytes]) -> None:
+        """Wait a moment while these runs end one after the other, so that one operation tells of
+        all: ordering it costs the members more than a short run."""
+        latest = trio.current_time() + QUICK_RUNS_SECONDS
+        while not self._running.isdisjoint(tasks):
+            self._run_ended = trio.Event()
+            with trio.move_on_at(min(latest, trio.current_time() + NEXT_RUN_SECONDS)):
+                await self._run_ended.wait()
+                continue
+            return
 
     async def _work(self, duty: Duty) -> None:
         try:
@@ -128,6 +148,7 @@ class Agent(Woken):
             return
         finally:
             self._running.discard(duty.task)
+            self._run_ended.set()
         self._news.set()
 
     async def _run_capability(self, duty: Duty) -> tuple[Output | Failure, bool]:

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Sequence
 
 from crdt import log
 from crdt.auctions import AuctionRow
-from crdt.facts import Bucket, CommitteeFormed, encode_fact
+from crdt.facts import Bucket, CommitteeFormed, Fact, encode_fact
 from crdt.tasks import TaskRow
 from protocols.committee import Committee
 from protocols.economy.auctions.rows import make_auction_row
@@ -36,6 +36,7 @@ class Chain:
         self.genesis_entry = log.append(
             committee.id, 0, log.GENESIS_PREVIOUS, genesis.created_ms, items
         )
+        self._last_facts: Sequence[Fact] = ()
         self._head = self.genesis_entry.header.hash()
         self._digest: tuple[int, bytes] | None = None
         self._deadline: tuple[int, int | None] | None = None
@@ -69,7 +70,7 @@ class Chain:
 
     def awaits_company(self, requests: Iterable[Request]) -> bool:
         pairs = ((request.signer, request.operation) for request in requests)
-        return awaits_company(self.state.books, pairs)
+        return awaits_company(self.state.books, pairs, self._last_facts)
 
     def execute(
         self, position: int, time_ms: int, digest: bytes, requests: Sequence[Request]
@@ -79,7 +80,7 @@ class Chain:
         if semantics > SUPPORTED:
             raise UnsupportedSemantics(semantics, self.state.position)
         operations = [OrderedOperation(r.digest, r.signer, r.operation) for r in requests]
-        facts = self.state.execute(position, time_ms, digest, operations)
+        facts = self._last_facts = self.state.execute(position, time_ms, digest, operations)
         items = [encode_fact(fact) for fact in facts]
         entry = log.append(self.state.committee.id, position, self._head, self.state.time_ms, items)
         self._head = entry.header.hash()

@@ -6,6 +6,8 @@ taking two. This improves latency only: the wait is short and ends without the m
 
 from collections.abc import Iterable
 
+from crdt.facts import Fact
+from crdt.tasks import get_task
 from protocols.economy.operations.auctions import CommitAuctionBid, RevealAuctionBid
 from protocols.economy.operations.body import Body
 from protocols.economy.operations.operation import (
@@ -20,9 +22,11 @@ from protocols.economy.operations.votes import OpenAnswers, SealAnswers
 from protocols.economy.stages import Stages
 
 
-def awaits_company(stages: Stages, operations: Iterable[tuple[bytes, Operation]]) -> bool:
+def awaits_company(
+    stages: Stages, operations: Iterable[tuple[bytes, Operation]], last: Iterable[Fact] = ()
+) -> bool:
     """True while every one of `operations`, by their signers, is of this sort, and some stage that
-    they speak in waits for one more party's word."""
+    they speak in, or that the `last` batch led to, waits for one more party's word."""
     said: dict[bytes, set[bytes]] = {}
     for signer, operation in operations:
         subjects = _list_subjects(operation.body)
@@ -30,6 +34,8 @@ def awaits_company(stages: Stages, operations: Iterable[tuple[bytes, Operation]]
             return False
         for subject in subjects:
             said.setdefault(subject, set()).add(signer)
+    for subject in filter(None, map(get_task, last)):
+        said.setdefault(subject, set())
     return any(_waits_for_more(stages, subject, parties) for subject, parties in said.items())
 
 

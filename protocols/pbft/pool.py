@@ -14,7 +14,10 @@ from protocols.economy.operations.operation import Operation
 POOL_OPERATIONS_MAX = 20_000
 TURN_OPERATIONS_MAX = 64
 GATHER_MS = 12
-"""How long operations that come in company wait for the rest of it, at most."""
+"""How long operations that come in company wait for the rest of it."""
+GATHER_BYTES_PER_MS, GATHER_BYTES_MIN, GATHER_MS_MAX = 4, 400, 150
+"""Where the last batch or what waits is about many tasks, the others need longer to answer: a
+millisecond for so many bytes, beyond those of an operation about one task."""
 GATHER_OPERATIONS_MAX = 64
 """More of them wait for nobody."""
 
@@ -46,7 +49,9 @@ class Pool:
         self._ready_ms: dict[bytes, int] = {}
         """Since when an account's next request has been here; the oldest first."""
         self._first_ms = 0
-        """Since when there has been something at all."""
+        """Since when something could have been proposed."""
+        self._last: tuple[Request, ...] = ()
+        """The batch that was executed last."""
 
     def __len__(self) -> int:
         return len(self._by_digest)
@@ -83,10 +88,13 @@ class Pool:
     ) -> int | None:
         """Until when to wait for more requests before proposing; None when there is no need to
         wait."""
-        until_ms = self._first_ms + GATHER_MS
-        if now_ms >= until_ms or len(self._by_digest) > GATHER_OPERATIONS_MAX:
+        requests = self._by_digest.values()
+        if len(requests) > GATHER_OPERATIONS_MAX:
             return None
-        return until_ms if awaits_company(self._by_digest.values()) else None
+        recent = (*self._last[:GATHER_OPERATIONS_MAX], *requests)
+        size = sum(max(0, len(request.data) - GATHER_BYTES_MIN) for request in recent)
+        until_ms = self._first_ms + min(GATHER_MS + size // GATHER_BYTES_PER_MS, GATHER_MS_MAX)
+        return until_ms if now_ms < until_ms and awaits_company(requests) else None
 
     def take(self, count_max: int, bytes_max: int) -> list[Request]:
         """The next requests to propose; they stay in the pool until they are executed."""
@@ -155,7 +163,8 @@ class Pool:
 
     def on_executed(self, requests: Iterable[Request], now_ms: int) -> None:
         """Drop what has been executed, and whatever can never be executed any more."""
-        self._drop_executed({request.signer for request in requests}, now_ms)
+        self._first_ms, self._last = now_ms, tuple(requests)
+        self._drop_executed({request.signer for request in self._last}, now_ms)
 
     def forget_executed(self, now_ms: int) -> None:
         """Drop what can never be executed any more, of all accounts: the state was replaced."""
