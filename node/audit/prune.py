@@ -33,6 +33,12 @@ _KEEP_FORMATIONS = (
     "INDEXED BY records_by_kind "
     "WHERE committee = ? AND kind = 'committee_formed' AND position <= ?"
 )
+_ACCOUNTS = (
+    "WITH RECURSIVE found (id) AS (SELECT min(account) FROM record_accounts WHERE committee = ?1 "
+    "UNION ALL SELECT (SELECT min(account) FROM record_accounts WHERE committee = ?1 "
+    "AND account > id) FROM found WHERE id IS NOT NULL) SELECT id FROM found"
+)
+"""Steps from one account to the next, so that the rows that stay are not read."""
 _AUCTION_ENDING = ("auction_cancelled", "auction_ended", "delivery_ended")
 """Kinds of facts of which an auction's last one ends it (`crdt.auctions.fold_auction`)."""
 
@@ -135,10 +141,13 @@ async def prune(ledger: Ledger, target: StoredState) -> Pruned:
     if target.kind == "own":
         record_hash = await ledger.read_record_hash(committee, position)
         first += _build_begin(committee, position, record_hash)
-    high = position
+    high, left = position, batches
     while high > 0:
         # The newest go first: what is left of the old stretch still begins with the genesis.
         low = max(0, high - PRUNE_POSITIONS)
+        left -= await ledger.count_batches(committee, low + 1, high)
+        if not left:
+            low = 0  # what was pruned before takes no further transactions
         await ledger.change([*first, *_build_slice(committee, low, high, position)])
         first, high = [], low
     await ledger.flush()
@@ -181,9 +190,10 @@ def _build_slice(committee: bytes, low: int, high: int, position: int) -> Statem
     return [
         (ended, [bounds]),
         (auctioned, [bounds]),
+        (f"DELETE FROM record_accounts WHERE {where} AND account IN ({_ACCOUNTS})", [bounds]),
         *(
             (f"DELETE FROM {table} WHERE {where}", [bounds])
-            for table in ("record_accounts", "records", "entries", "batches")
+            for table in ("records", "entries", "batches")
         ),
         *(
             (f"DELETE FROM {table} WHERE {kept}", [(*bounds, position)])

@@ -48,7 +48,7 @@ class Pruner:
                     await self._prune(committee)
             if self._blob_ms:
                 store = self._node.blobs.store
-                count = await store.expire(time.time(), self._blob_ms / 1_000)
+                count = await store.expire(read_clock_ms() / 1_000, self._blob_ms / 1_000)
                 if count:
                     logger.info(
                         "%d blobs were older than the retention",

@@ -11,6 +11,7 @@ from node.home.config_file import load_config
 from node.home.folder import Home
 from node.ledger.ledger import Ledger
 from node.ledger.states import StoredState
+from node.machine.clock import read_clock_ms
 from node.problem import Problem
 from node.replication.blob_store import BlobAbsent, BlobStore
 from protocols.economy.chain import Chain
@@ -100,7 +101,7 @@ def _expire_blobs(home: Home, chains: dict[bytes, Chain], keep_ms: int) -> int:
                     store.pin(digest)
                 except BlobAbsent:
                     continue  # not held here
-    return store.expire(time.time(), keep_ms / 1_000)
+    return store.expire(read_clock_ms() / 1_000, keep_ms / 1_000)
 
 
 def _compact(home: Home) -> None:

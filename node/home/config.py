@@ -38,7 +38,7 @@ HostName = Annotated[
     ),
 ]
 PortNumber = Annotated[int, Meta(ge=0, le=65_535)]
-NEW_HOME = {("ledger", "retention_hours"): 7 * 24}
+NEW_HOME = {("ledger", "retention_hours"): 7 * 24, ("storage", "blob_retention_hours"): 30 * 24}
 """What a new config.toml says instead of the default: a home that exists goes on as it was."""
 
 
@@ -306,7 +306,7 @@ class Storage(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
             le=HOURS_MAX,
             description="Inputs and results that were not used for this long are deleted, except "
             "those of tasks under way. 0 keeps them until the store is full: whoever "
-            "asked for a result may fetch it late.",
+            "asked for a result may fetch it late. New homes begin with 30 days.",
         ),
     ] = 0
 

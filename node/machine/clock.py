@@ -8,7 +8,6 @@ a node that matters: its readings count in its committee. The node says so in it
 import os
 import time
 from functools import cache
-from pathlib import Path
 
 from node.problem import Problem
 
@@ -18,7 +17,7 @@ CLOCK_FILE_VARIABLE = "ECONODE_CLOCK_FILE"
 def read_clock_ms() -> int:
     """This node's reading of the time, in milliseconds since 1970."""
     now_ms, file = time.time_ns() // 1_000_000, _find_file()
-    return now_ms if file is None else now_ms + _read_ahead_ms(Path(file))
+    return now_ms if file is None else now_ms + _read_ahead_ms(file)
 
 
 def list_shifts() -> list[str]:
@@ -36,9 +35,13 @@ def _find_file() -> str | None:
 os.register_at_fork(after_in_child=_find_file.cache_clear)  # it may get another environment
 
 
-def _read_ahead_ms(path: Path) -> int:
+def _read_ahead_ms(path: str) -> int:
     try:
-        return int(float(path.read_text()) * 1_000)
+        descriptor = os.open(path, os.O_RDONLY)
+        try:
+            return int(float(os.read(descriptor, 256).decode()) * 1_000)
+        finally:
+            os.close(descriptor)
     except (OSError, ValueError, OverflowError) as error:
         raise Problem(
             "invalid-clock-file",

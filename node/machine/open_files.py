@@ -7,6 +7,7 @@ peers that connect, then work.
 
 import os
 import resource
+import sys
 import time
 
 import trio
@@ -37,7 +38,9 @@ def has_room(kept: float = 0.5) -> bool:
     if limit == resource.RLIM_INFINITY:
         return True
     try:
-        count = len(os.listdir("/dev/fd"))
+        # Since 6.2, Linux gives their number as the folder's size.
+        counted = os.stat("/dev/fd").st_size if sys.platform == "linux" else 0
+        count = counted or len(os.listdir("/dev/fd"))
     except OSError:  # not even one is left
         count = limit
     if limit - count > kept * min(KEPT_MAX, limit // KEPT_SHARE):

@@ -18,19 +18,20 @@ import os
 import re
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from secrets import token_hex
-from types import TracebackType
-from typing import Self
+from typing import Self, TypeVar
 
 import trio
 
 from identity.errors import EconodeError
 from node.logger.lines import about
 from node.machine import open_files
+from node.machine.clock import read_clock_ms
+from node.machine.sync_time import SyncTime
 from node.replication.spare_blobs import SpareBlobs
 from protocols.economy.operations.operation import BLOB_BYTES_MAX
 
@@ -38,9 +39,12 @@ logger = logging.getLogger("econode.blobs")
 
 DIGEST_BYTES = 32
 WRITERS_MAX = 128
+SMALL_BYTES = 16 * 1024
 _PARTIAL = "partial"
 _READ_BYTES = 1 << 20
 _FOLDER, _FILE = re.compile("[0-9a-f]{2}"), re.compile("[0-9a-f]{64}")
+
+T = TypeVar("T")
 
 
 class BlobError(EconodeError):
@@ -62,7 +66,7 @@ class StoreFull(EconodeError):
 @dataclass(slots=True)
 class _Entry:
     size: int
-    used_s: float  # file time
+    used_s: float  # by the node's clock; also the time of its file
 
 
 class Writer:
@@ -112,7 +116,9 @@ class Writer:
             self.abort()
             raise BlobCorrupt(f"these bytes are not blob {self.digest.hex()}")
         with self._disk_errors():
+            began_s = time.perf_counter()
             os.fsync(descriptor)
+            self._store.sync_time.note(began_s)
             self._store._adopt(self, pin)
         os.close(descriptor)
         self._descriptor = None
@@ -130,31 +136,20 @@ class Writer:
             raise BlobError("the writer has ended")
         return self._descriptor
 
-    def _disk_errors(self) -> "_DiskErrors":
-        return _DiskErrors(self)
+    @contextlib.contextmanager
+    def _disk_errors(self) -> Iterator[None]:
+        """Whatever the disk refuses aborts the writer and is StoreFull."""
+        try:
+            yield
+        except OSError as error:
+            self.abort()
+            raise _refuse(error) from error
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
         self.abort()
-
-
-class _DiskErrors:
-    """Whatever the disk refuses aborts the writer and is StoreFull."""
-
-    def __init__(self, writer: Writer) -> None:
-        self._writer = writer
-
-    def __enter__(self) -> None:
-        pass
-
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, _: TracebackType | None
-    ) -> None:
-        if isinstance(error, OSError):
-            self._writer.abort()
-            raise _refuse(error) from error
 
 
 class BlobStore:
@@ -173,7 +168,7 @@ class BlobStore:
         self._blob_bytes_max = min(blob_bytes_max, bytes_max)
         self._lock = threading.RLock()
         self._entries: dict[bytes, _Entry] = {}
-        self.spare = SpareBlobs()
+        self.spare, self.sync_time = SpareBlobs(), SyncTime()
         self._pins: dict[bytes, int] = {}
         """Also of blobs that were lost since."""
         self._stored = self._free_bytes = self._reserved = 0
@@ -194,9 +189,9 @@ class BlobStore:
                         status = file.stat()
                         yield _Entry(status.st_size, status.st_mtime), bytes.fromhex(file.name)
 
-    def _path(self, digest: bytes) -> Path:
+    def _path(self, digest: bytes) -> str:
         name = digest.hex()
-        return self._folder / name[:2] / name
+        return f"{self._folder}/{name[:2]}/{name}"
 
     # --- what is here -----------------------------------------------------------------------
 
@@ -222,7 +217,7 @@ class BlobStore:
         self._drop(digest)
         self.spare.forget(digest)
         with contextlib.suppress(OSError):  # found again by the next start, and evicted then
-            self._path(digest).unlink(missing_ok=True)
+            os.unlink(self._path(digest))
 
     def _lose(self, digest: bytes, reason: str) -> None:
         """Its file is not what was stored: it is absent now."""
@@ -243,15 +238,14 @@ class BlobStore:
             entry = self._entries.get(digest)
             if entry is None:
                 return False
-            path = self._path(digest)
+            entry.used_s = read_clock_ms() / 1_000
             try:
-                os.utime(path)
-                entry.used_s = path.stat().st_mtime
+                os.utime(self._path(digest), (entry.used_s, entry.used_s))
             except FileNotFoundError:
                 self._lose(digest, "its file is gone")
                 return False
             except OSError:
-                entry.used_s = time.time()  # a disk that may only be read
+                pass  # a disk that may only be read
             if digest in self.spare:
                 self.spare.touch(digest)
             return True
@@ -311,17 +305,18 @@ class BlobStore:
 
     def _adopt(self, writer: Writer, pin: bool) -> None:
         """Give a checked file its name. Durable on return; the lock is not held while syncing."""
-        path = self._path(writer.digest)
-        if not path.parent.is_dir():
-            path.parent.mkdir(mode=0o700, exist_ok=True)
+        path, now_s = self._path(writer.digest), read_clock_ms() / 1_000
+        os.utime(writer._path, (now_s, now_s))
+        if not os.path.isdir(folder := os.path.dirname(path)):
+            Path(folder).mkdir(mode=0o700, exist_ok=True)
             _sync_folder(self._folder)
         with self._lock:
             os.rename(writer._path, path)
             self._release(writer)
-            self._add(writer.digest, _Entry(writer.size, path.stat().st_mtime))
+            self._add(writer.digest, _Entry(writer.size, now_s))
             if pin:
                 self.pin(writer.digest)
-        _sync_folder(path.parent)
+        _sync_folder(folder)
 
     def _release(self, writer: Writer) -> None:
         with self._lock:
@@ -346,7 +341,7 @@ class BlobStore:
         if offset < 0 or size < 0 or offset + size > total:
             raise BlobError(f"bytes {offset} to {offset + size} of a blob of {total}")
         try:
-            with self._path(digest).open("rb") as file:
+            with open(self._path(digest), "rb", buffering=0) as file:
                 data = os.pread(file.fileno(), size, offset)
         except OSError as error:
             if error.errno in (errno.EMFILE, errno.ENFILE):
@@ -409,13 +404,17 @@ class BlobStore:
         with self._lock:
             begin_s = now_s - retention_s
             old = [digest for digest in self.spare if self._entries[digest].used_s < begin_s]
-            for digest in old:
-                self._remove(digest)
-            return len(old)
+        count = 0
+        for digest in old:  # others have the lock in between
+            with self._lock:
+                if digest in self.spare and self._entries[digest].used_s < begin_s:
+                    self._remove(digest)
+                    count += 1
+        return count
 
 
 class AsyncBlobStore:
-    """The calls of a BlobStore that touch the disk, in trio's threads. Same errors.
+    """The calls of a BlobStore that touch the disk, in trio's threads unless quick. Same errors.
 
     A cancelled call still ends in its thread: nothing stays half-done.
     """
@@ -424,25 +423,36 @@ class AsyncBlobStore:
         self.store = store
 
     async def put(self, data: bytes, *, pin: bool = False) -> bytes:
-        return await trio.to_thread.run_sync(partial(self.store.put, data, pin=pin))
+        return await self._sync(len(data), partial(self.store.put, data, pin=pin))
 
     async def get(self, digest: bytes) -> bytes:
-        return await trio.to_thread.run_sync(self.store.get, digest)
+        return await _call(self.store.size(digest), partial(self.store.get, digest))
 
     async def read(self, digest: bytes, offset: int, size: int) -> bytes:
-        return await trio.to_thread.run_sync(self.store.read, digest, offset, size)
+        return await _call(size, partial(self.store.read, digest, offset, size))
 
     async def begin(self, digest: bytes, size: int) -> Writer:
-        return await trio.to_thread.run_sync(self.store.begin, digest, size)
+        return await _call(size, partial(self.store.begin, digest, size))
 
     async def write(self, writer: Writer, offset: int, data: bytes) -> None:
-        await trio.to_thread.run_sync(writer.write, offset, data)
+        await _call(writer.size, partial(writer.write, offset, data))
 
     async def finish(self, writer: Writer, *, pin: bool = False) -> None:
-        await trio.to_thread.run_sync(partial(writer.finish, pin=pin))
+        await self._sync(writer.size, partial(writer.finish, pin=pin))
 
     async def expire(self, now_s: float, retention_s: float) -> int:
         return await trio.to_thread.run_sync(self.store.expire, now_s, retention_s)
+
+    async def _sync(self, size: int, work: Callable[[], T]) -> T:
+        if not self.store.sync_time.is_quick():
+            return await trio.to_thread.run_sync(work)
+        await trio.lowlevel.checkpoint()
+        return await _call(size, work)
+
+
+async def _call(size: int, work: Callable[[], T]) -> T:
+    """For a few bytes, a thread would cost more than the work."""
+    return work() if size <= SMALL_BYTES else await trio.to_thread.run_sync(work)
 
 
 def _refuse(error: OSError) -> StoreFull:
@@ -466,7 +476,7 @@ def _hash_of(descriptor: int) -> bytes:
     return digest.digest()
 
 
-def _sync_folder(folder: Path) -> None:
+def _sync_folder(folder: Path | str) -> None:
     descriptor = os.open(folder, os.O_RDONLY)
     try:
         os.fsync(descriptor)
