@@ -16,6 +16,8 @@ from protocols.messages import GiveReceipt, Hop, WantReceipt
 
 BLOBS_MAX = 64
 ANSWER_SECONDS_MAX = 10.0
+SPARE_SECONDS_MAX = 1.0
+"""The wait for one receipt more than needed: a member may leave before the tasks are opened."""
 PUSH_SECONDS_MAX = 60.0
 
 
@@ -67,7 +69,7 @@ class Receipts:
         receipts = [self._sign(sorted(blobs)).data] if own else []
         if own and needed == 1:
             return receipts
-        holders = await self._push(blobs, members, needed)
+        holders = await self._push(blobs, members, needed + 1 - own)
         async with self._asking:  # `_answers` belongs to one question at a time
             return receipts + await self._ask(blobs, holders, members, receipts)
 
@@ -84,10 +86,13 @@ class Receipts:
             held = tuple(digest for digest in sorted(blobs) if peer in holders[digest])
             if held:
                 self._send(peer, WantReceipt(committee=self._committee.id, blobs=held))
-        with trio.move_on_after(ANSWER_SECONDS_MAX):
-            while not self._is_covered(blobs, own, needed):
-                self._arrived = trio.Event()
-                await self._arrived.wait()
+        possible = len(own) + min(map(len, holders.values()), default=0)
+        spare = min(needed + 1, possible)
+        for wanted, seconds in ((needed, ANSWER_SECONDS_MAX), (spare, SPARE_SECONDS_MAX)):
+            with trio.move_on_after(seconds):
+                while not self._is_covered(blobs, own, wanted):
+                    self._arrived = trio.Event()
+                    await self._arrived.wait()
         found = [answer for answers in self._answers.values() for answer in answers]
         is_covered, self._answers = self._is_covered(blobs, own, needed), {}
         if not is_covered:
