@@ -99,7 +99,8 @@ class Driver:
         self._other: OtherMessages | None = None
         transport.on_link = self._on_link
         self._local: deque[Input] = deque()
-        self._waiting: trio.CancelScope | None = None
+        self._alarm = trio.CancelScope()
+        self._alarm_ms: int | None = None
         self._wake_ms: int | None = 0
         self._executed: dict[bytes, int] = {}
         self._news = trio.Event()
@@ -149,8 +150,7 @@ class Driver:
         if len(self._local) >= LOCAL_INPUTS_MAX:
             return False
         self._local.append(item)
-        if self._waiting is not None:
-            self._waiting.cancel()
+        self._transport.inbound.wake()
         return True
 
     async def run(self) -> None:
@@ -159,9 +159,10 @@ class Driver:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._serve)
             nursery.start_soon(self._confirm)
+            nursery.start_soon(self._keep_time)
             while True:
-                inbound = await self._receive()
-                await self._drive(self._handle_chunk(inbound))
+                await self._wait()
+                await self._drive(self._handle_chunk())
 
     async def resign(self) -> None:
         """Before the node stops: have others replace it where it is primary, and wait for that, at
@@ -181,28 +182,30 @@ class Driver:
 
     # --- inputs -------------------------------------------------------------------------------
 
-    async def _receive(self) -> Inbound | None:
-        """The next frame, or None when something else is due."""
+    async def _wait(self) -> None:
+        """Until there may be something to do."""
         if self._local:
             await trio.lowlevel.checkpoint()
-            return None
-        delay = float("inf")
-        if self._wake_ms is not None:
-            delay = max(0, self._wake_ms - read_timer_ms()) / 1000
-        with trio.move_on_after(delay) as self._waiting:
-            try:
-                return await self._transport.inbound.receive()
-            finally:
-                self._waiting = None
-        return None
+            return
+        if self._wake_ms is not None and self._wake_ms != self._alarm_ms:
+            self._alarm_ms = self._wake_ms
+            self._alarm.deadline = trio.current_time() + (self._wake_ms - read_timer_ms()) / 1000
+        await self._transport.inbound.wait()
 
-    def _handle_chunk(self, inbound: Inbound | None) -> Step:
+    async def _keep_time(self) -> None:
+        """One alarm for all waits: a timeout for each costs more than handling a vote."""
+        while True:
+            with self._alarm:
+                await trio.sleep_forever()
+            self._alarm, self._alarm_ms = trio.CancelScope(), None
+            self._transport.inbound.wake()
+
+    def _handle_chunk(self) -> Step:
         now_ms = read_timer_ms()
+        offset_ms = read_clock_ms() - now_ms
         for seat in self.router.seats.values():
-            seat.set_clock_offset(read_clock_ms() - now_ms)
+            seat.set_clock_offset(offset_ms)
         step = Step()
-        if inbound is not None:
-            self._handle_frame(inbound, now_ms, step)
         for _ in range(CHUNK_INPUTS_MAX):
             try:
                 self._handle_frame(self._transport.inbound.receive_nowait(), now_ms, step)
@@ -241,10 +244,10 @@ class Driver:
     async def _drive(self, step: Step) -> None:
         if step.persist:
             await self._persist(step.persist)
-        for send in step.sends:
-            self.send(send)
-        for send in pack_votes(step):
-            self.send(send)
+        if step.sends or step.votes:
+            with self._transport.at_once():
+                for send in (*step.sends, *pack_votes(step)):
+                    self.send(send)
         for event in step.get_history():
             await self._keep(event)
         for certified in step.certified:
@@ -359,8 +362,7 @@ class Driver:
         """Post what must not be dropped and is bounded by itself: one input for each sync and
         seat, and one for each change of a link."""
         self._local.append(item)
-        if self._waiting is not None:
-            self._waiting.cancel()
+        self._transport.inbound.wake()
 
     async def _serve(self) -> None:
         """Answer peers that catch up, from the ledger."""

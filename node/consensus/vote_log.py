@@ -1,13 +1,15 @@
 """What consensus must not forget: votes.sqlite3.
 
 Every row is synced before the statement it stands for is sent (`protocols/step.py`), so this path
-is short: one thread of its own, one connection, synchronous=FULL, many rows a transaction.
+is short: one connection, synchronous=FULL, many rows a transaction. Where the disk is slow, a
+thread of its own waits for it.
 """
 
 import logging
 import queue
 import sqlite3
 import threading
+import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
@@ -18,6 +20,7 @@ from node.ledger import migrations
 from node.logger.lines import about
 from node.machine.disk_words import describe
 from node.machine.sqlite_fitness import explain_journal, explain_old_library
+from node.machine.sync_time import SyncTime
 from protocols.step import Persist
 
 logger = logging.getLogger("econode.votes")
@@ -49,6 +52,8 @@ class VoteLog:
             raise VoteLogError(f"{path}: {problem}")
         self._path = path
         self._jobs: queue.SimpleQueue[Callable[[], None] | None] = queue.SimpleQueue()
+        self._jobs_open = 0
+        self._sync_time = SyncTime()
         try:
             copy = migrations.migrate(path, migrations.VOTES)
             if copy is not None:
@@ -79,7 +84,13 @@ class VoteLog:
     async def append(self, rows: Sequence[Persist]) -> None:
         """Return when all rows are synced. A cancellation waits for the sync: whether a vote is
         durable is never left open. Raises VoteLogError when they could not be written."""
-        await self._do(lambda: self._write(rows))
+        if self._jobs_open or not self._sync_time.is_quick():
+            await self._do(lambda: self._write(rows))
+            return
+        try:
+            self._write(rows)
+        except sqlite3.Error as error:
+            raise self._explain(error) from error
 
     async def _do(self, work: Callable[[], None]) -> None:
         """Have the thread do `work`, after what it was given before."""
@@ -94,11 +105,15 @@ class VoteLog:
                 failure.append(error)
             token.run_sync_soon(trio.lowlevel.reschedule, task)
 
+        self._jobs_open += 1
         self._jobs.put(job)
         await trio.lowlevel.wait_task_rescheduled(lambda _: trio.lowlevel.Abort.FAILED)
+        self._jobs_open -= 1
         if failure:
-            reason = describe(failure[0], self._path)
-            raise VoteLogError(f"{self._path}: nothing was sent: {reason}") from failure[0]
+            raise self._explain(failure[0]) from failure[0]
+
+    def _explain(self, error: sqlite3.Error) -> VoteLogError:
+        return VoteLogError(f"{self._path}: nothing was sent: {describe(error, self._path)}")
 
     def close(self) -> None:
         """End the thread and close the file; waits for the write under way."""
@@ -157,7 +172,9 @@ class VoteLog:
         except sqlite3.Error:
             self._db.execute("ROLLBACK")
             raise
+        began_s = time.perf_counter()
         self._db.execute("COMMIT")
+        self._sync_time.note(began_s)
 
     def _write_row(self, row: Persist) -> None:
         if row.kind == "passed":

@@ -62,6 +62,9 @@ class OutQueue:
     def __len__(self) -> int:
         return len(self._frames)
 
+    def count_wire_bytes(self) -> int:
+        return self.bytes + _LENGTH_BYTES * len(self._frames)
+
     def put(self, frame: bytes) -> bool:
         """False when the queue is full. Raises ValueError for a frame nobody would accept."""
         if not 0 < len(frame) <= FRAME_BYTES_MAX:

@@ -16,6 +16,7 @@ from node.links.circuit import is_circuit
 from node.links.framing import OutQueue
 from node.links.host import DialError, Host
 from node.links.relayed import dial
+from node.links.stream import BoundedStream
 from node.links.yamux import shield_for
 from node.logger.lines import about
 
@@ -69,14 +70,28 @@ class Link:
         self._poked = trio.Event()
         self._scope: trio.CancelScope | None = None
         self._connection: Any = None  # the one our stream runs on
+        self._idle: BoundedStream | None = None  # the stream, while its task has nothing to write
 
-    def send(self, frame: bytes) -> bool:
+    def send(self, frame: bytes, *, until_flush: bool = False) -> bool:
         """Queue `frame`; False and a counted drop when the queue is full."""
         if not self.queue.put(frame):
             self.drops += 1
             return False
-        self._queued.set()
+        if not until_flush:
+            self._queued.set()
         return True
+
+    def flush(self) -> None:
+        """Write what is queued now, if that needs no wait; else the link's task does it."""
+        if not self.queue:
+            return
+        if self._idle is None or not self._idle.can_write_now(self.queue.count_wire_bytes()):
+            self._queued.set()
+            return
+        data, count = self.queue.take()
+        self._idle.write_now(data)
+        self.frames_out += count
+        self.bytes_out += len(data)
 
     def poke(self) -> None:
         """End a wait before the next attempt."""
@@ -208,9 +223,12 @@ class Link:
             if self._connection.muxed_conn.relay:
                 nursery.start_soon(self._seek_direct, host)
             while True:
-                if not self.queue:
-                    self._queued = trio.Event()
-                    await self._queued.wait()
+                while not self.queue:
+                    self._queued, self._idle = trio.Event(), stream
+                    try:
+                        await self._queued.wait()
+                    finally:
+                        self._idle = None
                 data, count = self.queue.take()
                 try:
                     await stream.write(data)

@@ -7,7 +7,8 @@ connected; a peer that connects by itself and passes `allow` gets a link over th
 """
 
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -115,6 +116,7 @@ class Transport:
         self.public_key = PrivateKey(seed).public
         self.protocol = f"/econode/1/{network_id.hex()[:16]}/frames"
         self._links: dict[bytes, Link] = {}
+        self._unflushed: dict[bytes, Link] | None = None
         self._readers: dict[bytes, trio.CancelScope] = {}
         self._bans = Bans()
         self._host = Host(
@@ -233,7 +235,22 @@ class Transport:
             if not fits(len(frame), link.queue.bytes, self._count_free_bytes()):
                 link.drops += 1
                 return False
-        return link.send(frame)
+        if self._unflushed is not None:
+            self._unflushed[peer] = link
+        return link.send(frame, until_flush=self._unflushed is not None)
+
+    @contextmanager
+    def at_once(self) -> Iterator[None]:
+        """What is sent in the block is written at its end, by the caller, as far as the sockets
+        take it: no other task has to wake up. The block must not wait."""
+        links: dict[bytes, Link] = {}
+        self._unflushed = links
+        try:
+            yield
+        finally:
+            self._unflushed = None
+            for link in links.values():
+                link.flush()
 
     def _count_free_bytes(self) -> int:
         """What may still wait for peers that are no members: they may all read nothing."""

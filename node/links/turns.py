@@ -170,6 +170,16 @@ class Turns(Generic[T]):
                 await trio.lowlevel.cancel_shielded_checkpoint()
             return item
 
+    async def wait(self) -> None:
+        """Until there may be an item for `receive_nowait`, or `wake` is called."""
+        if self._members.count:
+            await trio.lowlevel.checkpoint()
+        else:
+            await self._wait_for_news()
+
+    def wake(self) -> None:
+        self._news.set()
+
     async def _wait_for_news(self) -> None:
         self._news = trio.Event()
         if not self._others.count:

@@ -17,7 +17,6 @@ py-libp2p 0.8.1's `Yamux`, and why:
 
 import logging
 import math
-import struct
 import time
 from collections.abc import Callable
 from contextlib import suppress
@@ -28,10 +27,6 @@ from libp2p.io.exceptions import ConnectionClosedError
 from libp2p.peer.id import ID
 from libp2p.stream_muxer.exceptions import (
     MuxedConnUnavailable,
-    MuxedStreamClosed,
-    MuxedStreamEOF,
-    MuxedStreamError,
-    MuxedStreamReset,
 )
 from libp2p.stream_muxer.yamux.yamux import (
     DEFAULT_WINDOW_SIZE,
@@ -50,13 +45,14 @@ from libp2p.stream_muxer.yamux.yamux import (
 )
 
 from node.links.rate import Pace, RateLimit
+from node.links.stream import DATA_FRAME_BYTES_MAX as DATA_FRAME_BYTES_MAX
+from node.links.stream import HEADER, BoundedStream
+from node.links.stream import WINDOW_WAIT_SECONDS_MAX as WINDOW_WAIT_SECONDS_MAX
 from node.links.wire import cut, find_relay, open_wire
 from node.logger.lines import about
 
 logger = logging.getLogger("econode.links.yamux")
 
-# One yamux frame fits one Noise message: 65,535 bytes less the 16 of its authentication tag.
-DATA_FRAME_BYTES_MAX = 65_535 - 16 - HEADER_SIZE
 INBOUND_STREAMS_MAX = 64  # open streams a peer may have started on one connection
 OTHERS_STREAMS_MAX = 16  # of one who is no member
 STREAMS_PER_SECOND_MAX = 4.0  # that one who is no member opens on one connection, after a burst
@@ -68,7 +64,6 @@ READ_SECONDS, STREAM_SECONDS = 0.0005, 0.001
 """The same of what follows from one read, and from a stream that a peer opens."""
 REPLY_BYTES_MAX = 64 * 1024  # replies owed to a peer that does not read them
 WRITE_SECONDS_MAX = 5.0
-WINDOW_WAIT_SECONDS_MAX = 30.0  # a peer may hold back a stream this long
 PING_INTERVAL_SECONDS = 1.0
 """A peer that was silent for so long is asked whether it lives."""
 RTT_INTERVAL_SECONDS = 5.0
@@ -78,136 +73,14 @@ STALL_SECONDS = 1.0  # when our own loop stood still this long, silence proves n
 GO_AWAY_SECONDS_MAX = 0.2
 TEARDOWN_SECONDS_MAX = 1.0
 
-_HEADER = struct.Struct("!BBHII")
-_CREDIT_BYTES_MIN = DEFAULT_WINDOW_SIZE // 2
-
 
 def shield_for(seconds: float) -> trio.CancelScope:
     """A scope for cleaning up: safe from cancellation, but not for longer than `seconds`."""
     return trio.CancelScope(shield=True, deadline=trio.current_time() + seconds)
 
 
-Take = Callable[[bytes], int]
-"""Is offered what has arrived, and gives how many of its first bytes it took. Must not block."""
-
-
 class YamuxViolation(Exception):
     """The peer broke the protocol; its connection is closed."""
-
-
-class BoundedStream(YamuxStream):
-    """One stream. `read` and `write` serve one task each; both end when the connection does."""
-
-    conn: "BoundedYamux"
-
-    def __init__(self, stream_id: int, conn: "BoundedYamux", is_initiator: bool) -> None:
-        super().__init__(stream_id, conn, is_initiator)
-        self.buffer = bytearray()
-        self._uncredited = 0
-        self._readable = trio.Event()
-        self._writable = trio.Event()
-        self._take: Take | None = None
-
-    def wake(self) -> None:
-        """Let a waiting reader and writer look at the state again."""
-        self._readable.set()
-        self._writable.set()
-
-    async def read(self, n: int | None = -1, take: Take | None = None) -> bytes:
-        """Up to `n` bytes (all there are without `n`), at least one; waits for the first.
-
-        While this waits, what arrives is offered to `take` by the task that reads the connection;
-        only what that leaves wakes the waiting one.
-        """
-        while not self.buffer:
-            if self.reset_received:
-                raise MuxedStreamReset("the stream was reset")
-            if self.recv_closed:
-                raise MuxedStreamEOF("the peer ended the stream")
-            self._readable = trio.Event()
-            self._take = take
-            try:
-                await self._readable.wait()
-            finally:
-                self._take = None
-        if n is None or n < 0 or n >= len(self.buffer):
-            data = bytes(self.buffer)
-            self.buffer.clear()
-        else:
-            data = bytes(self.buffer[:n])
-            del self.buffer[:n]
-        self._credit(len(data))
-        return data
-
-    def accept(self, data: bytes) -> None:
-        """`data` has arrived."""
-        if self._take is not None and not self.buffer:
-            taken = self._take(data)
-            self._credit(taken)
-            if taken == len(data):
-                return
-            data = data[taken:]
-        self.buffer += data
-        self._readable.set()
-
-    def _credit(self, size: int) -> None:
-        self._uncredited += size
-        if self._uncredited >= _CREDIT_BYTES_MIN and not self.recv_closed:
-            self.recv_window += self._uncredited
-            self.conn.reply(TYPE_WINDOW_UPDATE, 0, self.stream_id, self._uncredited)
-            self._uncredited = 0
-
-    async def write(self, data: bytes) -> None:
-        """Hand `data` to the connection; waits for the peer's window. Raises MuxedStreamError."""
-        sent, total = 0, len(data)
-        while sent < total:
-            if self.reset_received:
-                raise MuxedStreamReset("the stream was reset")
-            if self.send_closed:
-                raise MuxedStreamClosed("the stream is closed for writing")
-            if self.send_window <= 0:
-                await self._wait_for_window()
-                continue
-            size = min(self.send_window, DATA_FRAME_BYTES_MAX, total - sent)
-            self.send_window -= size
-            header = _HEADER.pack(0, TYPE_DATA, 0, self.stream_id, size)
-            await self.conn._write_frame(header + data[sent : sent + size])
-            sent += size
-            if sent < total:  # others want to run, too, while the socket takes all
-                await trio.lowlevel.checkpoint()
-
-    async def _wait_for_window(self) -> None:
-        self._writable = trio.Event()
-        with trio.move_on_after(WINDOW_WAIT_SECONDS_MAX) as scope:
-            await self._writable.wait()
-        if scope.cancelled_caught:
-            raise MuxedStreamError(f"the peer took nothing for {WINDOW_WAIT_SECONDS_MAX:.0f} s")
-
-    async def close(self) -> None:
-        """End our direction; the peer's stays readable."""
-        if not self.send_closed:
-            self.send_closed = True
-            self.conn.reply(TYPE_WINDOW_UPDATE, FLAG_FIN, self.stream_id, 0)
-            self.conn.forget_if_closed(self)
-        await trio.lowlevel.checkpoint()
-
-    async def reset(self) -> None:
-        """End both directions at once."""
-        self.cut()
-        await trio.lowlevel.checkpoint()
-
-    def cut(self) -> None:
-        """`reset` for those who cannot wait."""
-        if not self.closed:
-            self.conn.reply(TYPE_WINDOW_UPDATE, FLAG_RST, self.stream_id, 0)
-            self.mark_reset()
-            self.conn.forget_if_closed(self)
-
-    def mark_reset(self) -> None:
-        """Both directions are dead; buffered bytes are dropped."""
-        self.closed = self.send_closed = self.recv_closed = self.reset_received = True
-        self.buffer.clear()
-        self.wake()
 
 
 class BoundedYamux(Yamux):
@@ -230,6 +103,8 @@ class BoundedYamux(Yamux):
         self.on_violation: Callable[[str], None] = lambda _reason: None
         """Is told what the peer did that no release does, before the connection ends."""
         self._replies = bytearray()
+        self._rest = memoryview(b"")
+        """What `write_now` could not write: it goes out before anything else."""
         self._reply_due = trio.Event()
         self._inbound_open = self._opened = 0
         self._opening = RateLimit(STREAMS_PER_SECOND_MAX, STREAMS_BURST_MAX)
@@ -292,14 +167,14 @@ class BoundedYamux(Yamux):
         """Takes whole frames out of `buffer`. True if it stopped at their number."""
         at, end = 0, len(buffer)
         while end - at >= HEADER_SIZE and (frames_left := frames_left - 1) >= 0:
-            version, kind, flags, stream_id, length = _HEADER.unpack_from(buffer, at)
+            version, kind, flags, stream_id, length = HEADER.unpack_from(buffer, at)
             if version != 0 or kind > TYPE_GO_AWAY:
                 raise YamuxViolation(f"unknown frame version {version} type {kind}")
             if kind == TYPE_DATA:
                 if flags & FLAG_SYN:
                     self._open_inbound(stream_id)
                     # A data frame that opens a stream may be looked at twice while it is partial.
-                    _HEADER.pack_into(buffer, at, 0, kind, flags & ~FLAG_SYN, stream_id, length)
+                    HEADER.pack_into(buffer, at, 0, kind, flags & ~FLAG_SYN, stream_id, length)
                 self._check_window(stream_id, length)
                 if end - at - HEADER_SIZE < length:
                     break
@@ -383,7 +258,7 @@ class BoundedYamux(Yamux):
         """Owe the peer a frame without waiting; a peer that reads none of them is cut off."""
         if self._broken:
             return
-        self._replies += _HEADER.pack(0, kind, flags, stream_id, length)
+        self._replies += HEADER.pack(0, kind, flags, stream_id, length)
         self._reply_due.set()
         if len(self._replies) > REPLY_BYTES_MAX:
             self.ended_because = "the peer asks for replies and reads none"
@@ -398,6 +273,19 @@ class BoundedYamux(Yamux):
             except ConnectionClosedError:
                 return  # the reading task sees the closed socket and ends the connection
 
+    def can_write_now(self) -> bool:
+        return not (self._broken or self._rest or self._replies or self._write_lock.locked())
+
+    def write_now(self, data: bytes) -> None:
+        """A frame, after `can_write_now`. The task that sends replies writes what is left of it."""
+        try:
+            self._rest = self._wire.write_now(data)
+        except OSError as error:
+            self.ended_because = self.ended_because or f"write failed: {error}"
+            self.abort()
+        if self._rest:
+            self._reply_due.set()
+
     async def _write_frame(self, data: bytes, seconds_max: float = WRITE_SECONDS_MAX) -> None:
         """Write owed replies and `data` in one Noise message. Raises ConnectionClosedError."""
         try:
@@ -410,16 +298,12 @@ class BoundedYamux(Yamux):
                 self._replies.clear()
             if self._broken:
                 raise ConnectionClosedError("the connection is closed")
-            if not data:
-                return
-            rest = self._wire.write_now(data)
-            if not rest:
-                return
-            # Half a Noise message would spoil all that follow, so cancelling waits for the end.
-            with shield_for(seconds_max) as scope:
-                await self._wire.write_rest(rest)
-            if scope.cancelled_caught:
-                raise ConnectionClosedError(f"the peer took no byte for {seconds_max} s")
+            if self._rest:
+                await self._write_rest(seconds_max)
+            if data:
+                self._rest = self._wire.write_now(data)
+            if self._rest:
+                await self._write_rest(seconds_max)
         except ConnectionClosedError as error:
             self.ended_because = self.ended_because or str(error)
             self.abort()
@@ -429,6 +313,14 @@ class BoundedYamux(Yamux):
             raise ConnectionClosedError(f"write failed: {error}") from error
         finally:
             self._write_lock.release()
+
+    async def _write_rest(self, seconds_max: float) -> None:
+        # Half a Noise message would spoil all that follow, so cancelling waits for the end.
+        with shield_for(seconds_max) as scope:
+            await self._wire.write_rest(self._rest)
+        if scope.cancelled_caught:
+            raise ConnectionClosedError(f"the peer took no byte for {seconds_max} s")
+        self._rest = memoryview(b"")
 
     async def _watch(self) -> None:
         while True:
@@ -470,7 +362,7 @@ class BoundedYamux(Yamux):
 
     async def close(self, error_code: int = GO_AWAY_NORMAL) -> None:
         if not self._broken and not self._write_lock.locked():
-            goodbye = _HEADER.pack(0, TYPE_GO_AWAY, 0, 0, error_code)
+            goodbye = HEADER.pack(0, TYPE_GO_AWAY, 0, 0, error_code)
             with suppress(ConnectionClosedError):  # the peer left first
                 await self._write_frame(goodbye, GO_AWAY_SECONDS_MAX)
         await self._teardown()
