@@ -453,6 +453,15 @@ def decode_fact(data: bytes) -> AnyFact:
         value = cbor.decode_wide(data, size_max=PRICE_BYTES_MAX, keys=("price", "former"))
     else:
         value = cbor.decode(data, size_max=FACT_BYTES_MAX)
+    return _convert(value)
+
+
+def load_own_fact(data: bytes) -> AnyFact:
+    """`decode_fact` for what this node encoded itself: the spelling is not checked again."""
+    return decode_fact(data) if _POSTED in data else _convert(cbor.load(data, FACT_BYTES_MAX))
+
+
+def _convert(value: object) -> AnyFact:
     name = value.get("kind") if isinstance(value, dict) else None
     kind = _KINDS.get(name) if isinstance(name, str) else None
     if kind is None:

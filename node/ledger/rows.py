@@ -125,7 +125,7 @@ def get_kind(fact: Fact) -> str:
 
 def chain_record(previous: bytes, committee: bytes, position: int, item: int, data: bytes) -> bytes:
     """The hash of a record's row. Kind and task stand in `data`."""
-    fields = cbor2.dumps([committee, position, item, data], canonical=True)
+    fields = cbor2.dumps([committee, position, item, data])
     return hashlib.sha256(previous + fields).digest()
 
 

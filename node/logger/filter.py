@@ -65,16 +65,28 @@ class OwnRecords(logging.Filter):
         if not self._max or record.name.partition(".")[0] in FOREIGN:
             return True
         event = read_event(record)
-        now_s = self._clock_s()
-        if now_s - self._window_s >= 60:
-            self._window_s = now_s
-            self._passed.clear()
-        passed = self._passed.get(event, 0)
-        if passed >= self._max and (event in self._dropped or len(self._dropped) < EVENTS_MAX):
-            self._dropped[event] = self._dropped.get(event, 0) + 1
+        if self.drop(event):
             return False
-        self._passed[event] = passed + 1
+        self._passed[event] = self._passed.get(event, 0) + 1
         if event in self._dropped:
             fields = dict(record.__dict__.get(FIELDS, {}))
             record.__dict__[FIELDS] = fields | {"dropped": self._dropped.pop(event)}
         return True
+
+    def drop(self, event: str) -> bool:
+        """Whether a line of this event is over the bound; it is counted then."""
+        now_s = self._clock_s()
+        if now_s - self._window_s >= 60:
+            self._window_s = now_s
+            self._passed.clear()
+        is_over = 0 < self._max <= self._passed.get(event, 0)
+        if is_over and (event in self._dropped or len(self._dropped) < EVENTS_MAX):
+            self._dropped[event] = self._dropped.get(event, 0) + 1
+            return True
+        return False
+
+
+def find_bound() -> OwnRecords:
+    """That of the process's log. Who writes many lines asks it before making one."""
+    filters = (each for handler in logging.root.handlers for each in handler.filters)
+    return next((each for each in filters if isinstance(each, OwnRecords)), None) or OwnRecords(0)

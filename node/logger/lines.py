@@ -78,10 +78,14 @@ class TextLines(_Lines):
 
     def format(self, record: logging.LogRecord) -> str:
         parts = [format_time(record.created), record.levelname, read_event(record)]
-        message = escape(read_message(record))
+        message = "" if record.msg == "" else escape(read_message(record))
         parts += [message] if message else []
         for name, value in record.__dict__.get(FIELDS, {}).items():
-            if value is not None:
+            if type(value) is int:
+                parts.append(f"{name}={value}")
+            elif type(value) is bytes and value:
+                parts.append(f"{name}={value.hex()}")
+            elif value is not None:
                 parts.append(f"{name}={_render(_plain(value))}")
         line = " ".join(parts)
         if record.exc_info:
@@ -123,10 +127,10 @@ def escape(text: str) -> str:
 def _plain(value: Any) -> Any:
     if isinstance(value, bytes):
         return value.hex()
-    if isinstance(value, list | tuple):
+    if isinstance(value, (list, tuple)):
         kept = [_plain(item) for item in value[:IDS_MAX]]
         return [*kept, f"and {len(value) - IDS_MAX} more"] if len(value) > IDS_MAX else kept
-    if value is None or isinstance(value, bool | int | float):
+    if value is None or isinstance(value, (int, float)):
         return value
     text = str(value)[:TEXT_CHARS_MAX]
     return text if text.isalnum() else hide_secrets(text)

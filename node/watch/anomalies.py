@@ -6,7 +6,7 @@ from collections import Counter
 
 import trio
 
-from crdt.facts import decode_fact
+from crdt.facts import load_own_fact
 from identity import envelope, schema
 from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id
@@ -94,7 +94,7 @@ class AnomalyDesk:
         for batch in batches:
             time_ms = batch.entry.header.time_ms
             for item in batch.entry.items:
-                fact = decode_fact(item)
+                fact = load_own_fact(item)
                 self._watch.apply(fact, time_ms)
                 self._screening.apply(fact, time_ms)
             found = read_votes(batch)

@@ -7,13 +7,14 @@ The lines of a task are `operation_submitted` at its requester, then at every no
 """
 
 import logging
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import cache
 from typing import Any, Protocol
 
 from crdt.accounts import list_naming
 from crdt.facts import Fact
 from node.answers.facts import name_account
+from node.logger.filter import find_bound
 from node.logger.lines import about
 from node.place import Place
 from protocols.committee import Committee
@@ -64,11 +65,13 @@ class FactLines:
         if not logger.isEnabledFor(logging.INFO):
             return
         where = {"committee": self._place.name, "position": executed.position}
+        drop = find_bound().drop
         for digest in executed.operation_digests:
-            logger.info("", extra=about("operation_ordered", operation=digest, **where))
+            if not drop("operation_ordered"):
+                _write(logging.INFO, about("operation_ordered", operation=digest, **where))
         least = logging.DEBUG if logger.isEnabledFor(logging.DEBUG) else logging.INFO
-        for level, line in list_lines(executed, self._place.name, least):
-            logger.log(level, "", extra=line)
+        for level, line in list_lines(executed, self._place.name, least, drop):
+            _write(level, line)
 
     def on_certified(self, certified: Certified) -> None:
         """Certificates are many and say no more than the position."""
@@ -77,15 +80,20 @@ class FactLines:
         """The driver's own line says it."""
 
 
+def _write(level: int, line: dict[str, Any]) -> None:
+    """`logger.log`, without its search for the caller."""
+    logger.handle(logger.makeRecord(logger.name, level, "", 0, "", (), None, extra=line))
+
+
 def list_lines(
-    executed: Executed, committee: str, least: int
+    executed: Executed, committee: str, least: int, drop: Callable[[str], bool] = lambda _: False
 ) -> Iterator[tuple[int, dict[str, Any]]]:
     """The lines about a batch's facts from level `least` on: the level, and what each says."""
     where = {"committee": committee, "position": executed.position}
     for fact in executed.facts:
         kind = str(fact.__struct_config__.tag)
         level = logging.DEBUG if kind in QUIET else logging.INFO
-        if level >= least:
+        if level >= least and not drop(kind):
             yield level, about(kind, **describe(fact), **where, agreed_ms=executed.time_ms)
 
 
@@ -109,13 +117,13 @@ def _list_told(kind: type[Fact]) -> tuple[tuple[str, bool], ...]:
 
 def tell_submitted(request: Request, committee: Committee, name: str) -> None:
     """A line for an own operation that goes out now, with the ids of what it is about."""
-    if not logger.isEnabledFor(logging.INFO):
+    if not logger.isEnabledFor(logging.INFO) or find_bound().drop("operation_submitted"):
         return
     operation = request.operation
     fields = {"committee": name, "operation": request.digest, "nonce": operation.nonce}
     kind = str(operation.body.__struct_config__.tag)
     fields |= _list_subjects(request, committee) | {"kind": kind}
-    logger.info("", extra=about("operation_submitted", **fields))
+    _write(logging.INFO, about("operation_submitted", **fields))
 
 
 def _list_subjects(request: Request, committee: Committee) -> dict[str, Any]:

@@ -263,8 +263,9 @@ def serve(limits: dict[str, Any]) -> None:
         del data, request
         if stray_count(STRAY_GRACE_S):
             status, payload = STATUS_STRAYS, b"left a child process running"
-        _write_all(replies, REPLY.pack(status, len(payload)))
-        _write_all(replies, payload)
+        # The beginning goes with the head: the node wakes up once for a short reply.
+        _write_all(replies, REPLY.pack(status, len(payload)) + payload[:4096])
+        _write_all(replies, memoryview(payload)[4096:])
 
 
 def _call(
@@ -334,7 +335,7 @@ def _read_exactly(descriptor: int, size: int) -> bytes | None:
     return b"".join(parts)
 
 
-def _write_all(descriptor: int, data: bytes) -> None:
+def _write_all(descriptor: int, data: bytes | memoryview) -> None:
     view = memoryview(data)
     while view:
         view = view[os.write(descriptor, view) :]

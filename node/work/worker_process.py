@@ -73,6 +73,7 @@ class WorkerProcess:
         self._stdout = process.stdout
         self._pipes = cast("list[trio.lowlevel.FdStream]", [process.stdin, process.stdout])
         self._stderr = process.stderr
+        self._unread = bytearray()
         self._control = control
         self.folder = folder
 
@@ -124,16 +125,17 @@ class WorkerProcess:
         worker must be closed: a reply may still be under way.
         """
         name = target.encode()
+        head = worker.REQUEST_TARGET.pack(len(name)) + name + worker.REQUEST_INPUT.pack(len(data))
         try:
-            await self._stdin.send_all(worker.REQUEST_TARGET.pack(len(name)) + name)
-            await self._stdin.send_all(worker.REQUEST_INPUT.pack(len(data)))
-            await self._stdin.send_all(data)
-            status, size = worker.REPLY.unpack(await self._read_exactly(worker.REPLY.size))
-            if size > max(output_bytes_max, worker.DETAIL_BYTES_MAX):
-                raise WorkerEnded(Ended(None))
-            return status, await self._read_exactly(size)
-        except (trio.BrokenResourceError, EOFError):
+            for part in (head + data,) if len(data) < _READ_BYTES else (head, data):
+                if rest := self.send_now(part):
+                    await self.send(rest)
+        except trio.BrokenResourceError:
             raise WorkerEnded(await self._ended()) from None
+        status, size = worker.REPLY.unpack(await self._read_exactly(worker.REPLY.size))
+        if size > max(output_bytes_max, worker.DETAIL_BYTES_MAX):
+            raise WorkerEnded(Ended(None))
+        return status, await self._read_exactly(size)
 
     async def command(self, data: bytes, output_bytes_max: int) -> tuple[bytes, str, Ended]:
         """Feed `data` to the command: its output, the end of its stderr, and how it ended.
@@ -186,13 +188,12 @@ class WorkerProcess:
         raise WorkerEnded(await self._ended())
 
     async def _read_exactly(self, size: int) -> bytes:
-        data = bytearray()
-        while len(data) < size:
-            chunk = await self._stdout.receive_some(min(size - len(data), _READ_BYTES))
-            if not chunk:
-                raise EOFError
-            data.extend(chunk)
-        return bytes(data)
+        """Raises WorkerEnded."""
+        while len(self._unread) < size:
+            self._unread += await self.receive()
+        data = bytes(memoryview(self._unread)[:size])
+        del self._unread[:size]
+        return data
 
     async def _ended(self) -> Ended:
         """The supervisor's report, once its child has ended."""
