@@ -10,6 +10,7 @@ faster the days pass, the more of them are on the disk between two deletions.
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -33,11 +34,12 @@ from node.problem import Problem
 NODES = 4
 DAY_S = 86_400
 INPUT_BYTES = 1_024
+BUYERS = 2
 AT_ONCE = 64
 """Tasks per request."""
 DURATION_MS = 900_000
 STALL_S_MAX = 600.0
-POLL_S = 0.5
+POLL_S = 0.2
 READINGS = 24
 UNDER_WAY = ("opened", "bidding", "working", "verifying", "delivered")
 _MIB = 1 << 20
@@ -76,7 +78,8 @@ class Year:
         self._set_clocks()
         self.nodes = [self._make_node(folder, each) for each in plan.nodes]
         self._clients: list[NodeClient] = []
-        self._done = self._failed = 0
+        self._done = 0
+        self._failed: set[str] = set()
         self._seconds = self._cpu_ms = 0.0
         self._readings: list[list[growth.Reading]] = []
         self._databases: list[int] = []
@@ -123,36 +126,40 @@ class Year:
             if self._seconds > seconds:
                 break
         self._cpu_ms = read_cpu_ms(homes) - cpu_ms
-        self._failed = len(self._clients[0].tasks("failed", 500).tasks)
 
     def _describe(self) -> str:
         ledger, free = self._databases[-1], self._list_free()
+        blobs = max(each.blobs for each in self._readings[-1])
         return (
             f"day {self._ahead_s // DAY_S}: {self._done} tasks in {self._seconds:.0f} s, "
-            f"ledgers up to {ledger / _MIB:.1f} MiB, free credits {min(free)} to {max(free)}"
+            f"ledgers up to {ledger / _MIB:.1f} MiB, blobs {blobs / _MIB:.1f} MiB, "
+            f"free credits {min(free)} to {max(free)}"
         )
 
     def _work(self, count: int) -> None:
-        """The richest member requests tasks, and all of them are awaited."""
-        while count:
-            now = min(AT_ONCE, count)
-            free = self._list_free()
-            self._submit(self._clients[free.index(max(free))], now)
-            count -= now
+        """The richest members request tasks side by side, and all of them are awaited."""
+        numbers = range(self._done, self._done + count)
+        with ThreadPoolExecutor(BUYERS) as pool:
+            for start in range(0, count, BUYERS * AT_ONCE):
+                now, free = numbers[start : start + BUYERS * AT_ONCE], self._list_free()
+                richest = sorted(self._clients, key=lambda each: -free[self._clients.index(each)])
+                shares = filter(None, (now[first::BUYERS] for first in range(BUYERS)))
+                list(pool.map(self._submit, richest, shares))
         deadline = time.monotonic() + STALL_S_MAX
         while any(self._clients[0].tasks(state, 1).tasks for state in UNDER_WAY):
             if time.monotonic() > deadline:
                 raise Problem("bench-stalled", f"tasks do not end within {STALL_S_MAX:.0f} s")
             time.sleep(POLL_S)
+        self._done += count
+        self._failed |= {each.id for each in self._clients[0].tasks("failed", 500).tasks}
 
-    def _submit(self, client: NodeClient, count: int) -> None:
+    def _submit(self, client: NodeClient, numbers: range) -> None:
         wanted = []
-        for number in range(self._done, self._done + count):
+        for number in numbers:
             data = f"task {number} of a year\n".encode()
             digest = client.put_blob(data * (INPUT_BYTES // len(data))).digest
             wanted.append(TaskRequest(capability=file_stats.NAME, input=digest))
         client.submit_tasks(wanted, compute_budget(INPUT_BYTES), DURATION_MS)
-        self._done += count
 
     def _sleep(self) -> None:
         """Set the clocks ahead; members pay each other until a batch has the new date."""
@@ -181,7 +188,7 @@ class Year:
     def record(self, recorder: Recorder) -> None:
         """The figures; if a figure is a series, its repetitions are the readings in order."""
         recorder.add("tasks", "ended", [self._done])
-        recorder.add("failed", "of those still held", [self._failed])
+        recorder.add("failed", "tasks", [len(self._failed)])
         recorder.add("days", "days", [self._ahead_s // DAY_S])
         recorder.add("rate", "tasks/minute", [60 * self._done / self._seconds])
         recorder.add("cpu_per_task", "ms, all nodes", [self._cpu_ms / max(1, self._done)])
