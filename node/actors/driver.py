@@ -18,6 +18,7 @@ from crdt.facts import CellEnded, CellWritten
 from identity.errors import EconodeError
 from node.actors.registry import FENCE_CELL, PREFIX, Registry
 from node.actors.runner import Job, Replied, Runner
+from node.actors.spares import LAG_S, Sends, Spares
 from node.actors.store import ActorStore
 from node.logger.lines import about
 from node.machine.clock import read_timer_ms
@@ -33,6 +34,7 @@ from protocols.actors.messages import (
     ActorAnswer,
     ActorCall,
     AnyPart,
+    GroupStored,
     pack,
 )
 from protocols.actors.records import PROGRAM, Effect, Letter, Message, Run
@@ -49,8 +51,6 @@ DIALLED_MAX = 64
 PROGRAMS_MAX = 64
 AGAIN_S, AGAIN_S_MAX = 1.0, 60.0
 LEAVE_S_MAX = 1.0
-QUICK_SYNC_S = 0.002
-"""While syncs take less, the node waits for them: a thread would cost about as much."""
 
 Input = Callable[[Host], None]
 
@@ -68,6 +68,7 @@ class Actors:
         self._frames: dict[bytes, int] = defaultdict(int)
         self._news = trio.Event()
         self._timer_set = trio.Event()
+        self._spares, self._has_spared = Spares(), trio.Event()
         self._owners: set[bytes] = set()
         self._programs: dict[bytes, bytes] = {}
         self._troubles: dict[str, str] = {}
@@ -82,6 +83,7 @@ class Actors:
             self._runner = Runner(nursery, read_limits(node.config), self._scratch, self._ask_other)
             nursery.start_soon(self._draw_fences)
             nursery.start_soon(self._keep_time)
+            nursery.start_soon(self._release_spares)
             task_status.started()
             while True:
                 try:
@@ -118,6 +120,9 @@ class Actors:
         began = trio.current_time()
         for part in parts:
             host.handle(peer, part)
+            group = host.groups.get(part.group)
+            if isinstance(part, GroupStored) and group and peer in group.deployment.hosts:
+                self._spares.note_stored(peer, part)
         self._node.transport.inbound.charge(peer, trio.current_time() - began)
 
     def on_executed(self, executed: Executed) -> None:
@@ -225,35 +230,45 @@ class Actors:
         if wanting := [host.groups[id_] for id_ in step.wants_fence if id_ in host.groups]:
             self._without_fence += wanting
             self._fence_wanted.set()
+        self._runner.flush()
         if step.vows:
-            await self._sync(store, has_sent=bool(step.sends))
+            if store.sync_time.is_quick():
+                store.sync()
+            else:
+                await trio.to_thread.run_sync(store.sync)
             self._troubles.pop("disk", None)
             self._send(step.vows)
 
-    async def _sync(self, store: ActorStore, *, has_sent: bool) -> None:
-        if store.sync_s > QUICK_SYNC_S:
-            await trio.to_thread.run_sync(store.sync)
+    def _send(self, sends: Sends) -> None:
+        if not sends:
             return
-        # Tasks of one turn run in any order: by the second, the links have written.
-        for _ in range(2 if has_sent else 0):
-            await trio.lowlevel.checkpoint()
-        store.sync()
-
-    def _send(self, sends: list[tuple[bytes, AnyPart]]) -> None:
-        node, by_peer = self._node, defaultdict(list)
-        for peer, part in sends:
-            by_peer[peer].append(part)
-        if own := by_peer.pop(node.key.public, None):
+        by_peer = self._spares.select(sends)
+        if own := by_peer.pop(self._node.key.public, None):
             self._post(partial(_take_own, own))
+        if by_peer:
+            self._write(by_peer)
+        if self._spares.waiting:
+            self._has_spared.set()
+
+    async def _release_spares(self) -> None:
+        while True:
+            await self._has_spared.wait()
+            await trio.sleep(LAG_S)
+            self._has_spared = trio.Event()
+            self._write(self._spares.release())
+
+    def _write(self, by_peer: dict[bytes, list[AnyPart]]) -> None:
+        node = self._node
         packed: list[AnyPart] = []
         frames: list[bytes] = []
-        for peer, parts in by_peer.items():
-            if not node.actor_peers.get(peer):
-                self._dial(peer, set(map(type, parts)) - {ActorAnswer})
-            if parts != packed:
-                packed, frames = parts, [encode_frame(message) for message in pack(parts)]
-            for frame in frames:
-                node.transport.send(peer, frame)
+        with node.transport.at_once():
+            for peer, parts in by_peer.items():
+                if not node.actor_peers.get(peer):
+                    self._dial(peer, set(map(type, parts)) - {ActorAnswer})
+                if parts != packed:
+                    packed, frames = parts, [encode_frame(message) for message in pack(parts)]
+                for frame in frames:
+                    node.transport.send(peer, frame)
 
     def _dial(self, peer: bytes, kinds: set[type]) -> None:
         """Whoever gets more than calls hosts a group with this node."""

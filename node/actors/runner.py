@@ -47,7 +47,7 @@ class Job:
     began_at: float = 0.0
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class _Shift:
     """One life of a worker."""
 
@@ -59,17 +59,22 @@ class _Shift:
     used_at: float = 0.0
     end: str = ""
     """How the process ended, if it did so by itself."""
+    idle: WorkerProcess | None = None
+    """The process, while the task that writes to it waits for `news`."""
 
-    def send(self, told: pipe.Start | pipe.Reply) -> None:
-        self.unsent.append(pipe.frame(told))
-        self.news.set()
+    def flush(self) -> None:
+        if self.idle is not None:
+            rest = self.idle.send_now(b"".join(self.unsent))
+            self.unsent = [rest] if rest else []
+        if self.unsent:
+            self.news.set()
 
     def reply(self, number: int, is_done: bool, value: bytes) -> None:
-        self.send(pipe.Reply(number, is_done, value))
+        self.unsent.append(pipe.frame(pipe.Reply(number, is_done, value)))
 
 
 class Runner:
-    """Its workers end with `nursery`."""
+    """Its workers end with `nursery`. They get jobs and replies at the next `flush`."""
 
     def __init__(
         self, nursery: trio.Nursery, limits: Limits, scratch: Path, ask_other: AskOther
@@ -77,6 +82,7 @@ class Runner:
         self._nursery, self._limits, self._scratch = nursery, limits, scratch
         self._ask_other = ask_other
         self._shifts: dict[tuple[bytes, str], _Shift] = {}
+        self._working: set[_Shift] = set()
         self._alone = trio.CapacityLimiter(ALONE_MAX)
         self._numbers = count()
 
@@ -86,6 +92,11 @@ class Runner:
             self._shifts[name] = _Shift(is_alone=False)
             self._nursery.start_soon(self._run_shared, name)
         self._give(self._shifts[name], job)
+
+    def flush(self) -> None:
+        for shift in self._working:
+            if shift.unsent:
+                shift.flush()
 
     async def run_alone(self, job: Job) -> None:
         async with self._alone:
@@ -117,7 +128,7 @@ class Runner:
         shift.used_at = job.began_at = trio.current_time()
         lacking = {id_: text for id_, text in job.programs.items() if id_ not in shift.programs}
         shift.programs.update(lacking)
-        shift.send(pipe.Start(number, job.run, lacking))
+        shift.unsent.append(pipe.frame(pipe.Start(number, job.run, lacking)))
 
     def _is_late(self, job: Job) -> bool:
         return trio.current_time() - job.began_at > self._limits.wall_s + GRACE_S
@@ -134,6 +145,7 @@ class Runner:
                 _, job = shift.jobs.popitem()
                 job.then(Effect("unavailable", f"no process can be started: {error}".encode()))
             return
+        self._working.add(shift)
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._write, shift, process)
@@ -142,6 +154,7 @@ class Runner:
                     await trio.sleep(LOOK_S)
                 nursery.cancel_scope.cancel()
         finally:
+            self._working.remove(shift)
             await process.close()
 
     def _is_over(self, shift: _Shift) -> bool:
@@ -151,10 +164,11 @@ class Runner:
     async def _write(self, shift: _Shift, process: WorkerProcess) -> None:
         with suppress(trio.BrokenResourceError):  # the reader learns why
             while True:
-                await shift.news.wait()
-                data, shift.unsent, shift.news = b"".join(shift.unsent), [], trio.Event()
-                if rest := process.send_now(data):
-                    await process.send(rest)
+                while not shift.unsent:
+                    shift.idle, shift.news = process, trio.Event()
+                    await shift.news.wait()
+                data, shift.unsent, shift.idle = b"".join(shift.unsent), [], None
+                await process.send(data)
 
     async def _read(self, shift: _Shift, process: WorkerProcess, nursery: trio.Nursery) -> None:
         splitter = FrameSplitter()
@@ -174,3 +188,5 @@ class Runner:
             self._ask_other(job.run, ask.letter, partial(shift.reply, ask.number))
         else:
             shift.reply(ask.number, False, b"the method that made this call has ended")
+        if shift.unsent:  # refused at once
+            shift.flush()

@@ -8,6 +8,7 @@ from functools import cached_property
 from pathlib import Path
 
 from node.machine.database import open_private
+from node.machine.sync_time import SyncTime
 from protocols.actors.messages import GroupRow
 from protocols.actors.records import dump, load
 from protocols.actors.step import Standing
@@ -34,8 +35,7 @@ class ActorStore:
     def __init__(self, path: Path) -> None:
         self._path = path
         self._changed: dict[bytes, Standing] = {}
-        self.sync_s = 0.0
-        """What a sync has taken of late. One that took long counts for a while."""
+        self.sync_time = SyncTime()
 
     @cached_property
     def _db(self) -> sqlite3.Connection:
@@ -55,7 +55,7 @@ class ActorStore:
         )
         self._db.execute("COMMIT")
         self._db.execute("BEGIN")
-        self.sync_s += (time.perf_counter() - began - self.sync_s) / 8
+        self.sync_time.note(began)
 
     def close(self) -> None:
         """What was not synced is lost."""

@@ -36,6 +36,7 @@ async def test_a_method_that_takes_too_long_fails_and_the_next_works(
     async def run(method, grace_s):
         monkeypatch.setattr(runner, "GRACE_S", grace_s)
         workers.start(make_job(method, give.send_nowait))
+        workers.flush()
         return (await effects.receive()).value
 
     assert b"longer than 0.3 s" in await run("waits", 1_000)
@@ -51,4 +52,5 @@ async def test_a_method_that_blocks_holds_up_none_that_came_with_it(tmp_path, nu
     assert sorted([(await effects.receive()).value for _ in range(101)]) == [b"1", *[b"2"] * 100]
     for method in ("works", "blocks"):  # nothing comes after these that would wake the worker
         workers.start(make_job(method, give.send_nowait))
+    workers.flush()
     assert (await effects.receive()).value == b"1"

@@ -1,0 +1,52 @@
+"""Entries for hosts that a majority does not need wait a moment, and then travel together.
+
+Such a host syncs once for several entries. For the protocol it is only a slower link. If a needed
+host is late, the spare one answers first and takes its place.
+"""
+
+from collections import defaultdict
+
+from protocols.actors.messages import AnyPart, GroupPropose, GroupStored
+from protocols.bounded import put_newest
+
+LAG_S = 0.02
+"""`release` is due this long after something began to wait."""
+GROUPS_MAX = 4_096
+
+Sends = list[tuple[bytes, AnyPart]]
+
+
+class Spares:
+    """Each peer gets its parts in the order in which they were sent."""
+
+    def __init__(self) -> None:
+        self._quickest: dict[bytes, tuple[int, list[bytes]]] = {}
+        """By group: the entry proposed last, and the other hosts as they reported it stored."""
+        self.waiting: dict[bytes, list[AnyPart]] = defaultdict(list)
+
+    def note_stored(self, peer: bytes, stored: GroupStored) -> None:
+        """Only for a host of that group."""
+        index, peers = self._quickest.get(stored.group, (-1, []))
+        if stored.index == index and peer not in peers:
+            peers.append(peer)
+
+    def select(self, sends: Sends) -> dict[bytes, list[AnyPart]]:
+        """What goes out now, by peer."""
+        urgent = dict.fromkeys(peer for peer, part in sends if not self._is_spare(peer, part))
+        for peer, part in sends:
+            self.waiting[peer].append(part)
+            if isinstance(part, GroupPropose):
+                put_newest(self._quickest, part.group, (part.entry.head.index, []), GROUPS_MAX)
+        return {peer: self.waiting.pop(peer) for peer in urgent}
+
+    def release(self) -> dict[bytes, list[AnyPart]]:
+        """All that waits, by peer."""
+        waiting, self.waiting = self.waiting, defaultdict(list)
+        return waiting
+
+    def _is_spare(self, peer: bytes, part: AnyPart) -> bool:
+        """Whether a majority without this peer has reported the entry before, and it has not."""
+        if not isinstance(part, GroupPropose) or part.group not in self._quickest:
+            return False
+        _, peers = self._quickest[part.group]
+        return peer not in peers and len(peers) >= len(part.entry.head.hosts) // 2
