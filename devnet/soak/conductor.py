@@ -1,10 +1,12 @@
 """Runs one long run: chores in threads, kills and maintenance from the main thread, and final
 checks."""
 
+import os
 import random
 import threading
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 
@@ -222,11 +224,14 @@ class Conductor:
 
     def _check_ledgers(self) -> None:
         self._say("proving every ledger")
-        for node in self._town.nodes:
-            try:
-                type_command(node, "ledger", "verify")
-            except (Problem, Wrong) as error:
-                self._tally.find(f"the ledger of {node.name}: {error}")
+        with ThreadPoolExecutor(os.cpu_count()) as pool:
+            list(pool.map(self._check_ledger, self._town.nodes))
+
+    def _check_ledger(self, node: Node) -> None:
+        try:
+            type_command(node, "ledger", "verify")
+        except (Problem, Wrong) as error:
+            self._tally.find(f"the ledger of {node.name}: {error}")
 
     def _summarise(self, seconds: float, positions: int) -> Outcome:
         chores: dict[str, dict[str, object]] = {}

@@ -105,6 +105,8 @@ class Driver:
         self._executed: dict[bytes, int] = {}
         self._news = trio.Event()
         self._serving = Serving(ledger)
+        self._to_serve: set[Serve] = set()
+        """A question that is repeated before its answer is ready gets one answer."""
         self._serve_turns: Turns[Serve] = Turns(
             transport.is_member, SERVE_WAITING_MAX, 0, sharing=transport.sharing
         )
@@ -255,7 +257,9 @@ class Driver:
             self._ledger.put_certificate(certified.committee, certified.position, data)
             self._tell(certified)
         for serve in step.serve:
-            if not self._serve_turns.put(serve.to, serve):
+            if serve in self._to_serve or self._serve_turns.put(serve.to, serve):
+                self._to_serve.add(serve)
+            else:
                 logger.debug(
                     "%s asks for more than its turn",
                     compute_peer_id(serve.to),
@@ -370,6 +374,7 @@ class Driver:
             await self._ledger.flush()
             asked = time.perf_counter()
             answers = await self._serving.answer(serve)
+            self._to_serve.discard(serve)
             began = time.perf_counter()
             for answer in answers:
                 self.send(Send(serve.to, answer))

@@ -1,18 +1,15 @@
 """Answers peers that catch up, with batches and states from the ledger."""
 
-from collections.abc import Sequence
-
-from crdt.facts import find_epoch_began
 from identity import schema
 from node.ledger.epoch_ends import read_ends
-from node.ledger.ledger import ExecutedBatch, Ledger
+from node.ledger.ledger import Ledger
+from node.ledger.served import read_committed
 from protocols.light import EpochEnd
 from protocols.messages import (
     BATCHES_MAX,
     EPOCHS_OFFERED_MAX,
     FRAME_BYTES_MAX,
     Batches,
-    CommittedBatch,
     Hop,
     OfferState,
 )
@@ -21,9 +18,6 @@ from protocols.state_tree import StateTree
 from protocols.step import Serve, ServeBatches, ServeChunks, ServeOffer
 
 BYTES_MAX = FRAME_BYTES_MAX // 2
-CERTIFICATE_LOOKS_MAX = 8
-"""So many of the last batches of an answer are asked for a certificate: the newest are being
-signed."""
 TREES_MAX = 4
 """States whose trees are remembered, one for each of the last ones that were asked for."""
 
@@ -47,30 +41,10 @@ class Serving:
 
     async def _find_batches(self, serve: ServeBatches) -> Batches:
         """None at all where the first one is not held: the peer asks another."""
-        found = await self._ledger.read_batches(
-            serve.committee, serve.start, count_max=BATCHES_MAX, bytes_max=BYTES_MAX
+        found = await read_committed(
+            self._ledger, serve.committee, serve.start, count_max=BATCHES_MAX, bytes_max=BYTES_MAX
         )
-        whole = [b for index, b in enumerate(found) if b.position == serve.start + index]
-        certified = await self._find_certified(whole)
-        batches = [await self._make_committed(batch, certified) for batch in whole]
-        return Batches(committee=serve.committee, batches=tuple(batches))
-
-    async def _find_certified(self, batches: Sequence[ExecutedBatch]) -> int | None:
-        """The last of these positions that a certificate is held of: who only follows gets no
-        votes to make one of."""
-        for batch in reversed(batches[-CERTIFICATE_LOOKS_MAX:]):
-            if await self._ledger.get_certificate(batch.committee, batch.position) is not None:
-                return batch.position
-        return None
-
-    async def _make_committed(self, batch: ExecutedBatch, certified: int | None) -> CommittedBatch:
-        """A batch for a peer; with its certificate if it is the `certified` one or ends an epoch:
-        then the next one begins with that."""
-        certificate = None
-        if batch.position == certified or find_epoch_began(batch.entry.items) is not None:
-            certificate = await self._ledger.get_certificate(batch.committee, batch.position)
-        parts = (batch.position, batch.time_ms, batch.operations, batch.proof)
-        return CommittedBatch(*parts, certificate or b"")
+        return Batches(committee=serve.committee, batches=tuple(found))
 
     async def _offer(self, serve: ServeOffer) -> list[Hop]:
         states = await self._ledger.read_snapshots(serve.committee)

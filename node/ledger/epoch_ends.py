@@ -16,6 +16,7 @@ from identity.errors import InvalidBytes
 from identity.schema import U63_MAX
 from node.ledger.reader import LedgerReader
 from node.ledger.rows import LedgerError
+from node.ledger.served import count_ends, find_beginning
 from node.logger.lines import about
 from protocols import light
 from protocols.committee import Committee
@@ -44,7 +45,7 @@ async def read_ends(
     """The ends of `epoch` and of those after it, up to the first that is not held whole, within
     both bounds. Raises LedgerError."""
     found: list[EpochEnd] = []
-    size, after = 0, -1
+    size, after = 0, await find_beginning(ledger, committee, epoch)
     for wanted in count(epoch):
         end = await _read_end(ledger, committee, wanted, after)
         if end is None:
@@ -75,6 +76,8 @@ async def seek_ends(
 ) -> EndSeeker | None:
     """What asks the members for ends that are not held, None where all are. `make_chain` gives a
     chain at its genesis. Raises EconodeError for a damaged ledger."""
+    if await count_ends(ledger, present.id) >= present.epoch:
+        return None
     ends = await read_ends(ledger, present.id, 0, bytes_max=ENDS_BYTES_MAX, count_max=present.epoch)
     if len(ends) == present.epoch:
         return None

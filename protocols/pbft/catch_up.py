@@ -4,8 +4,9 @@ Members tell each other their positions (`Status`), seldom when all is well and 
 stuck. A member that is ahead repeats its own statements for the slots that are still open. What is
 already committed is fetched from a peer's ledger, each batch with q COMMITs over its digest:
 nothing that a peer merely claims, its height included, is believed. A peer that does not answer a
-fetch is left alone for a while and another one is asked. A member that is very far behind, or finds
-nobody who still holds the batches, fetches a state instead (`state_transfer.py`).
+fetch is left alone for a while and another one is asked; its answer still counts when it comes. A
+member that is very far behind, or finds nobody who still holds the batches, fetches a state instead
+(`state_transfer.py`).
 """
 
 from collections.abc import Collection
@@ -51,6 +52,8 @@ class CatchUp:
         self._resend_after_ms: dict[bytes, int] = {}
         self._shunned_until_ms: dict[bytes, int] = {}
         self._fetch: tuple[bytes, int] | None = None
+        self._late: set[bytes] = set()
+        """Peers that owe the answer to a fetch for which nobody waits any more."""
         self._claims: dict[bytes, int] = {}
         self._ahead: tuple[bytes, int] | None = None
         """The last peer that said that it executed more than this one, and how far it is."""
@@ -85,6 +88,7 @@ class CatchUp:
         core = self._core
         if self._fetch is not None and now_ms >= self._fetch[1]:
             self._give_up(self._fetch[0], now_ms)
+            self._late.add(self._fetch[0])
             self._fetch = None
         self._seek_state(now_ms, step)
         before = core.executed
@@ -186,9 +190,13 @@ class CatchUp:
         to the end of the epoch. Certificates that come with them are taken, too."""
         step = Step()
         core = self._core
-        if self._fetch is None or self._fetch[0] != peer:
+        is_awaited = self._fetch is not None and self._fetch[0] == peer
+        if is_awaited:
+            self._fetch = None
+        elif peer in self._late and self.transfer.skipped is None:
+            self._late.remove(peer)
+        else:
             return step
-        self._fetch = None
         before = core.executed, core.heads.certified
         try:
             for batch in answer.batches:
@@ -206,12 +214,14 @@ class CatchUp:
             self._give_up(peer, now_ms)
         if (core.executed, core.heads.certified) != before:
             self._lacking.clear()
+            if not step.faults and not is_awaited:
+                self._shunned_until_ms.pop(peer, None)
             core.execute_ready(now_ms, step)
             if core.suspicion.has_reason(now_ms):
                 step.wake(now_ms)
             if core.end is None and core.executed < self._claims.get(peer, 0):
                 self._start_fetch(peer, now_ms, step)
-        else:
+        elif is_awaited:
             self._give_up(peer, now_ms)
             self._seek_state(now_ms, step)
         return step

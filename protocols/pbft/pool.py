@@ -163,7 +163,9 @@ class Pool:
 
     def on_executed(self, requests: Iterable[Request], now_ms: int) -> None:
         """Drop what has been executed, and whatever can never be executed any more."""
-        self._first_ms, self._last = now_ms, tuple(requests)
+        self._last = tuple(requests)
+        if self._last:
+            self._first_ms = now_ms
         self._drop_executed({request.signer for request in self._last}, now_ms)
 
     def forget_executed(self, now_ms: int) -> None:

@@ -104,6 +104,8 @@ class StateTransfer:
         self._gain_min = 1
         self._idle_until_ms = 0
         self._is_fetching = False
+        self._late: set[bytes] = set()
+        """Members that had not answered when the wait for offers ended without any."""
         self._followed = Followed(core.committee)
         self._asked_epoch = core.committee.epoch
         self.skipped: Entry | None = None
@@ -184,7 +186,11 @@ class StateTransfer:
             return step
         if not self.is_active:
             self._take_certificate(offer, step)
-            return step
+            if peer not in self._late:
+                return step
+            self._late.remove(peer)
+            self._asking_until_ms = now_ms + OFFER_WAIT_MS
+            step.wake(self._asking_until_ms)
         self._followed.take(offer.epochs)
         self._pass_end(step)
         target = self._parse(offer.certificate, offer.size, offer.root)
@@ -264,6 +270,8 @@ class StateTransfer:
                 self._ask(now_ms, step)  # one answer does not show all epochs before the state
             else:
                 self._rest(now_ms + SEEK_PAUSE_MS)
+                heard = {peer for peer, source in self._sources.items() if source.has_answered}
+                self._late = set(self._core.committee.members) - heard
             return
         known = None if self._target is None else self._target.place
         if not self._chunks or known not in [target.place for target in offered]:
@@ -287,6 +295,7 @@ class StateTransfer:
         """Stop fetching until then; chunks on disk stay for later."""
         self._is_fetching, self._asking_until_ms = False, None
         self._idle_until_ms = until_ms
+        self._late.clear()
         for source in self._sources.values():
             source.target = None
             source.asked.clear()

@@ -137,7 +137,7 @@ async def test_many_streams_do_not_mix(ways):
 
 
 async def test_who_does_not_read_a_stream_holds_back_that_stream_alone(ways, monkeypatch):
-    monkeypatch.setattr(yamux, "WINDOW_WAIT_SECONDS_MAX", 0.3)
+    monkeypatch.setattr("node.links.stream.WINDOW_WAIT_SECONDS_MAX", 0.3)
     async with connected(ways) as (one, other):
         full, unread = await open_stream(one, other)
         free, read = await open_stream(one, other)

@@ -1,0 +1,66 @@
+"""Reads for peers that catch up. They take few queries, since each is a round trip to a thread."""
+
+from crdt.facts import EpochBegan, decode_fact
+from node.ledger.reader import LedgerReader
+from node.ledger.rows import decode_list
+from protocols.messages import CommittedBatch
+
+_BEGINNINGS = "records r INDEXED BY records_by_kind WHERE r.committee = ?1 AND kind = 'epoch_began'"
+_BATCHES = f"""
+    SELECT position, time_ms, operations, proof, c.data
+    FROM (
+        SELECT committee, position, sum(size) OVER (ORDER BY position) AS total
+        FROM (
+            SELECT committee, position, length(operations) + length(proof) AS size FROM batches
+            WHERE committee = ?1 AND position BETWEEN ?2 AND
+                (SELECT min(?3, coalesce(min(position), ?3)) FROM {_BEGINNINGS} AND position >= ?2)
+        )
+    )
+    CROSS JOIN batches USING (committee, position)
+    LEFT JOIN certificates c USING (committee, position)
+    WHERE total <= ?4 OR position = ?2 ORDER BY position
+"""
+_ENDS = f"""
+    SELECT count(*) FROM (
+        SELECT position FROM epoch_ends WHERE committee = ?1 UNION SELECT position
+        FROM {_BEGINNINGS} AND EXISTS
+            (SELECT 1 FROM certificates c WHERE c.committee = ?1 AND c.position = r.position)
+    )
+"""
+
+
+async def read_committed(
+    ledger: LedgerReader, committee: bytes, start: int, *, count_max: int, bytes_max: int
+) -> list[CommittedBatch]:
+    """Batches from `start` on, up to a gap or the end of their epoch: the first one whatever its
+    size. The last one that has a certificate comes with it. Raises LedgerError."""
+    found = await ledger._fetch(_BATCHES, committee, start, start + count_max - 1, bytes_max)
+    rows = [row for index, row in enumerate(found) if row[0] == start + index]
+    certified = max((row[0] for row in rows if row[-1]), default=None)
+    return [
+        CommittedBatch(
+            at,
+            time_ms,
+            decode_list(operations),
+            decode_list(proof),
+            data if at == certified else b"",
+        )
+        for at, time_ms, operations, proof, data in rows
+    ]
+
+
+async def count_ends(ledger: LedgerReader, committee: bytes) -> int:
+    """Ends of epochs that are held with their certificates. Raises LedgerError."""
+    return int((await ledger._fetch(_ENDS, committee))[0][0])
+
+
+async def find_beginning(ledger: LedgerReader, committee: bytes, epoch: int) -> int:
+    """A position at or before the one where `epoch` began; -1 where none is held. Raises
+    LedgerError."""
+    query = f"SELECT position, data FROM {_BEGINNINGS} ORDER BY position DESC LIMIT 1 OFFSET ?2"
+    for _, data in await ledger._fetch(query, committee, 0):
+        newest = decode_fact(data)
+        if isinstance(newest, EpochBegan):
+            for position, _ in await ledger._fetch(query, committee, max(0, newest.epoch - epoch)):
+                return int(position)
+    return -1
