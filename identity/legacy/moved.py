@@ -276,7 +276,10 @@ NAMES = {
     "node.service_upgrades.UpgradeService": "node.owner.upgrades.UpgradeService",
     "node.service_views.ViewsService": "node.owner.views.ViewsService",
     "node.service_views.ViewsWatch": "node.ledger.views.ViewWatch",
+    "node.serving.CERTIFICATE_LOOKS_MAX": "identity.legacy.gone.CERTIFICATE_LOOKS_MAX",
     "node.views.CLIENT_ID": "identity.legacy.gone.CLIENT_ID",
+    "node.yamux.DATA_FRAME_BYTES_MAX": "node.links.stream.DATA_FRAME_BYTES_MAX",
+    "node.yamux.WINDOW_WAIT_SECONDS_MAX": "node.links.stream.WINDOW_WAIT_SECONDS_MAX",
     "protocols.economy.contracts.open_auctions": "protocols.economy.tasks.bidding.open_bidding",
     "protocols.economy.operations.Receipt": "protocols.economy.operations.operation.StorageReceipt",
 }

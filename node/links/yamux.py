@@ -45,9 +45,7 @@ from libp2p.stream_muxer.yamux.yamux import (
 )
 
 from node.links.rate import Pace, RateLimit
-from node.links.stream import DATA_FRAME_BYTES_MAX as DATA_FRAME_BYTES_MAX
 from node.links.stream import HEADER, BoundedStream
-from node.links.stream import WINDOW_WAIT_SECONDS_MAX as WINDOW_WAIT_SECONDS_MAX
 from node.links.wire import cut, find_relay, open_wire
 from node.logger.lines import about
 

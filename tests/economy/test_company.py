@@ -62,3 +62,14 @@ def test_invited_agents_are_awaited() -> None:
     assert len(duties) == 3
     assert awaits(world, *duties[:2])
     assert not awaits(world, *duties)
+
+
+def test_those_whom_the_last_batch_gave_something_to_do_are_awaited() -> None:
+    world = World()
+    world.run(*world.offer("m1", "m2", "m3"))
+    auction = open_auction(world, "vickrey", "m1")
+    last = world.run(world.open("alice"))
+    seal = world.sign("m1", CommitAuctionBid(auction, digest("seal")))
+    said = [(seal.signer, seal.operation)]
+    assert not awaits_company(world.state.books, said)
+    assert awaits_company(world.state.books, said, last)

@@ -27,7 +27,8 @@ from node.links.circuit import RelayedStream, is_circuit, read_circuit, receive_
 from node.links.host import make_peer_id, read_public_key
 from node.links.punch import read_place
 from node.links.relayed import _read_place as read_first_place
-from node.links.yamux import INBOUND_STREAMS_MAX, REPLY_BYTES_MAX, BoundedStream, BoundedYamux
+from node.links.stream import BoundedStream
+from node.links.yamux import INBOUND_STREAMS_MAX, REPLY_BYTES_MAX, BoundedYamux
 from node.nearby.packets import PACKET_BYTES_MAX, is_question, list_statements
 from node.nearby.places import is_near
 from protocols.presence import read_presence

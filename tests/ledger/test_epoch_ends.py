@@ -2,6 +2,7 @@
 
 import contextlib
 import sqlite3
+from itertools import chain, pairwise
 from pathlib import Path
 
 import pytest
@@ -14,8 +15,9 @@ from node.audit.prove import prove
 from node.audit.prune import find_target, prune
 from node.audit.verify import verify_ledger
 from node.consensus.serving import Serving
-from node.ledger.epoch_ends import collect_ends
+from node.ledger.epoch_ends import collect_ends, read_ends
 from node.ledger.ledger import Ledger
+from node.ledger.served import count_ends, read_committed
 from node.ledger.states import build_ends
 from node.problem import Problem
 from protocols.economy.operations.operation import Transfer
@@ -184,3 +186,24 @@ def test_what_was_pruned_is_said_to_be_elsewhere(path: Path, network: Network) -
         prove(path, network.id, network.committee.id, position=3)
     assert f"does not hold the log up to position {STATE}" in caught.value.remedy
     assert "ask one that keeps everything" in caught.value.remedy
+
+
+async def test_batches_and_ends_are_served_epoch_by_epoch(tmp_path, network):
+    id_ = network.committee.id
+    async with opened(tmp_path / "whole.sqlite3", network) as ledger:
+        ledger.append(network.make_genesis_batch())
+        for batch in chain(network.make_epochs(), (network.make_batch() for _ in range(3))):
+            ledger.append(batch)
+            ledger.put_certificate(*certify(network, batch.entry))
+        await ledger.flush()
+        ends, last = await collect_ends(ledger, id_, LAST), batch.position
+        assert len(ends) == await count_ends(ledger, id_) == EPOCHS
+        bounds = {"count_max": 99, "bytes_max": 1 << 20}
+        borders = [0, *(end.entry.header.position for end in ends), last]
+        for epoch, (before, end) in enumerate(pairwise(borders)):
+            assert await read_ends(ledger, id_, epoch, **bounds) == ends[epoch:]
+            found = await read_committed(ledger, id_, before + 1, **bounds)
+            assert [each.seq for each in found] == list(range(before + 1, end + 1))
+            assert [each.seq for each in found if each.certificate] == [end]
+        for bound, count in (({"count_max": 2}, 2), ({"bytes_max": 1}, 1)):
+            assert len(await read_committed(ledger, id_, last - 2, **bounds | bound)) == count

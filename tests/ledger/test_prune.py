@@ -7,6 +7,7 @@ import time
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 import trio
@@ -406,3 +407,24 @@ def test_an_auction_that_began_before_the_state(
         connection.execute(f"UPDATE auctions SET {change}")
     found = {finding.table for finding in verify_ledger(path, network.genesis).findings}
     assert found == (set() if is_sound else {"auctions"})
+
+
+def test_pruning_again_takes_no_steps_for_what_is_gone(path, network, monkeypatch):
+    monkeypatch.setattr(ledger_prune, "PRUNE_POSITIONS", 1)
+    assert trio.run(prune_before, path, network, 8) == 6
+    build = Mock(wraps=ledger_prune._build_slice)
+    monkeypatch.setattr(ledger_prune, "_build_slice", build)
+    assert trio.run(prune_before, path, network, 10) == 9
+    assert build.call_count == 3
+    check_sound(path, network, [(0, 0), (10, LAST)])
+
+
+def test_blobs_age_by_the_clock_of_the_node(tmp_path, monkeypatch):
+    store = BlobStore(tmp_path, bytes_max=1_000)
+    old, used, later_s = store.put(b"old"), store.put(b"used"), time.time() + 1_000_000
+    monkeypatch.setattr("node.replication.blob_store.read_clock_ms", lambda: later_s * 1_000)
+    new = store.put(b"new")
+    store.get(used)
+    store = BlobStore(tmp_path, bytes_max=1_000)
+    assert store.expire(later_s, 3_600) == 1
+    assert [store.has(each) for each in (old, used, new)] == [False, True, True]

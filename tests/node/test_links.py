@@ -1,5 +1,6 @@
 """Links between real transports over loopback."""
 
+import contextlib
 import gc
 import os
 import signal
@@ -328,3 +329,20 @@ async def test_a_start_can_be_cancelled_at_any_moment():
     for turns in range(0, 120, 3):
         await start_and_cancel(turns)
     gc.collect()
+
+
+async def test_frames_that_are_written_at_once_keep_their_place():
+    one, other = make(1), make(2)
+    frames = [os.urandom(size) for size in (5, 50_000, 7, 400_000, 9) * 12]
+    async with running(one, other):
+        one.set_peers([address_of(other)])
+        await exchange(one, other)
+        was_written = []
+        for number, frame in enumerate(frames):
+            with one.at_once() if number % 3 < 2 else contextlib.nullcontext():
+                assert one.send(other.public_key, frame)
+            was_written.append(not find_link(one, other.public_key).queued_bytes)
+            await trio.lowlevel.checkpoint()
+        assert set(was_written) == {True, False}
+        with trio.fail_after(60):
+            assert [(await other.inbound.receive()).frame for _ in frames] == frames

@@ -1,7 +1,9 @@
-"""Receipts for two submissions at once: each gathers its own."""
+"""How many receipts a submission gathers, and that it gets its own."""
 
 import hashlib
+from functools import partial
 
+import pytest
 import trio
 
 from identity import envelope, schema
@@ -26,6 +28,25 @@ class Held:
         return set(peers)
 
 
+def give(peer, want):
+    key = next(key for key in OTHERS if key.public == peer)
+    context = Context(COMMITTEE.network, COMMITTEE.id, 0, RECEIPT_KIND)
+    statement = envelope.sign(key, context, schema.encode(StorageReceipt(want.blobs)))
+    return GiveReceipt(committee=COMMITTEE.id, receipt=statement.data)
+
+
+@pytest.mark.parametrize(("apart_s", "spare"), [(0.1, 1), (5, 0)])
+async def test_a_spare_receipt_is_awaited_for_a_moment(autojump_clock, nursery, apart_s, spare):
+    others = [key.public for key in OTHERS]
+
+    async def answer(peer, want):
+        await trio.sleep(apart_s * others.index(peer))
+        receipts.handle(peer, give(peer, want))
+
+    receipts = Receipts(lambda: COMMITTEE, ME, Held(), partial(nursery.start_soon, answer))
+    assert len(await receipts.gather({bytes(32): 1}, others)) == COMMITTEE.f + 1 + spare
+
+
 async def test_two_questions_at_once_get_their_own_answers(autojump_clock):
     asked: list[tuple[bytes, WantReceipt]] = []
     receipts = Receipts(
@@ -42,10 +63,7 @@ async def test_two_questions_at_once_get_their_own_answers(autojump_clock):
         while True:
             await trio.sleep(1)  # when whoever asks has asked
             for peer, want in asked:
-                key = next(key for key in OTHERS if key.public == peer)
-                context = Context(COMMITTEE.network, COMMITTEE.id, 0, RECEIPT_KIND)
-                statement = envelope.sign(key, context, schema.encode(StorageReceipt(want.blobs)))
-                receipts.handle(peer, GiveReceipt(committee=COMMITTEE.id, receipt=statement.data))
+                receipts.handle(peer, give(peer, want))
             asked.clear()
 
     async with trio.open_nursery() as nursery:

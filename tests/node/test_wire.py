@@ -288,3 +288,22 @@ async def test_a_reset_wakes_who_reads_and_who_writes(ways):
             await far.reset()
         with pytest.raises(MuxedStreamReset):
             await near.read()
+
+
+async def test_what_the_socket_leaves_of_a_direct_write_goes_out_first(ways):
+    near, far = await shake_hands(ways)
+    near.socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 8_192)
+    one, other, data = make_muxer(near), make_muxer(far), os.urandom(60_000)
+    with trio.fail_after(60):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(one.start)
+            nursery.start_soon(other.start)
+            out, into = await open_stream(one, other)
+            assert not out.can_write_now(WINDOW)
+            for after in (b"", b"behind it"):
+                await until(lambda: out.can_write_now(len(data)))
+                out.write_now(data)
+                assert not out.can_write_now(1)
+                await out.write(after)
+                assert await read_all(into, len(data + after)) == data + after
+            nursery.cancel_scope.cancel()

@@ -2,8 +2,10 @@
 
 import pytest
 
+from protocols.economy.operations.operation import Operation, Transfer
 from protocols.messages import Batches, CommittedBatch
-from protocols.pbft.pool import GATHER_MS, GATHER_OPERATIONS_MAX
+from protocols.pbft.pace import GAP_MS_ALLOWED
+from protocols.pbft.pool import GATHER_MS, GATHER_MS_MAX, GATHER_OPERATIONS_MAX, Pool, Request
 from protocols.router import encode_frame
 from tests.pbft.world import COMMITTEE, Node, World
 
@@ -212,3 +214,13 @@ def test_more_than_a_few_operations_wait_for_nobody() -> None:
         world.submit()
     world.settle()
     assert sum(len(b.operations) for b in world.nodes[0].ledger) == GATHER_OPERATIONS_MAX + 1
+
+
+def test_long_operations_wait_longer_for_company_but_within_a_bound() -> None:
+    waits = []
+    for size in (300, 600, 60_000):
+        pool = Pool(lambda _: 1)
+        pool.add(Request(b"digest", b"signer", Operation(1, Transfer(b"", 1)), bytes(size)), 0)
+        waits.append(pool.find_gathered_ms(0, lambda _: True))
+        assert pool.find_gathered_ms(0, lambda _: False) is None
+    assert GATHER_MS == waits[0] < waits[1] < waits[2] == GATHER_MS_MAX < GAP_MS_ALLOWED
