@@ -8,7 +8,8 @@ for good.
 
 import logging
 import sqlite3
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncGenerator, Callable
+from contextlib import aclosing
 from itertools import count
 
 from identity import schema
@@ -65,9 +66,10 @@ async def _read_end(
     data = await ledger.get_epoch_end(committee, epoch)
     if data is not None:
         return decode_end(data)
-    async for end in _prove_ends(ledger, committee, after, U63_MAX):
-        if light.read_ended(end) >= epoch:
-            return end if light.read_ended(end) == epoch else None
+    async with aclosing(_prove_ends(ledger, committee, after, U63_MAX)) as ends:
+        async for end in ends:
+            if light.read_ended(end) >= epoch:
+                return end if light.read_ended(end) == epoch else None
     return None
 
 
@@ -106,7 +108,7 @@ async def collect_ends(ledger: LedgerReader, committee: bytes, last: int) -> lis
 
 async def _prove_ends(
     ledger: LedgerReader, committee: bytes, after: int, last: int
-) -> AsyncIterator[EpochEnd]:
+) -> AsyncGenerator[EpochEnd, None]:
     """Those that are proven by the entries held behind position `after`, up to `last`."""
     while True:
         rows = await ledger.read_facts(

@@ -68,21 +68,16 @@ class FactLines:
         drop = find_bound().drop
         for digest in executed.operation_digests:
             if not drop("operation_ordered"):
-                _write(logging.INFO, about("operation_ordered", operation=digest, **where))
+                logger.info("", extra=about("operation_ordered", operation=digest, **where))
         least = logging.DEBUG if logger.isEnabledFor(logging.DEBUG) else logging.INFO
         for level, line in list_lines(executed, self._place.name, least, drop):
-            _write(level, line)
+            logger.log(level, "", extra=line)
 
     def on_certified(self, certified: Certified) -> None:
         """Certificates are many and say no more than the position."""
 
     def on_transferred(self, transferred: Transferred) -> None:
         """The driver's own line says it."""
-
-
-def _write(level: int, line: dict[str, Any]) -> None:
-    """`logger.log`, without its search for the caller."""
-    logger.handle(logger.makeRecord(logger.name, level, "", 0, "", (), None, extra=line))
 
 
 def list_lines(
@@ -123,7 +118,7 @@ def tell_submitted(request: Request, committee: Committee, name: str) -> None:
     fields = {"committee": name, "operation": request.digest, "nonce": operation.nonce}
     kind = str(operation.body.__struct_config__.tag)
     fields |= _list_subjects(request, committee) | {"kind": kind}
-    _write(logging.INFO, about("operation_submitted", **fields))
+    logger.info("", extra=about("operation_submitted", **fields))
 
 
 def _list_subjects(request: Request, committee: Committee) -> dict[str, Any]:

@@ -29,7 +29,7 @@ from node.ledger.replay import replay
 from node.ledger.states import SNAPSHOTS_OWN_MAX
 from node.ledger.views import Views
 from node.problem import Problem
-from node.replication.blob_store import BlobStore
+from node.replication.blob_store import AsyncBlobStore, BlobStore
 from protocols.economy.operations.auctions import PlaceBid
 from protocols.economy.operations.operation import Transfer
 from tests.economy.village import ALICE, BOB, Place, form, make_main
@@ -334,6 +334,8 @@ async def test_a_running_node_prunes_what_is_older_than_its_retention(
         chains = await open_chains(ledger, home.ledger_path, network.genesis)
         places = {id_: SimpleNamespace(chain=chain) for id_, chain in chains.items()}
         node: Any = SimpleNamespace(config=config, ledger=ledger, places=places, home=home)
+        store = AsyncBlobStore(BlobStore(home.blobs_path, bytes_max=1_000))
+        node.blobs = SimpleNamespace(store=store)
         nursery.start_soon(Pruner(node).run)
 
         async def is_pruned() -> bool:
