@@ -73,4 +73,5 @@ def test_a_network_that_a_halt_had_ended_goes_on(nodes):
     for node in nodes:
         assert node.stop() == 0
         assert node.verify()["valid"]
-        assert load_config(node.home.config_path).ledger.retention_hours == 0
+        config = load_config(node.home.config_path)
+        assert config.ledger.retention_hours == config.storage.blob_retention_hours == 0
