@@ -77,6 +77,7 @@ class AuctionService:
         self, state: service.AuctionState | None, mine: bool, limit: int, cursor: str | None
     ) -> service.AuctionPage:
         """`mine`: opened by this node's account."""
+        await self._node.ledger.flush()
         rows = await self._node.ledger.read_auctions(
             self._place.id,
             count_max=limit,

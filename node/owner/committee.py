@@ -178,6 +178,7 @@ class CommitteeService:
         self, state: TaskState | None, limit: int, cursor: str | None
     ) -> service.TaskPage:
         after = bytes.fromhex(cursor) if cursor else None
+        await self._node.ledger.flush()
         rows = await self._node.ledger.read_tasks(
             self._committee, count_max=limit, after=after, state=state
         )

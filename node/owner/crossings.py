@@ -124,6 +124,7 @@ class CrossingService:
         return found[0]
 
     async def fundings(self) -> Fundings:
+        await self._place.node.ledger.flush()
         notes = await self._place.node.ledger.read_fundings(only_open=False, count_max=FUNDINGS_MAX)
         found = [note for note in map(decode, notes) if note.target == self._place.id]
         return Fundings(fundings=tuple(_describe_funding(self._place, note) for note in found))
@@ -180,6 +181,7 @@ def _describe_funding(target: Place, note: Note) -> Funding:
 async def _find_arrival(target: Place, sent: Exported) -> int | None:
     """Where a transfer arrived, if that is among the last."""
     await target.flush()
+    await target.node.ledger.flush()
     rows = await target.node.ledger.read_facts(
         target.id, count_max=CROSSINGS_MAX, kind="imported", newest_first=True
     )

@@ -181,6 +181,7 @@ class EvidenceService:
 
     async def _read_slashes(self) -> dict[tuple[bytes, bytes], Punishment]:
         """(committee, offender) -> how its bond burned, as far as this ledger tells."""
+        await self._node.ledger.flush()
         found: dict[tuple[bytes, bytes], Punishment] = {}
         for place in self._node.places.values():
             rows = await self._node.ledger.read_facts(

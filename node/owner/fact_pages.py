@@ -16,6 +16,7 @@ async def read_fact_page(
     newest_first: bool = False,
 ) -> tuple[list[FactRow], str | None]:
     """At most `limit` facts behind `cursor`, and the cursor of the next page, None at the end."""
+    await place.node.ledger.flush()
     rows = await place.node.ledger.read_facts(
         place.id,
         count_max=limit,

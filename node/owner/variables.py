@@ -155,6 +155,7 @@ class VariableService:
         id_ = _choose(names, named)
         if id_ is not None:
             return None, known[id_]
+        await self._node.ledger.flush()  # the state may be ahead of it
         rows = await self._node.ledger.read_facts(
             self._place.id, count_max=service.HISTORY_MAX, kind="variable_opened", newest_first=True
         )
@@ -177,12 +178,18 @@ class VariableService:
             newest_first=True,
         )
         closed = [fact for row in rows if isinstance(fact := decode_fact(row.data), VariableClosed)]
-        value = closed[0].value if closed else opened.terms.initial
+        if not closed:
+            raise Problem(
+                "not-held",
+                f"variable {opened.terms.name!r} was closed while this node was away",
+                remedy="ask a node that holds the whole log for its last value",
+                status=409,
+            )
         return service.VariableSummary(
             id=opened.variable.hex(),
             name=opened.terms.name,
             state="closed",
-            value=render_value(opened.terms, value),
+            value=render_value(opened.terms, closed[0].value),
             round=opened.terms.rounds,
             rounds=opened.terms.rounds,
             sponsor=compute_peer_id(opened.sponsor),
