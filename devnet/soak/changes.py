@@ -1,5 +1,6 @@
 """Chores that change a network over time (its members and further committees), and queries."""
 
+import json
 import os
 import random
 import subprocess
@@ -79,6 +80,14 @@ def ask_around(town: Town, draw: random.Random) -> None:
     node = draw.choice(town.nodes)
     for words in draw.sample(QUESTIONS, 3):
         type_command(node, *words.split(), unsure=words in UNSURE)
+
+
+def prune(node: Node, before: int) -> None:
+    """A slow network may not have a certified state that old yet. Raises as `type_command`."""
+    said = type_command(node, "ledger", "prune", "--before", str(before), "--json", unsure=True)
+    error = json.loads(said).get("error")
+    if error and not error["type"].endswith(":nothing-to-prune"):
+        raise Problem("command-failed", error["detail"])
 
 
 def type_command(node: Node, *words: str, unsure: bool = False) -> str:

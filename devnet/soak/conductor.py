@@ -15,7 +15,7 @@ import msgspec
 from devnet.manifest import choose_ports
 from devnet.processes import Interrupted, stop_all
 from devnet.soak import growth
-from devnet.soak.changes import CHANGES, form_second, type_command
+from devnet.soak.changes import CHANGES, form_second, prune, type_command
 from devnet.soak.chores import CHORES, Chore
 from devnet.soak.growth import Growth
 from devnet.soak.programs import PROGRAMS, deploy_counters
@@ -23,6 +23,7 @@ from devnet.soak.tally import Tally, Wrong
 from devnet.soak.town import FOUNDERS, Node, found_town, make_home, make_process, wait_ready
 from devnet.soak.trades import TRADES
 from identity.keys import PrivateKey, compute_peer_id
+from node.client.client import NodeClient
 from node.home.folder import Home
 from node.problem import Problem
 
@@ -181,8 +182,9 @@ class Conductor:
         file = self._town.folder / f"{node.name}.backup"
         before = 0
         try:
+            status = node.wait(NodeClient.status, "its start after a kill")
             type_command(node, "ledger", "backup", str(file))
-            before = node.ask(lambda client: client.status().stable_checkpoint) - KEPT_POSITIONS
+            before = status.stable_checkpoint - KEPT_POSITIONS
         except (Problem, Wrong) as error:
             self._tally.find(f"backup of {node.name}: {error}")
         file.unlink(missing_ok=True)
@@ -190,7 +192,7 @@ class Conductor:
             self._tally.find(fault)
         try:
             if before > 0:
-                type_command(node, "ledger", "prune", "--before", str(before))
+                prune(node, before)
             type_command(node, "ledger", "verify")
         except (Problem, Wrong) as error:
             self._tally.find(f"care of {node.name}: {error}")

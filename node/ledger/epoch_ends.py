@@ -86,6 +86,9 @@ async def seek_ends(
     committee = make_chain().get_committee()
     for end in ends:
         committee = light.follow_end(committee, end)
+    is_last = committee.epoch == present.epoch - 1
+    if is_last and await ledger.read_entry_time(present.id, present.start) is not None:
+        return EndSeeker(committee)  # the node ended before that entry was certified
     logger.warning(
         "the ledger does not prove who followed the members of epoch %d: an older version pruned "
         "that. The other members are asked for it; until one has it, `econode ledger verify` and "

@@ -190,10 +190,12 @@ class CatchUp:
         to the end of the epoch. Certificates that come with them are taken, too."""
         step = Step()
         core = self._core
+        if self.transfer.skipped is not None:
+            return step  # only the core of the later epoch can check them
         is_awaited = self._fetch is not None and self._fetch[0] == peer
         if is_awaited:
             self._fetch = None
-        elif peer in self._late and self.transfer.skipped is None:
+        elif peer in self._late:
             self._late.remove(peer)
         else:
             return step

@@ -15,7 +15,7 @@ from node.audit.prove import prove
 from node.audit.prune import find_target, prune
 from node.audit.verify import verify_ledger
 from node.consensus.serving import Serving
-from node.ledger.epoch_ends import collect_ends, read_ends
+from node.ledger.epoch_ends import collect_ends, read_ends, seek_ends
 from node.ledger.ledger import Ledger
 from node.ledger.served import count_ends, read_committed
 from node.ledger.states import build_ends
@@ -207,3 +207,18 @@ async def test_batches_and_ends_are_served_epoch_by_epoch(tmp_path, network):
             assert [each.seq for each in found if each.certificate] == [end]
         for bound, count in (({"count_max": 2}, 2), ({"bytes_max": 1}, 1)):
             assert len(await read_committed(ledger, id_, last - 2, **bounds | bound)) == count
+
+
+@pytest.mark.parametrize("certified", [EPOCHS - 2, EPOCHS - 1])
+async def test_a_last_end_that_awaits_its_certificate_is_no_alarm(
+    tmp_path, network, caplog, certified
+):
+    async with opened(tmp_path / "whole.sqlite3", network) as ledger:
+        ledger.append(network.make_genesis_batch())
+        for batch in network.make_epochs():
+            ledger.append(batch)
+            if network.epochs[batch.position].epoch < certified:
+                ledger.put_certificate(*certify(network, batch.entry))
+        await ledger.flush()
+        assert await seek_ends(ledger, lambda: Network().chain, network.chain.get_committee())
+    assert ("does not prove" in caplog.text) == (certified < EPOCHS - 1)
