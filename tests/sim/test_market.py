@@ -104,8 +104,9 @@ def test_a_seed_holds_every_invariant(seed):
     assert MarketWorld(make_plan(seed, None, usual=True)).run().referee.violations == []
 
 
-@pytest.mark.parametrize("seed", [6, 19])
+@pytest.mark.parametrize("seed", [6, 19, 1180])
 def test_nodes_live_with_any_rules(seed):
+    """In the last one a verifier's fee is rounded down to nothing."""
     plan = make_plan(seed, None)
     assert plan.parameters != make_plan(seed, None, usual=True).parameters
     assert MarketWorld(plan).run().referee.violations == []

@@ -24,6 +24,7 @@ from node.consensus.driver import VIOLATION_BYTES
 from node.links.host import DialError, Host
 from node.problem import Problem
 from protocols.committee import Committee
+from protocols.economy.members.fees import SHARED_MIN
 from protocols.economy.operations.operation import OPERATION_KIND, Operation, Transfer
 from protocols.genesis import MAIN_COMMITTEE, compute_committee_id
 from protocols.messages import (
@@ -296,9 +297,11 @@ async def test_replayed_and_unfunded_operations_move_nothing(siege, key):
     spent = len(siege.network.nodes)  # check_alive: one transfer of each node, with its fee
     spenders = {each.peer_id for each in siege.network.nodes}
     after = node.client.stake()
-    assert after.treasury == stake.treasury + spent
+    # Those fees may have filled the treasury: then it is shared among the members.
+    share, rest = divmod(stake.treasury + spent - after.treasury, siege.committee.n)
+    assert (share, rest) in ((0, 0), (SHARED_MIN, 0))
     assert {a.peer_id: a.free for a in after.accounts} == {
-        a.peer_id: a.free - (a.peer_id in spenders) for a in stake.accounts
+        a.peer_id: a.free - (a.peer_id in spenders) + share * bool(a.bonded) for a in stake.accounts
     }
     assert all(each.client.status().pending_operations == 0 for each in siege.network.nodes)
 

@@ -291,5 +291,5 @@ class Results:
         paid = {m.target: m.amount for m in fact.moves if m.target != job.requester}
         if any(amount != fee or key not in due for key, amount in paid.items()):
             raise Breach("A2 recomputed", "a verifier is paid otherwise")
-        if not {key for key in due if self.world.by_key[key].is_honest} <= set(paid):
+        if fee and not {key for key in due if self.world.by_key[key].is_honest} <= set(paid):
             raise Breach("A2 recomputed", "an honest verifier is not paid")
