@@ -151,8 +151,7 @@ class Driver:
         """Have `item` called in the driver's task. False when too much is waiting."""
         if len(self._local) >= LOCAL_INPUTS_MAX:
             return False
-        self._local.append(item)
-        self._transport.inbound.wake()
+        self._insist(item)
         return True
 
     async def run(self) -> None:
