@@ -9,6 +9,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
+from typing import TypeVar
 
 import msgspec
 
@@ -39,6 +40,7 @@ TICK_S = 0.2
 KEPT_POSITIONS = 300
 
 Say = Callable[[str], None]
+T = TypeVar("T")
 
 
 class Outcome(msgspec.Struct, frozen=True, kw_only=True):
@@ -65,8 +67,8 @@ class _Event:
 
     def act_if_due(self) -> None:
         if time.monotonic() >= self._due_s:
-            self._act()
             self._due_s = time.monotonic() + self._every_s
+            self._act()
 
 
 class Conductor:
@@ -81,6 +83,8 @@ class Conductor:
         self._stopping = threading.Event()
         self._readings: list[growth.Reading] = []
         self._kills = 0
+        self._events: list[_Event] = []
+        self._in_care: Node | None = None
 
     def run(self, seconds: float) -> Outcome:
         """Run for this long, or until interrupted; every node has ended when it returns or
@@ -119,17 +123,12 @@ class Conductor:
         for thread in threads:
             thread.start()
         end_s = time.monotonic() + seconds
-        events = [
-            _Event(self._kill, KILL_EVERY_S),
-            _Event(self._care, CARE_EVERY_S),
-            _Event(self._read, READ_EVERY_S),
-        ]
+        self._events = [_Event(self._kill, KILL_EVERY_S), _Event(self._read, READ_EVERY_S)]
+        care = _Event(self._care, CARE_EVERY_S)
         try:
             while time.monotonic() < end_s:
-                for event in events:
-                    event.act_if_due()
-                self._check_alive()
-                time.sleep(TICK_S)
+                care.act_if_due()
+                self._tick()
         except Interrupted:
             self._say("ending early; the final checks follow, unless you interrupt again")
             for node in self._town.nodes:  # it may have come while one was down
@@ -138,6 +137,12 @@ class Conductor:
         self._stopping.set()
         for thread in threads:
             thread.join(2 * STALL_S_MAX)
+
+    def _tick(self) -> None:
+        for event in self._events:
+            event.act_if_due()
+        self._check_alive()
+        time.sleep(TICK_S)
 
     def _repeat(self, chore: Chore, seed: float) -> None:
         """Repeat a chore until the run ends, whether it succeeds or not."""
@@ -162,14 +167,17 @@ class Conductor:
         """A node that ended by itself is a finding; it is started again so that the run can
         continue."""
         for node in self._town.nodes:
-            if not node.process.is_running():
+            if node is not self._in_care and not node.process.is_running():
                 end = node.process.read_log_end()
                 self._tally.find(f"{node.name} ended with {node.process.exit_code}: {end}")
                 self._say(f"WRONG: {node.name} ended by itself")
                 node.process.start()
 
     def _kill(self) -> None:
-        node = self._draw.choice(self._town.nodes[1:])
+        others = [node for node in self._town.nodes[1:] if node is not self._in_care]
+        self._restart(self._draw.choice(others))
+
+    def _restart(self, node: Node) -> None:
         self._say(f"kill -9 {node.name}")
         node.process.kill()
         node.process.start()
@@ -177,26 +185,35 @@ class Conductor:
 
     def _care(self) -> None:
         """Routine maintenance by an operator: backup, pruning, a check."""
-        node = self._draw.choice(self._town.nodes[1:])
+        node = self._in_care = self._draw.choice(self._town.nodes[1:])
         self._say(f"{node.name} is backed up, pruned and checked")
+        before = self._tick_during(lambda: self._back_up(node)) - KEPT_POSITIONS
+        for fault in stop_all([node.process]):
+            self._tally.find(fault)
+        self._tick_during(lambda: self._check_ledger(node, before))
+        node.process.start()
+        self._in_care = None
+
+    def _tick_during(self, work: Callable[[], T]) -> T:
+        """Other nodes are still killed on time while a long command runs."""
+        with ThreadPoolExecutor(1) as pool:
+            running = pool.submit(work)
+            while not running.done():
+                self._tick()
+        return running.result()
+
+    def _back_up(self, node: Node) -> int:
+        """Return the node's stable checkpoint, or 0 if the backup failed."""
         file = self._town.folder / f"{node.name}.backup"
-        before = 0
         try:
             status = node.wait(NodeClient.status, "its start after a kill")
             type_command(node, "ledger", "backup", str(file))
-            before = status.stable_checkpoint - KEPT_POSITIONS
         except (Problem, Wrong) as error:
             self._tally.find(f"backup of {node.name}: {error}")
-        file.unlink(missing_ok=True)
-        for fault in stop_all([node.process]):
-            self._tally.find(fault)
-        try:
-            if before > 0:
-                prune(node, before)
-            type_command(node, "ledger", "verify")
-        except (Problem, Wrong) as error:
-            self._tally.find(f"care of {node.name}: {error}")
-        node.process.start()
+            return 0
+        finally:
+            file.unlink(missing_ok=True)
+        return status.stable_checkpoint
 
     def _read(self) -> None:
         self._readings.append(growth.read(self._town.first))
@@ -210,8 +227,8 @@ class Conductor:
         newcomer = self._make_newcomer()
         newcomer.process.start()
         town = self._town = replace(self._town, nodes=(*self._town.nodes, newcomer))
-        town.first.ask(lambda client: client.transfer(newcomer.peer_id, 1))
-        wanted = town.first.ask(lambda client: client.status().position)
+        wanted = town.first.ask(lambda client: client.transfer(newcomer.peer_id, 1)).position
+        self._restart(town.first)  # it was spared while its memory was watched
         for node in town.nodes:
             try:
                 node.wait(lambda client: client.status().position >= wanted, f"position {wanted}")
@@ -229,8 +246,10 @@ class Conductor:
         with ThreadPoolExecutor(os.cpu_count()) as pool:
             list(pool.map(self._check_ledger, self._town.nodes))
 
-    def _check_ledger(self, node: Node) -> None:
+    def _check_ledger(self, node: Node, prune_before: int = 0) -> None:
         try:
+            if prune_before > 0:
+                prune(node, prune_before)
             type_command(node, "ledger", "verify")
         except (Problem, Wrong) as error:
             self._tally.find(f"the ledger of {node.name}: {error}")

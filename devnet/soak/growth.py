@@ -32,7 +32,7 @@ class Reading(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class Growth:
-    """The readings of one node that was never killed, in order."""
+    """The readings of one process, in order."""
 
     readings: list[Reading]
 

@@ -110,7 +110,7 @@ class Town:
 
     @property
     def first(self) -> Node:
-        """The node that is never killed: its memory shows what grows."""
+        """The node that is not killed before the end: its memory shows what grows."""
         return self.nodes[0]
 
 
