@@ -1,4 +1,4 @@
-"""The one task that owns this node's `Host` of actors: inputs in, steps driven.
+"""The owner of this node's `Host` of actors: inputs in, steps driven.
 
 Whatever arrives during a sync is handled together after it, and shares the next one. A failure of
 the disk ends the hosting as a crash would, and it begins again; the rest of the node goes on.
@@ -62,11 +62,16 @@ class Actors:
         self._node, self._scratch, self._on_peers = node, scratch, on_peers
         self.registry = Registry(node)
         self.groups: dict[bytes, Group] = {}
-        """To look at; only the driver's task changes them."""
+        """To look at; only the driver changes them."""
         self.messages = 0
         self._inputs: list[Input] = []
         self._frames: dict[bytes, int] = defaultdict(int)
         self._news = trio.Event()
+        self._idle: Callable[[], None] | None = None
+        """Takes a step, while the driver's task waits for news."""
+        self._vows: Sends = []
+        """Those that wait for a sync. No step is taken meanwhile."""
+        self._failure: Exception | None = None
         self._timer_set = trio.Event()
         self._spares, self._has_spared = Spares(), trio.Event()
         self._owners: set[bytes] = set()
@@ -80,7 +85,8 @@ class Actors:
         node, pause_s = self._node, AGAIN_S
         node.driver.add_listener(node.main_id, self)
         async with trio.open_nursery() as nursery:
-            self._runner = Runner(nursery, read_limits(node.config), self._scratch, self._ask_other)
+            limits = read_limits(node.config)
+            self._runner = Runner(nursery, limits, self._scratch, self._ask_other, self._hurry)
             nursery.start_soon(self._draw_fences)
             nursery.start_soon(self._keep_time)
             nursery.start_soon(self._release_spares)
@@ -114,7 +120,12 @@ class Actors:
     def handle(self, peer: bytes, message: AboutActors) -> None:
         if self._frames[peer] < FRAMES_MAX:
             self._frames[peer] += 1
-            self._post(partial(self._take, peer, message.parts))
+            self._inputs.append(partial(self._take, peer, message.parts))
+        transport = self._node.transport
+        if len(transport.inbound) or not transport.is_member(peer):
+            self._news.set()  # frames that wait share a sync, and nobody is charged for it
+        else:
+            self._hurry()
 
     def _take(self, peer: bytes, parts: Iterable[AnyPart], host: Host) -> None:
         began = trio.current_time()
@@ -173,7 +184,8 @@ class Actors:
         group = found.name_group(found.find_group(to.key))
         call = ActorCall(group, id_, 0, run.actor, to.key, "call", letter.method, letter.arguments)
         ms = int(self._node.config.limits.wall_s * 1000)
-        self._post(lambda host: host.calls.start(found, call, ms, partial(_pass_on, replied)))
+        answered = partial(_pass_on, replied)
+        self._inputs.append(lambda host: host.calls.start(found, call, ms, answered))
 
     async def try_program(self, name: str, program: bytes) -> Effect:
         """Load it in a worker. Its methods are the reply."""
@@ -197,22 +209,42 @@ class Actors:
         setting = Setting(node.key.public, store, *reads, random.randrange, read_timer_ms())
         host = Host(setting)
         self.groups = host.groups
-        self._follow(host)
-        while True:
-            setting.now_ms, setting.date_ms = read_timer_ms(), node.main.estimate_agreed_ms()
-            inputs, self._inputs = self._inputs, []
-            self._frames.clear()
-            for work in inputs:
-                work(host)
-            if not self._timer_set.is_set() and (host.groups or len(host.calls)):
-                self._timer_set.set()
-                host.on_timer()
-            await self._step(host, store)
-            if self._inputs:
-                await trio.lowlevel.checkpoint()
-            else:
-                self._news = trio.Event()
+        self._inputs.insert(0, self._follow)
+        self._vows = []
+        try:
+            while True:
+                if not self._vows:
+                    self._step(host, store)
+                if self._vows:
+                    await trio.to_thread.run_sync(store.sync)
+                    self._send_vows()
+                if self._inputs:
+                    await trio.lowlevel.checkpoint()
+                    continue
+                self._news, self._idle = trio.Event(), partial(self._step, host, store)
                 await self._news.wait()
+                self._idle = None
+                if self._failure is not None:
+                    raise self._failure
+        finally:
+            self._idle = self._failure = None
+
+    def _hurry(self) -> None:
+        """Handle the inputs in the caller's task, if the driver's waits: waking it costs more.
+        A slow sync and a failure are left to it."""
+        step, self._idle = self._idle, None
+        if step is None:
+            return
+        try:
+            step()
+            if self._inputs and not self._vows:  # this host's own vows
+                step()
+        except Exception as error:  # see `run`
+            self._failure = error
+        if self._inputs or self._vows or self._failure:
+            self._news.set()
+        else:
+            self._idle = step
 
     async def _keep_time(self) -> None:
         """Wakes the driver for its timer. It rests while there are no groups and no calls."""
@@ -222,7 +254,16 @@ class Actors:
             self._timer_set = trio.Event()
             self._post(lambda _: None)
 
-    async def _step(self, host: Host, store: ActorStore) -> None:
+    def _step(self, host: Host, store: ActorStore) -> None:
+        setting = host.setting
+        setting.now_ms, setting.date_ms = read_timer_ms(), self._node.main.estimate_agreed_ms()
+        inputs, self._inputs = self._inputs, []
+        self._frames.clear()
+        for work in inputs:
+            work(host)
+        if not self._timer_set.is_set() and (host.groups or len(host.calls)):
+            self._timer_set.set()
+            host.on_timer()
         step = host.take_step()
         self._send(step.sends)
         for run in step.runs:
@@ -231,20 +272,22 @@ class Actors:
             self._without_fence += wanting
             self._fence_wanted.set()
         self._runner.flush()
-        if step.vows:
-            if store.sync_time.is_quick():
-                store.sync()
-            else:
-                await trio.to_thread.run_sync(store.sync)
-            self._troubles.pop("disk", None)
-            self._send(step.vows)
+        self._vows = step.vows
+        if step.vows and store.sync_time.is_quick():
+            store.sync()
+            self._send_vows()
+
+    def _send_vows(self) -> None:
+        vows, self._vows = self._vows, []
+        self._troubles.pop("disk", None)
+        self._send(vows)
 
     def _send(self, sends: Sends) -> None:
         if not sends:
             return
         by_peer = self._spares.select(sends)
         if own := by_peer.pop(self._node.key.public, None):
-            self._post(partial(_take_own, own))
+            self._inputs.append(partial(_take_own, own))
         if by_peer:
             self._write(by_peer)
         if self._spares.waiting:
@@ -288,7 +331,7 @@ class Actors:
                 put_newest(self._programs, id_, programs[id_], PROGRAMS_MAX)
 
         def then(effect: Effect) -> None:
-            self._post(lambda now: now.on_effect(run, effect))
+            self._inputs.append(lambda now: now.on_effect(run, effect))
 
         self.messages += 1
         self._runner.start(Job(run, programs, then))

@@ -74,13 +74,19 @@ class _Shift:
 
 
 class Runner:
-    """Its workers end with `nursery`. They get jobs and replies at the next `flush`."""
+    """Its workers end with `nursery`. They get jobs and replies at the next `flush`. `on_told`
+    is called after a series of calls of `ask_other` and of jobs' `then`."""
 
     def __init__(
-        self, nursery: trio.Nursery, limits: Limits, scratch: Path, ask_other: AskOther
+        self,
+        nursery: trio.Nursery,
+        limits: Limits,
+        scratch: Path,
+        ask_other: AskOther,
+        on_told: Callable[[], None],
     ) -> None:
         self._nursery, self._limits, self._scratch = nursery, limits, scratch
-        self._ask_other = ask_other
+        self._ask_other, self._on_told = ask_other, on_told
         self._shifts: dict[tuple[bytes, str], _Shift] = {}
         self._working: set[_Shift] = set()
         self._alone = trio.CapacityLimiter(ALONE_MAX)
@@ -105,6 +111,7 @@ class Runner:
             await self._run(shift)
         if shift.jobs:
             self._fail(shift, job)
+        self._on_told()
 
     async def _run_shared(self, name: tuple[bytes, str]) -> None:
         shift = self._shifts[name]
@@ -117,6 +124,7 @@ class Runner:
                 self._fail(shift, job)
             else:
                 self._nursery.start_soon(self.run_alone, job)
+        self._on_told()
 
     def _fail(self, shift: _Shift, job: Job) -> None:
         ended = f"its process ended: {shift.end}".encode()
@@ -179,6 +187,7 @@ class Runner:
                         self._answer(shift, told)
                     elif job := shift.jobs.pop(told.number, None):
                         job.then(told.effect)
+                self._on_told()
         except (WorkerEnded, FrameViolation, msgspec.DecodeError, ValueError) as error:
             shift.end = str(error)
         nursery.cancel_scope.cancel()

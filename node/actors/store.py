@@ -1,4 +1,8 @@
-"""actors.sqlite3: this host's copies of groups of actors. It is made for the first one."""
+"""actors.sqlite3: this host's copies of groups of actors. It is made for the first one.
+
+A changed row touches several pages of tables and indexes. So a small sync only adds one row to
+`journal`, and the changes of many syncs move into their tables together.
+"""
 
 import sqlite3
 import time
@@ -7,13 +11,17 @@ from contextlib import closing
 from functools import cached_property
 from pathlib import Path
 
+import msgspec
+from msgspec.structs import astuple
+
 from node.machine.database import open_private
 from node.machine.sync_time import SyncTime
 from protocols.actors.messages import GroupRow
 from protocols.actors.records import dump, load
 from protocols.actors.step import Standing
 
-VERSION = 1
+VERSION = 2
+RECENT_BYTES_MAX = 64 * 1024
 CACHE_KIB = 16_384
 FORGOTTEN_MAX = 20_000
 """Rows at one time: the node waits meanwhile."""
@@ -28,34 +36,61 @@ _TABLES = (
 )
 
 
+class _Changes(msgspec.Struct, array_like=True):
+    standings: dict[bytes, Standing] = {}
+    rows: dict[tuple[bytes, bytes], GroupRow] = {}
+    """By group and key."""
+
+
 class ActorStore:
-    """See `protocols.actors.step.Store`. One transaction lasts from a sync to the next. Methods
-    raise sqlite3.Error, OSError, InvalidSchema and Problem."""
+    """See `protocols.actors.step.Store`. Methods raise sqlite3.Error, OSError, InvalidSchema
+    and Problem."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
-        self._changed: dict[bytes, Standing] = {}
+        self._recent = _Changes()
+        """What is not yet in `rows` and `standings`."""
+        self._unsynced = _Changes()
+        """The part of it that is not in the journal either."""
+        self._recent_bytes = 0
         self.sync_time = SyncTime()
 
     @cached_property
     def _db(self) -> sqlite3.Connection:
         db = open_private(self._path, _TABLES, VERSION, "newer-actors")
-        db.execute(f"PRAGMA cache_size = -{CACHE_KIB}")
-        db.execute("BEGIN")
+        try:
+            db.execute(f"PRAGMA cache_size = -{CACHE_KIB}")
+            db.execute("BEGIN")
+            db.execute("CREATE TABLE IF NOT EXISTS journal (changes BLOB NOT NULL)")  # format 2
+            db.execute(f"PRAGMA user_version = {VERSION}")
+            for (data,) in db.execute("SELECT changes FROM journal ORDER BY rowid").fetchall():
+                _write(db, load(data, _Changes))
+        except BaseException:  # its lock would keep the next attempt out
+            db.close()
+            raise
         return db
 
     def sync(self) -> None:
         """May run in another thread, while nothing else is called."""
         began = time.perf_counter()
-        standings = [(group, dump(standing)) for group, standing in self._changed.items()]
-        self._changed.clear()
-        self._db.executemany(
-            "INSERT INTO standings VALUES (?, ?) ON CONFLICT (grp) DO UPDATE SET standing = ?2",
-            standings,
-        )
-        self._db.execute("COMMIT")
-        self._db.execute("BEGIN")
+        data, self._unsynced = dump(self._unsynced), _Changes()
+        self._recent_bytes += len(data)
+        if self._recent_bytes > RECENT_BYTES_MAX:
+            self._fold()
+        else:
+            self._db.execute("INSERT INTO journal VALUES (?)", (data,))
+        if self._db.in_transaction:
+            self._db.execute("COMMIT")
         self.sync_time.note(began)
+
+    def _fold(self) -> sqlite3.Connection:
+        """The database with all changes in their tables, in a transaction up to the next sync."""
+        if not self._db.in_transaction:
+            self._db.execute("BEGIN")
+        if self._recent_bytes or self._recent.standings:
+            _write(self._db, self._recent)
+            self._recent, self._unsynced, self._recent_bytes = _Changes(), _Changes(), 0
+        return self._db
 
     def close(self) -> None:
         """What was not synced is lost."""
@@ -63,31 +98,32 @@ class ActorStore:
             self._db.close()
 
     def list_standings(self) -> dict[bytes, Standing]:
-        found = self._db.execute("SELECT * FROM standings") if self._path.exists() else ()
+        found = self._fold().execute("SELECT * FROM standings") if self._path.exists() else ()
         return {group: load(data, Standing) for group, data in found}
 
     def save(self, group: bytes, standing: Standing) -> None:
-        self._changed[group] = standing
+        self._recent.standings[group] = self._unsynced.standings[group] = standing
 
     def get(self, group: bytes, key: bytes) -> bytes | None:
+        if row := self._recent.rows.get((group, key)):
+            return row.value
         query = "SELECT value FROM rows WHERE grp = ? AND key = ?"
         found = self._db.execute(query, (group, key)).fetchone()
         return found and found[0]
 
     def put(self, group: bytes, rows: Iterable[GroupRow]) -> None:
-        values = [(group, row.key, row.value, row.due_ms, row.ends_ms, row.index) for row in rows]
-        self._db.executemany(
-            "INSERT INTO rows VALUES (?, ?, ?, ?, ?, ?) ON CONFLICT (grp, key) "
-            "DO UPDATE SET value = ?3, due_ms = ?4, ends_ms = ?5, entry = ?6",
-            values,
-        )
+        for row in rows:
+            self._recent.rows[group, row.key] = self._unsynced.rows[group, row.key] = row
+            self._recent_bytes += row.size
+        if self._recent_bytes > RECENT_BYTES_MAX:
+            self._fold()
 
     def scan(self, group: bytes, after: int) -> Iterator[GroupRow]:
         query = (
             "SELECT key, value, due_ms, ends_ms, entry FROM rows "
             "WHERE grp = ? AND entry > ? ORDER BY entry"
         )
-        with closing(self._db.execute(query, (group, after))) as found:
+        with closing(self._fold().execute(query, (group, after))) as found:
             yield from (GroupRow(*each) for each in found)
 
     def list_due(self, group: bytes, date_ms: int, count_max: int) -> list[bytes]:
@@ -95,17 +131,29 @@ class ActorStore:
             "SELECT key FROM rows WHERE grp = ? AND due_ms > 0 AND due_ms <= ? "
             "ORDER BY due_ms LIMIT ?"
         )
-        return [key for (key,) in self._db.execute(query, (group, date_ms, count_max))]
+        return [key for (key,) in self._fold().execute(query, (group, date_ms, count_max))]
 
     def forget(self, group: bytes, age_ms: int) -> None:
-        self._db.execute(
+        self._fold().execute(
             "DELETE FROM rows WHERE rowid IN "
             "(SELECT rowid FROM rows WHERE grp = ? AND ends_ms > 0 AND ends_ms <= ? LIMIT ?)",
             (group, age_ms, FORGOTTEN_MAX),
         )
 
     def delete(self, group: bytes) -> None:
-        self._changed.pop(group, None)
-        self._db.execute("DELETE FROM standings WHERE grp = ?", (group,))
-        self._db.execute("DELETE FROM rows WHERE grp = ?", (group,))
+        self._fold().execute("DELETE FROM standings WHERE grp = ?", (group,))
+        self._fold().execute("DELETE FROM rows WHERE grp = ?", (group,))
         self.sync()
+
+
+def _write(db: sqlite3.Connection, changes: _Changes) -> None:
+    db.executemany(
+        "INSERT INTO standings VALUES (?, ?) ON CONFLICT (grp) DO UPDATE SET standing = ?2",
+        [(group, dump(standing)) for group, standing in changes.standings.items()],
+    )
+    db.executemany(
+        "INSERT INTO rows VALUES (?, ?, ?, ?, ?, ?) ON CONFLICT (grp, key) "
+        "DO UPDATE SET value = ?3, due_ms = ?4, ends_ms = ?5, entry = ?6",
+        [(group, *astuple(row)) for (group, _), row in changes.rows.items()],
+    )
+    db.execute("DELETE FROM journal")

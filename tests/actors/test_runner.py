@@ -30,7 +30,7 @@ def make_job(method, then):
 async def test_a_method_that_takes_too_long_fails_and_the_next_works(
     tmp_path, nursery, monkeypatch
 ):
-    workers = Runner(nursery, Limits(wall_s=0.3), tmp_path, None)
+    workers = Runner(nursery, Limits(wall_s=0.3), tmp_path, None, lambda: None)
     give, effects = trio.open_memory_channel(1)
 
     async def run(method, grace_s):
@@ -45,7 +45,9 @@ async def test_a_method_that_takes_too_long_fails_and_the_next_works(
 
 
 async def test_a_method_that_blocks_holds_up_none_that_came_with_it(tmp_path, nursery):
-    workers = Runner(nursery, Limits(wall_s=900), tmp_path, lambda _, __, then: then(True, b"2"))
+    workers = Runner(
+        nursery, Limits(wall_s=900), tmp_path, lambda _, __, then: then(True, b"2"), lambda: None
+    )
     give, effects = trio.open_memory_channel(200)
     for method in ("works", "blocks", *["asks"] * 100):
         workers.start(make_job(method, give.send_nowait))
