@@ -166,7 +166,10 @@ class Account:
                 ordered.settle(executed.position, executed.facts, rejected.get(digest))
                 self.observe(ordered.submitted_at)
         if executed.position == self._seat.core.executed:
-            self._forget_done("another operation of this account took the same nonce")
+            self._forget_done(
+                "it was not carried out, so try again: another operation of this account took the "
+                "same nonce, as can happen just after a restart"
+            )
         self._room.set()
 
     def on_transferred(self, transferred: Transferred) -> None:
