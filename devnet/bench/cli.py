@@ -1,5 +1,6 @@
 """econode bench: measures this machine, and the real node on it."""
 
+from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -66,10 +67,7 @@ def consensus(
     """
     from devnet.bench.consensus import measure_consensus
 
-    report = measure_consensus(
-        nodes, seconds, directory, repetitions, lambda text: hint(f"... {text}", json)
-    )
-    _show(report, json)
+    _show(measure_consensus(nodes, seconds, directory, repetitions, _tell(json)), json)
 
 
 @app.command("failover")
@@ -89,8 +87,7 @@ def failover(
     """
     from devnet.bench.failover import measure_failover
 
-    report = measure_failover(nodes, kills, directory, lambda text: hint(f"... {text}", json))
-    _show(report, json)
+    _show(measure_failover(nodes, kills, directory, _tell(json)), json)
 
 
 @app.command("endurance")
@@ -108,8 +105,7 @@ def endurance(
     """
     from devnet.bench.endurance import measure_endurance
 
-    report = measure_endurance(nodes, operations, directory, lambda text: hint(f"... {text}", json))
-    _show(report, json)
+    _show(measure_endurance(nodes, operations, directory, _tell(json)), json)
 
 
 @app.command("floods")
@@ -139,9 +135,7 @@ def floods(
     unknown = sorted(set(misdeed or ()) - set(names))
     if unknown:
         raise typer.BadParameter(f"{unknown[0]} is none of {', '.join(names)}")
-    found = measure_floods(
-        misdeed or names, seconds, directory, lambda text: hint(f"... {text}", json)
-    )
+    found = measure_floods(misdeed or names, seconds, directory, _tell(json))
     show(found, json, lambda: render(found))
     if not all(outcome.is_good for outcome in found.outcomes):
         raise typer.Exit(1)
@@ -168,10 +162,7 @@ def year(
     """
     from devnet.bench.year import measure_year
 
-    report = measure_year(
-        tasks, days, jump, minutes, directory, lambda text: hint(f"... {text}", json)
-    )
-    _show(report, json)
+    _show(measure_year(tasks, days, jump, minutes, directory, _tell(json)), json)
 
 
 @app.command("upgrade")
@@ -190,7 +181,7 @@ def upgrade(
     """
     from devnet.bench.rolling import measure_rolling
 
-    _show(measure_rolling(rounds, directory, lambda text: hint(f"... {text}", json)), json)
+    _show(measure_rolling(rounds, directory, _tell(json)), json)
 
 
 @app.command("recovery")
@@ -216,10 +207,7 @@ def recovery(
     """
     from devnet.bench.recovery import measure_recovery
 
-    report = measure_recovery(
-        operations, outstanding, nodes, directory, lambda text: hint(f"... {text}", json)
-    )
-    _show(report, json)
+    _show(measure_recovery(operations, outstanding, nodes, directory, _tell(json)), json)
 
 
 @app.command("data")
@@ -238,7 +226,7 @@ def data(
     """
     from devnet.bench.data import measure_data
 
-    _show(measure_data(authors, entries, lambda text: hint(f"... {text}", json)), json)
+    _show(measure_data(authors, entries, _tell(json)), json)
 
 
 @app.command("auctions")
@@ -263,10 +251,7 @@ def auctions(
 
     if kind not in ("vickrey", "first_price", "multi_unit"):
         raise typer.BadParameter("KIND is vickrey, first_price or multi_unit")
-    report = measure_auctions(
-        nodes, repetitions, kind, directory, lambda text: hint(f"... {text}", json)
-    )
-    _show(report, json)
+    _show(measure_auctions(nodes, repetitions, kind, directory, _tell(json)), json)
 
 
 @app.command("tasks")
@@ -287,10 +272,7 @@ def tasks(
     """
     from devnet.bench.tasks import measure_tasks
 
-    report = measure_tasks(
-        nodes, count, repetitions, directory, lambda text: hint(f"... {text}", json)
-    )
-    _show(report, json)
+    _show(measure_tasks(nodes, count, repetitions, directory, _tell(json)), json)
 
 
 @app.command("actors")
@@ -315,10 +297,7 @@ def actors(
     """
     from devnet.bench.actors.calls import measure_actors
 
-    report = measure_actors(
-        seconds, repetitions, sleeping, ray, directory, lambda text: hint(f"... {text}", json)
-    )
-    _show(report, json)
+    _show(measure_actors(seconds, repetitions, sleeping, ray, directory, _tell(json)), json)
 
 
 @app.command("combinatorial")
@@ -344,8 +323,7 @@ def combinatorial(
     unknown = sorted(set(families) - set(FAMILIES))
     if unknown:
         raise typer.BadParameter(f"{unknown[0]} is none of {', '.join(FAMILIES)}")
-    report = measure_combinatorial(instances, families, lambda text: hint(f"... {text}", json))
-    _show(report, json)
+    _show(measure_combinatorial(instances, families, _tell(json)), json)
 
 
 @app.command("simulator")
@@ -366,7 +344,7 @@ def simulator(
     """
     from devnet.bench.simulator import measure_simulator
 
-    _show(measure_simulator(seeds, repetitions, lambda text: hint(f"... {text}", json)), json)
+    _show(measure_simulator(seeds, repetitions, _tell(json)), json)
 
 
 @app.command("scripts")
@@ -384,7 +362,7 @@ def scripts(
     """
     from devnet.bench.scripts import measure_scripts
 
-    _show(measure_scripts(repetitions, lambda text: hint(f"... {text}", json)), json)
+    _show(measure_scripts(repetitions, _tell(json)), json)
 
 
 @app.command("graphs")
@@ -404,7 +382,7 @@ def graphs(
     """
     from devnet.bench.graphs import measure_graphs
 
-    _show(measure_graphs(width, wait, workers, lambda text: hint(f"... {text}", json)), json)
+    _show(measure_graphs(width, wait, workers, _tell(json)), json)
 
 
 @app.command("market")
@@ -435,10 +413,7 @@ def market(
 
     if 0 < nodes < 4:
         raise typer.BadParameter("--nodes must be 0, or 4 or more")
-    report = measure_market(
-        seconds, nodes, auctions, directory, lambda text: hint(f"... {text}", json)
-    )
-    _show(report, json)
+    _show(measure_market(seconds, nodes, auctions, directory, _tell(json)), json)
 
 
 @app.command("api")
@@ -462,7 +437,7 @@ def api(
     """
     from devnet.bench.api import measure_api
 
-    _show(measure_api(tasks, repetitions, directory, lambda text: hint(f"... {text}", json)), json)
+    _show(measure_api(tasks, repetitions, directory, _tell(json)), json)
 
 
 @app.command("compare", context_settings={"ignore_unknown_options": True})
@@ -483,7 +458,30 @@ def compare(
     from devnet.bench.compare import compare
 
     words = bench or ["consensus", "--seconds", "20", "--repetitions", "1"]
-    _show(compare(commit, words, rounds, lambda text: hint(f"... {text}", json)), json)
+    _show(compare(commit, words, rounds, _tell(json)), json)
+
+
+@app.command("peers")
+def peers(
+    nodes: Annotated[int, typer.Option(min=3, max=31, help="Members on each side.")] = 4,
+    seconds: Annotated[float, typer.Option(min=0.1, max=600, help="Of one measurement.")] = 4,
+    rounds: Annotated[int, typer.Option(min=1, max=100, help="Runs of each side.")] = 5,
+    directory: DirectoryOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Measure transfers here and in PySyncObj, which survives crashes only, in turn.
+
+    \b
+    Example:
+      econode bench peers --rounds 3
+    """
+    from devnet.bench.peers import measure_peers
+
+    _show(measure_peers(nodes, seconds, rounds, directory, _tell(json)), json)
+
+
+def _tell(as_json: bool) -> Callable[[str], None]:
+    return lambda text: hint(f"... {text}", as_json)
 
 
 def _show(report: "Report", as_json: bool) -> None:

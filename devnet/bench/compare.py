@@ -3,7 +3,8 @@
 import os
 import subprocess
 import tempfile
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -20,17 +21,25 @@ def compare(
 ) -> Report:
     """`words` follow `econode bench`. Both use the libraries of this Python. Raises Problem."""
     recorder = Recorder("compare", {"commit": commit, "bench": " ".join(words), "rounds": rounds})
-    ours, theirs = list[Report](), list[Report]()
     with tempfile.TemporaryDirectory(prefix="econode-bench-") as folder:
         _unpack(commit, Path(folder))
-        sides = [("this checkout", TREE, ours), (commit, Path(folder), theirs)]
-        for number in range(rounds):
-            for name, tree, reports in sides:
-                progress(f"round {number + 1} of {rounds}: {name}")
-                reports.append(_measure(name, tree, words))
-            sides.reverse()  # a machine that slows down must favour neither
-    add_ratios(recorder, ours, theirs)
+        trees = {"this checkout": TREE, commit: Path(folder)}
+        sides = {name: partial(_measure, name, tree, words) for name, tree in trees.items()}
+        add_ratios(recorder, *take_turns(sides, rounds, progress))
     return recorder.finish()
+
+
+def take_turns(
+    sides: Mapping[str, Callable[[], Report]], rounds: int, progress: Callable[[str], None]
+) -> list[list[Report]]:
+    """The reports of each side, one for each round."""
+    order, reports = list(sides), {name: list[Report]() for name in sides}
+    for number in range(rounds):
+        for name in order:
+            progress(f"round {number + 1} of {rounds}: {name}")
+            reports[name].append(sides[name]())
+        order.reverse()  # a machine that slows down must favour neither
+    return list(reports.values())
 
 
 def add_ratios(recorder: Recorder, ours: Sequence[Report], theirs: Sequence[Report]) -> None:

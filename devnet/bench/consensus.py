@@ -18,6 +18,7 @@ from devnet.bench.member_protocol import Reading
 from devnet.bench.report import Recorder, Report, Setting
 
 PHASES = {"single": 1, "outstanding_64": 64, "saturated": 1_024, "bundles": 64}
+ACCOUNTS = -(-max(PHASES.values()) // ACCOUNT_OUTSTANDING_MAX)
 BUNDLE = 100
 """Payments in each operation of the last phase; its figures are those of payments."""
 REPETITIONS = 3
@@ -78,13 +79,12 @@ async def _measure(
     progress: Callable[[str], None],
 ) -> Samples:
     samples: Samples = defaultdict(list)
-    accounts = -(-max(PHASES.values()) // ACCOUNT_OUTSTANDING_MAX)
     progress(f"starting {nodes} nodes")
-    async with open_group(nodes, accounts, directory) as group:
+    async with open_group(nodes, ACCOUNTS, directory) as group:
         for repetition in range(repetitions):
             for name, outstanding in PHASES.items():
                 progress(f"{name}, repetition {repetition + 1} of {repetitions}")
-                before, after = await _run_phase(
+                before, after = await run_phase(
                     group, outstanding, phase_seconds, BUNDLE if name == "bundles" else 1
                 )
                 for key, value in evaluate(before, after).items():
@@ -95,7 +95,7 @@ async def _measure(
     return samples
 
 
-async def _run_phase(
+async def run_phase(
     group: Group, outstanding: int, seconds: float, bundle: int = 1
 ) -> tuple[list[Reading], list[Reading]]:
     await group.set_load(outstanding, bundle)

@@ -1,4 +1,4 @@
-"""Two versions of a small program, each of which knows its own figures."""
+"""Benchmarks with two sides: two versions of a small program, and Econode beside PySyncObj."""
 
 import subprocess
 from shutil import which
@@ -6,7 +6,7 @@ from shutil import which
 import msgspec
 import pytest
 
-from devnet.bench import compare
+from devnet.bench import compare, peers
 from devnet.bench.report import Recorder
 from node.problem import Problem
 
@@ -37,3 +37,13 @@ def test_each_side_runs_its_own_code_in_turn(tmp_path, monkeypatch):
         with pytest.raises(Problem) as raised:
             compare.compare(commit, [bench], 1, told.append)
         assert raised.value.type == f"bench-{kind}"
+
+
+def test_both_peers_carry_each_load(tmp_path):
+    found = peers.measure_peers(4, 0.5, 1, tmp_path, print)
+    assert "crash faults only" in found.settings["other"]
+    for phase in peers.PHASES:
+        ours, theirs = (found.get(f"{phase}_throughput{side}") for side in ("", "_other"))
+        assert min(ours, theirs) > 0
+        assert found.get(f"{phase}_throughput_ratio") == pytest.approx(ours / theirs, rel=0.01)
+    assert not list(tmp_path.iterdir())

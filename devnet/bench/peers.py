@@ -1,0 +1,60 @@
+"""The loads of `consensus` on Econode and on PySyncObj, in turn."""
+
+import importlib.metadata
+import tempfile
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+
+import trio
+
+from devnet.bench import consensus
+from devnet.bench.compare import add_ratios, take_turns
+from devnet.bench.group import open_group
+from devnet.bench.report import Recorder, Report
+from node.problem import Problem
+
+PHASES = {name: load for name, load in consensus.PHASES.items() if name != "bundles"}
+
+
+def measure_peers(
+    nodes: int, seconds: float, rounds: int, directory: Path | None, progress: Callable[[str], None]
+) -> Report:
+    """`seconds` are those of one phase. Only one side runs at a time. Raises Problem."""
+    try:
+        version = importlib.metadata.version("pysyncobj")
+    except importlib.metadata.PackageNotFoundError:
+        remedy = "`make setup-dev` in a clone, or `pip install pysyncobj`"
+        raise Problem("bench-peers", "PySyncObj is not installed", remedy=remedy) from None
+    other = f"PySyncObj {version}: crash faults only; it signs, encrypts and syncs nothing"
+    recorder = Recorder("peers", {"nodes": nodes, "seconds": seconds, "other": other})
+    sides = {
+        "Econode": lambda: trio.run(_measure_own, nodes, seconds, directory),
+        "PySyncObj": partial(_measure_raft, nodes, seconds, directory),
+    }
+    add_ratios(recorder, *take_turns(sides, rounds, progress))
+    return recorder.finish()
+
+
+async def _measure_own(nodes: int, seconds: float, directory: Path | None) -> Report:
+    recorder = Recorder("", {})
+    async with open_group(nodes, consensus.ACCOUNTS, directory) as group:
+        for phase, outstanding in PHASES.items():
+            readings = await consensus.run_phase(group, outstanding, seconds)
+            _add(recorder, phase, consensus.evaluate(*readings))
+    return recorder.finish()
+
+
+def _measure_raft(nodes: int, seconds: float, directory: Path | None) -> Report:
+    from devnet.bench import raft
+
+    recorder = Recorder("", {})
+    for phase, outstanding in PHASES.items():
+        with tempfile.TemporaryDirectory(prefix="econode-bench-", dir=directory) as folder:
+            _add(recorder, phase, raft.measure_raft(nodes, outstanding, seconds, Path(folder)))
+    return recorder.finish()
+
+
+def _add(recorder: Recorder, phase: str, figures: dict[tuple[str, str], float]) -> None:
+    for (name, unit), value in figures.items():
+        recorder.add(f"{phase}_{name}", unit, [value])
