@@ -84,6 +84,9 @@ class Account:
     async def submit(self, body: AnyBody) -> Ordered:
         """Sign and send `body`; returns at once unless too many operations are under way. First
         come, first served."""
+        await trio.lowlevel.checkpoint()
+        if not self._turn.locked() and (ordered := self.try_submit(body)):
+            return ordered  # through the lock, callers would pass one by one, in a message each
         async with self._turn:
             while (ordered := self.try_submit(body)) is None:
                 self._room = trio.Event()

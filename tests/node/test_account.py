@@ -185,3 +185,13 @@ async def test_what_nobody_orders_for_want_of_credits_is_refused(monkeypatch):
     assert again.request.operation.nonce == 1
     bench.account.on_executed(bench.execute(again.request))
     await again.wait()
+
+
+async def test_callers_that_come_together_share_a_message_though_the_driver_is_awake(nursery):
+    bench, steps = Bench(), []
+    for _ in range(20):
+        nursery.start_soon(bench.account.submit, Transfer(bench.committee.members[0], 1))
+    while len(bench.account) < 20:
+        await trio.lowlevel.checkpoint()
+        steps += bench.queue.run()
+    assert 1 <= len(steps) <= 2
