@@ -37,6 +37,7 @@ from node.links.transport import PEERS_MAX, PeerAddress
 from node.logger.lines import about
 from node.machine.clock import list_shifts
 from node.machine.disk_words import check_writable
+from node.machine.memory import keep_releasing
 from node.opener import Opener
 from node.place import Means, Place
 from node.problem import Problem
@@ -179,6 +180,7 @@ class Node(Means):
             nursery.start_soon(self.offers.run)
             nursery.start_soon(self._keep_peers)
             nursery.start_soon(self.disk.run)
+            nursery.start_soon(keep_releasing)
             nursery.start_soon(self.card_writer.run)
             if self.config.network.multicast:
                 nursery.start_soon(self.neighbours.run)

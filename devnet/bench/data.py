@@ -6,11 +6,9 @@ CPU time of both.
 """
 
 import hashlib
-import os
 import time
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
-from pathlib import Path
 
 from crdt import log
 from crdt.antientropy import AntiEntropy
@@ -26,6 +24,7 @@ from identity import envelope, schema
 from identity.certificate import Certificate
 from identity.envelope import Context
 from identity.keys import PrivateKey
+from node.machine.memory import read_rss_bytes
 from protocols.router import decode_frame, encode_frame
 
 VALUE_BYTES = 64
@@ -135,12 +134,12 @@ def measure_data(
     """Sync replicas of `authors` logs with `entries` each, then measure the views."""
     recorder = Recorder("data", {"authors": authors, "entries": entries})
     pair, writers = Pair(), [Writer(number) for number in range(authors)]
-    before = _read_memory_bytes()
+    before = read_rss_bytes()
     progress("writing")
     for writer in writers:
         for _ in range(entries):
             pair.replicas[0].merge(writer.write())
-    grown = max(0, _read_memory_bytes() - before)  # other memory may have been given back
+    grown = max(0, read_rss_bytes() - before)  # other memory may have been given back
     recorder.add("replica_memory", "MiB", [grown / _MIB])
     recorder.add("plain_heads", "bytes", [count_plain_heads(pair.replicas[0])])
     progress("cold sync")
@@ -155,7 +154,7 @@ def measure_data(
     _record(recorder, "equal", pair.sync())
     progress("views")
     _measure_views(recorder, authors)
-    recorder.add("process_memory", "MiB", [_read_memory_bytes() / _MIB])
+    recorder.add("process_memory", "MiB", [read_rss_bytes() / _MIB])
     return recorder.finish()
 
 
@@ -256,11 +255,6 @@ def _time(call: Callable[[], object]) -> float:
     began = time.thread_time()
     call()
     return (time.thread_time() - began) * 1e3
-
-
-def _read_memory_bytes() -> int:
-    """Resident memory of this process (proc(5), /proc/self/statm: the second field, in pages)."""
-    return int(Path("/proc/self/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
 
 
 def _p99(times: Sequence[float]) -> float:

@@ -7,7 +7,6 @@ another member, while newcomers connect to the target.
 """
 
 import json
-import os
 import re
 import subprocess
 import threading
@@ -28,6 +27,7 @@ from identity.keys import compute_peer_id
 from node.commands.common import render_pairs, render_table
 from node.home.folder import Home
 from node.machine.installation import make_command
+from node.machine.memory import read_rss_bytes
 from node.problem import Problem
 
 NODES = 4
@@ -43,7 +43,6 @@ READ_SECONDS = 0.2
 CROWD_SECONDS_MAX = 30.0
 """For starting and ending it, beside the time of the measurement."""
 _MIB = 1 << 20
-_PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 
 
 class Outcome(msgspec.Struct, frozen=True, kw_only=True):
@@ -222,7 +221,7 @@ def _read_pid(home: Home) -> int:
 def _read_memory(pid: int) -> int:
     """0 for a process that has ended."""
     try:
-        return int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * _PAGE_BYTES
+        return read_rss_bytes(pid)
     except OSError:
         return 0
 

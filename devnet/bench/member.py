@@ -38,6 +38,7 @@ from node.home.config import Config
 from node.home.config import Network as NetworkSection
 from node.home.folder import Home
 from node.links.transport import PeerAddress
+from node.machine.memory import read_rss_bytes
 from node.node import Node, open_node
 from protocols.economy.operations.operation import AnyBody, Transfer
 from protocols.economy.operations.payments import PayAll, Payment
@@ -49,7 +50,6 @@ ACCOUNT_OUTSTANDING_MAX = 32
 since the members that receive them may have executed less than this one."""
 BATCHES_ONLY = "batches-only"
 COMMAND_BYTES_MAX = 1 << 20
-_PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 
 
 def make_client_key(number: int) -> PrivateKey:
@@ -182,7 +182,7 @@ def read(node: Node, generator: Generator, watcher: Watcher) -> Reading:
     return Reading(
         at_s=time.monotonic(),
         cpu_s=time.process_time(),
-        rss_bytes=int(Path("/proc/self/statm").read_text().split()[1]) * _PAGE_BYTES,
+        rss_bytes=read_rss_bytes(),
         frames_out=sum(link.frames_out for link in links),
         bytes_out=sum(link.bytes_out for link in links),
         drops=sum(link.drops for link in links),

@@ -7,6 +7,7 @@ from pathlib import Path
 import msgspec
 
 from devnet.soak.town import Node
+from node.machine.memory import read_rss_bytes
 
 _MIB = 1 << 20
 WARM_SHARE = 3
@@ -69,10 +70,9 @@ def read(node: Node) -> Reading:
 
 def _read_memory(process: Path) -> int:
     try:
-        pages = int((process / "statm").read_text().split()[1])
-    except (OSError, IndexError, ValueError):
+        return read_rss_bytes(process.name)
+    except OSError:
         return 0
-    return pages * os.sysconf("SC_PAGE_SIZE")
 
 
 def _count_open(process: Path) -> int:

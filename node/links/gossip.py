@@ -22,6 +22,7 @@ from libp2p.exceptions import BaseLibp2pError
 from libp2p.peer.id import ID
 from libp2p.pubsub.pb import rpc_pb2
 from libp2p.pubsub.pubsub import Pubsub
+from libp2p.pubsub.rpc_queue import RpcQueue
 from libp2p.pubsub.validators import signature_validator
 from libp2p.utils.varint import read_varint_prefixed_bytes_limited
 
@@ -98,6 +99,16 @@ class _Limits:
         self.subscriptions = RateLimit(SUBSCRIBED_PER_SECOND_MAX, TOPICS_MAX)
 
 
+class _Queues(dict[ID, RpcQueue]):
+    """What waits for each peer. libp2p greets a peer twice if two connections come at once, and
+    forgets the first queue. Unless that is closed, its task keeps the connection for ever."""
+
+    def __setitem__(self, peer_id: ID, queue: RpcQueue) -> None:
+        if peer_id in self:
+            self[peer_id].close()
+        super().__setitem__(peer_id, queue)
+
+
 class GuardedPubsub(Pubsub):
     """Pubsub whose reading of a peer's stream is bounded and ends that stream at worst."""
 
@@ -106,6 +117,7 @@ class GuardedPubsub(Pubsub):
     def __init__(self, *args: Any, faults: Faults, **options: Any) -> None:
         super().__init__(*args, **options)
         self._faults = faults
+        self.peer_queues = _Queues()
         # int(time.time()), as shipped, repeats numbers after a restart when more than one message
         # a second was published: peers then take all news for old, for SEEN_SECONDS.
         self.counter = time.time_ns()
@@ -185,8 +197,8 @@ class GuardedPubsub(Pubsub):
     def forget_gone_peers(self) -> None:
         """Drop all that is kept of peers that left. libp2p forgets only those that took a stream of
         ours."""
-        for peer_id in self._limits.keys() - self.host.get_network().connections.keys():
-            del self._limits[peer_id]
+        for peer_id in {*self._limits, *self.peers} - self.host.get_network().connections.keys():
+            self._limits.pop(peer_id, None)
             self._handle_dead_peer(peer_id)
             self.router.remove_peer(peer_id)
 

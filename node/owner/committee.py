@@ -1,9 +1,7 @@
 """One committee behind the local API: its state, tasks, credits, members and log."""
 
 import hashlib
-import os
 from collections.abc import Sequence
-from pathlib import Path
 
 import trio
 
@@ -19,6 +17,7 @@ from node.crossings.funding import Funder
 from node.graphs.walker import Walker
 from node.ledger.file import explain_absence
 from node.machine.clock import read_timer_ms
+from node.machine.memory import read_rss_bytes
 from node.owner.auctions import AuctionService
 from node.owner.cells import CellService
 from node.owner.crossings import CrossingService, list_borders
@@ -128,7 +127,7 @@ class CommitteeService:
             agreed_time_ms=place.chain.get_time_ms(),
             pending_operations=len(core.pool),
             faults=node.transport.faults.total,
-            rss_bytes=_read_rss_bytes(),
+            rss_bytes=read_rss_bytes(),
             uptime_s=(read_timer_ms() - node.started_ms) / 1000,
             frozen_borders=tuple(b.committee for b in list_borders(place) if b.frozen),
             roles=tuple(roles),
@@ -464,8 +463,3 @@ class CommitteeService:
                 "ambiguous", f"several tasks begin with {prefix}", remedy="give more digits"
             )
         return rows[0]
-
-
-def _read_rss_bytes() -> int:
-    """Resident memory of this process (proc(5), /proc/self/statm: the second field, in pages)."""
-    return int(Path("/proc/self/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")

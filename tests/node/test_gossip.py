@@ -133,3 +133,30 @@ def test_a_long_id_is_nobodys_and_is_not_spelled():
             raise AssertionError("this takes quadratic time")
 
     assert read_public_key(Unspelled(bytes(4_000))) is None
+
+
+async def test_a_peer_that_was_greeted_twice_leaves_nothing_behind(monkeypatch):
+    """As when two nodes dial each other at the same moment, after each restart of one."""
+    staying, leaving, sending = make(1), make(2), set()
+    pubsub = staying._gossip.pubsub
+    greet, send = pubsub._handle_new_peer, pubsub.handle_sending_messages
+
+    async def greet_twice(peer_id):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(greet, peer_id)
+            nursery.start_soon(greet, peer_id)
+
+    async def count_sending(peer_id, stream, queue):
+        sending.add(queue)
+        await send(peer_id, stream, queue)
+        sending.remove(queue)
+
+    monkeypatch.setattr(pubsub, "_handle_new_peer", greet_twice)
+    monkeypatch.setattr(pubsub, "handle_sending_messages", count_sending)
+    async with running(staying):
+        async with running(leaving):
+            await meet(staying, leaving)
+            staying.publish("news", b"hello")
+            assert (await collect(leaving, 1))[0].data == b"hello"
+            assert sending
+        await until(lambda: not sending)
