@@ -28,7 +28,7 @@ def measure_peers(
         raise Problem("bench-peers", "PySyncObj is not installed", remedy=remedy) from None
     other = f"PySyncObj {version}: crash faults only; it signs, encrypts and syncs nothing"
     recorder = Recorder("peers", {"nodes": nodes, "seconds": seconds, "other": other})
-    sides = {
+    sides: dict[str, Callable[[], Report]] = {
         "Econode": lambda: trio.run(_measure_own, nodes, seconds, directory),
         "PySyncObj": partial(_measure_raft, nodes, seconds, directory),
     }
