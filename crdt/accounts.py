@@ -9,7 +9,7 @@ from typing import Annotated, Any, get_args, get_origin, get_type_hints
 
 import msgspec
 
-from crdt.moves import COMMON, MENTIONED, Fact
+from crdt.moves import COMMON, MENTIONED, Fact, Move
 from identity.schema import KEY
 
 
@@ -23,7 +23,10 @@ def list_accounts(fact: Fact) -> list[bytes]:
 
 def _collect(named: Any, found: set[bytes]) -> None:
     kind = type(named)
-    if kind is bytes:
+    if kind is Move:  # most of what facts hold
+        found.add(named.source)
+        found.add(named.target)
+    elif kind is bytes:
         found.add(named)
     elif kind is tuple:
         for each in named:

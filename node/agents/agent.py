@@ -12,6 +12,7 @@ from functools import partial
 
 import trio
 
+from crdt.facts import FeesShared, Paid, PaidAll
 from identity.errors import InvalidSeal
 from identity.keys import PrivateKey
 from identity.sealing import agree, seal_result
@@ -32,9 +33,12 @@ from protocols.agents.plan import Failure, Output, Planner, list_work
 from protocols.agents.strategies import STRATEGIES
 from protocols.economy.model import Duty
 from protocols.economy.operations.operation import Offer
+from protocols.step import Executed
 
 logger = logging.getLogger("econode.agent")
 
+PAYMENTS = frozenset({Paid, PaidAll, FeesShared})
+"""Facts that give an agent nothing to do."""
 RUNS_MAX = 64
 """Runs that may wait for a worker or run at once; more wait in the committed state."""
 NEXT_RUN_SECONDS, QUICK_RUNS_SECONDS = 0.05, 0.15
@@ -66,6 +70,7 @@ class Agent(Woken):
         self._running: set[bytes] = set()
         self._run_ended = trio.Event()
         self._began_at = self._offered_at = float("-inf")
+        self._was_behind = False
         self._changes = 0
         """See `Offers.changes`: how many the last offer knew of."""
         self._finder = Finder(
@@ -77,6 +82,11 @@ class Agent(Woken):
         )
         node.executor.health.on_change.append(lambda: self._news.set())
 
+    def on_executed(self, executed: Executed) -> None:
+        is_busy = self._was_behind or self._place.chain.state.books.tasks
+        if is_busy or not PAYMENTS.issuperset(map(type, executed.facts)):
+            self._news.set()
+
     async def run(self) -> None:
         """Act until cancelled."""
         self._began_at = trio.current_time()
@@ -86,7 +96,8 @@ class Agent(Woken):
                 with trio.move_on_after(self._finder.get_wait_s(OFFER_PAUSE_SECONDS)):
                     await self._news.wait()
                 self._news = trio.Event()
-                if not self._place.seat.catch_up.is_behind():
+                self._was_behind = self._place.seat.catch_up.is_behind()
+                if not self._was_behind:
                     position = self._place.chain.get_position()
                     await self._await_quick_runs(self._start_work(nursery))
                     if position == self._place.chain.get_position():

@@ -62,7 +62,8 @@ class Bidder:
             match fact:
                 case AuctionEnded() | AuctionCancelled():
                     self._ended.append((fact.auction, self._count_won(fact)))
-        self._news.set()
+        if self._ended or self._place.chain.state.books.auctions:
+            self._news.set()
 
     def on_transferred(self, transferred: Transferred) -> None:
         self._has_gap = True

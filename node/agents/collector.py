@@ -67,6 +67,9 @@ class Collector(Woken):
         """Deliveries under way by auction and winner, whether they were fetched or not."""
         self._limiter = trio.CapacityLimiter(FETCHES_MAX)
 
+    def _is_concerned(self) -> bool:
+        return bool(self._place.chain.state.books.auctions)
+
     async def run(self) -> None:
         """Act until cancelled. Raises LedgerError."""
         async with trio.open_nursery() as nursery:

@@ -43,6 +43,9 @@ class Reporter(Woken):
         self._refused: set[bytes] = set()
         """Notes whose opening was refused: again it would be, for another fee."""
 
+    def _is_concerned(self) -> bool:
+        return bool(self._notes)
+
     # --- by hand ------------------------------------------------------------------------------
 
     async def keep(self, variable: Variable, objective_ppm: int) -> None:

@@ -41,6 +41,9 @@ class Solver(Woken):
         self._folder = place.node.home.path / FOLDER_NAME / place.id.hex()
         self._tried: dict[bytes, None] = {}
 
+    def _is_concerned(self) -> bool:
+        return bool(self._place.chain.state.books.auctions)
+
     async def run(self) -> None:
         """Act until cancelled."""
         await trio.to_thread.run_sync(remove_tree, self._folder)  # of a node that was killed

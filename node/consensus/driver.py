@@ -1,8 +1,9 @@
-"""The one task that owns the consensus cores: inputs in, `Step`s driven.
+"""The owner of the consensus cores: inputs in, `Step`s driven, one after the other.
 
 Frames, own operations and timers are inputs. Whatever has arrived is handled as one chunk, so
 that under load many votes share one sync and one frame. The order of effects is `Step`'s: sync
-first, then send, then the ledger.
+first, then send, then the ledger. While the driver's task rests, the task that has read frames
+handles them; a step that has to wait for something is left to the driver's.
 """
 
 import logging
@@ -16,6 +17,7 @@ import trio
 
 from identity.errors import BrokenCbor, InvalidBytes
 from identity.keys import compute_peer_id
+from node.consensus.confirmer import Confirmer, is_due
 from node.consensus.serving import Serving
 from node.consensus.vote_log import VoteLog
 from node.ledger.ledger import ExecutedBatch, Ledger
@@ -54,6 +56,7 @@ VIOLATION_BYTES = 128 * 1024
 """A broken frame counts once more for each so many of its bytes."""
 RESIGN_S_MAX = 1.0
 RESIGN_POLL_S = 0.01
+VOTE_ROWS = frozenset({"accepted", "prepared"})
 
 Input = Callable[[int], Step]
 """Something to do with the cores now: gets the local time in milliseconds, returns a step."""
@@ -63,7 +66,7 @@ ViewWatcher = Callable[[int, bool], None]
 
 
 class Listener(Protocol):
-    """Is told what happened in a committee, in the driver's task: must not block."""
+    """Is told what happened in a committee, in the middle of a step: must not block."""
 
     def on_executed(self, executed: Executed) -> None: ...
 
@@ -84,7 +87,7 @@ class OtherMessages(Protocol):
 
 
 class Driver:
-    """Drives the seats of a node. Only its own task touches them."""
+    """Drives the seats of a node. Only its inputs touch them."""
 
     def __init__(
         self, router: Router, vote_log: VoteLog, ledger: Ledger, transport: Transport
@@ -102,8 +105,10 @@ class Driver:
         self._alarm = trio.CancelScope()
         self._alarm_ms: int | None = None
         self._wake_ms: int | None = 0
-        self._executed: dict[bytes, int] = {}
-        self._news = trio.Event()
+        self._is_resting = False
+        self._left: Step | Exception | None = None
+        """What `_hurry` could not finish."""
+        self._confirmer = Confirmer(ledger, self._on_durable)
         self._serving = Serving(ledger)
         self._to_serve: set[Serve] = set()
         """A question that is repeated before its answer is ready gets one answer."""
@@ -148,7 +153,7 @@ class Driver:
         self._other = other
 
     def post(self, item: Input) -> bool:
-        """Have `item` called in the driver's task. False when too much is waiting."""
+        """Have `item` called between two other inputs. False when too much is waiting."""
         if len(self._local) >= LOCAL_INPUTS_MAX:
             return False
         self._insist(item)
@@ -159,11 +164,17 @@ class Driver:
         must stop; nothing unsynced has been sent then."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._serve)
-            nursery.start_soon(self._confirm)
+            nursery.start_soon(self._confirmer.run)
             nursery.start_soon(self._keep_time)
+            self._transport.on_frames = self._hurry
             while True:
                 await self._wait()
-                await self._drive(self._handle_chunk())
+                left, self._left = self._left, None
+                if isinstance(left, Exception):
+                    raise left
+                step = self._handle_chunk() if left is None else left
+                if not self._drive_now(step):
+                    await self._drive(step)
 
     async def resign(self) -> None:
         """Before the node stops: have others replace it where it is primary, and wait for that, at
@@ -188,10 +199,32 @@ class Driver:
         if self._local:
             await trio.lowlevel.checkpoint()
             return
+        self._set_alarm()
+        self._is_resting = True
+        try:
+            await self._transport.inbound.wait()
+        finally:
+            self._is_resting = False
+
+    def _hurry(self) -> None:
+        """Frames have arrived. Handling them here costs less than waking the driver's task."""
+        inbound = self._transport.inbound
+        if not self._is_resting:
+            return
+        try:
+            step = self._handle_chunk()
+            self._left = None if self._drive_now(step) else step
+        except Exception as error:  # it must end the driver, not the connection that was read
+            self._left = error
+        self._is_resting = self._left is None
+        if self._left is not None or len(inbound):
+            inbound.wake()
+        self._set_alarm()
+
+    def _set_alarm(self) -> None:
         if self._wake_ms is not None and self._wake_ms != self._alarm_ms:
             self._alarm_ms = self._wake_ms
             self._alarm.deadline = trio.current_time() + (self._wake_ms - read_timer_ms()) / 1000
-        await self._transport.inbound.wait()
 
     async def _keep_time(self) -> None:
         """One alarm for all waits: a timeout for each costs more than handling a vote."""
@@ -242,15 +275,39 @@ class Driver:
 
     # --- effects ------------------------------------------------------------------------------
 
+    def _drive_now(self, step: Step) -> bool:
+        """`_drive` for the usual step, which needs no wait. False, and nothing done, for others."""
+        if step.states or len(step.executed) > 1:
+            return False
+        batch = to_batch(step.executed[0]) if step.executed else None
+        if batch is not None and not self._ledger.has_room(batch.count_bytes()):
+            return False
+        if step.persist:
+            if not (self._vote_log.is_quick() and all(x.kind in VOTE_ROWS for x in step.persist)):
+                return False
+            self._vote_log.append_now(step.persist)
+        self._send_all(step)
+        if batch is not None:
+            self._ledger.append(batch)
+            self._on_kept(step.executed[0])
+        self._finish(step)
+        return True
+
     async def _drive(self, step: Step) -> None:
         if step.persist:
             await self._persist(step.persist)
+        self._send_all(step)
+        for event in step.get_history():
+            await self._keep(event)
+        self._finish(step)
+
+    def _send_all(self, step: Step) -> None:
         if step.sends or step.votes:
             with self._transport.at_once():
                 for send in (*step.sends, *pack_votes(step)):
                     self.send(send)
-        for event in step.get_history():
-            await self._keep(event)
+
+    def _finish(self, step: Step) -> None:
         for certified in step.certified:
             data = certified.certificate.encode()
             self._ledger.put_certificate(certified.committee, certified.position, data)
@@ -278,9 +335,7 @@ class Driver:
         match event:
             case Executed():
                 await self._ledger.append_wait(to_batch(event))
-                self._executed[event.committee] = event.position
-                self._news.set()
-                self._tell(event)
+                self._on_kept(event)
             case Transferred():
                 logger.warning(
                     "goes on from the certified state at position %d",
@@ -288,13 +343,17 @@ class Driver:
                     extra=about("state_transferred", position=event.position),
                 )
                 await self._ledger.begin(event)
-                self._executed[event.committee] = event.position
-                self._news.set()
-                self._tell(event)
+                self._on_kept(event)
             case EndsProven():
                 await self._ledger.change([build_ends(event.committee, event.ends)])
             case _:
                 await self._ledger.keep_state(event)
+
+    def _on_kept(self, event: Executed | Transferred) -> None:
+        core = self.router.seats[event.committee].core
+        due = isinstance(event, Transferred) or is_due(event, core)
+        self._confirmer.note(event.committee, event.position, is_due=due)
+        self._tell(event)
 
     def _tell(self, event: Executed | Certified | Transferred) -> None:
         """Tell the committee's listeners. Votes and ledger have what they need by now, so one that
@@ -343,17 +402,8 @@ class Driver:
                 if member != core.me:
                     self._transport.send(member, frame)
 
-    async def _confirm(self) -> None:
-        """Tell the cores what the ledger has synced, so that they sign it. Whatever is executed
-        meanwhile shares the next sync."""
-        while True:
-            await self._news.wait()
-            self._news = trio.Event()
-            reached = dict(self._executed)
-            await self._ledger.flush()
-            for committee, position in reached.items():
-                on_durable = self.router.seats[committee].on_durable
-                self._insist(partial(on_durable, position))
+    def _on_durable(self, committee: bytes, position: int) -> None:
+        self._insist(partial(self.router.seats[committee].on_durable, position))
 
     def _on_link(self, peer: bytes, is_up: bool) -> None:
         """A link is there, or broke. `compute_retry` bounds how often one can."""

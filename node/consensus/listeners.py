@@ -14,7 +14,12 @@ class Woken:
         self._news = trio.Event()
 
     def on_executed(self, executed: Executed) -> None:
-        self._news.set()
+        if self._is_concerned():
+            self._news.set()
+
+    def _is_concerned(self) -> bool:
+        """False where it is certain that there is nothing to do now."""
+        return True
 
     def on_transferred(self, transferred: Transferred) -> None:
         self._news.set()

@@ -84,9 +84,17 @@ class VoteLog:
     async def append(self, rows: Sequence[Persist]) -> None:
         """Return when all rows are synced. A cancellation waits for the sync: whether a vote is
         durable is never left open. Raises VoteLogError when they could not be written."""
-        if self._jobs_open or not self._sync_time.is_quick():
+        if self.is_quick():
+            self.append_now(rows)
+        else:
             await self._do(lambda: self._write(rows))
-            return
+
+    def is_quick(self) -> bool:
+        """Whether a sync is better waited for than left to the thread."""
+        return not self._jobs_open and self._sync_time.is_quick()
+
+    def append_now(self, rows: Sequence[Persist]) -> None:
+        """`append` in the caller's thread, after `is_quick`."""
         try:
             self._write(rows)
         except sqlite3.Error as error:
@@ -165,6 +173,11 @@ class VoteLog:
         return rows
 
     def _write(self, rows: Sequence[Persist]) -> None:
+        if len(rows) == 1 and rows[0].kind not in ("stable", "epoch"):  # one statement
+            began_s = time.perf_counter()
+            self._write_row(rows[0])
+            self._sync_time.note(began_s)
+            return
         self._db.execute("BEGIN IMMEDIATE")
         try:
             for row in rows:

@@ -72,13 +72,17 @@ class Carrier:
         self._news = trio.Event()
 
     def on_executed(self, executed: Executed) -> None:
-        self._news.set()
+        self._wake()
 
     def on_transferred(self, transferred: Transferred) -> None:
-        self._news.set()
+        self._wake()
 
     def on_certified(self, certified: Certified) -> None:
-        self._news.set()
+        self._wake()
+
+    def _wake(self) -> None:
+        if len(self._places) > 1:
+            self._news.set()
 
     async def run(self) -> None:
         """Carry until cancelled. Raises LedgerError."""

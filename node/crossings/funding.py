@@ -72,7 +72,8 @@ class Funder:
     # --- the driver's listener ----------------------------------------------------------------
 
     def on_executed(self, executed: Executed) -> None:
-        self._wake()
+        if self._open:
+            self._wake()
 
     def on_transferred(self, transferred: Transferred) -> None:
         self._wake()

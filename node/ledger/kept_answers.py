@@ -29,5 +29,5 @@ class AnswerStore:
             statements.append(("INSERT INTO answers VALUES (?, ?, ?, ?, ?)", [row]))
             statements.append((_FORGET_OLD, [(ANSWERS_KEPT_MAX,)]))
             statements.append((_FORGET_UNKNOWN, [(2 * ANSWERS_KEPT_MAX,)]))
-        await self._ledger.change(statements)
+        await self._ledger.change_small(statements)
         await self._ledger.flush()

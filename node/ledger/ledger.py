@@ -4,10 +4,10 @@ What a committee ordered is appended: batches, entries and records with a hash c
 committee; projections change in the same transaction. The ledger may lag behind consensus: after
 a crash the node appends again what `get_last` says is missing.
 
-aiosqlite runs through trio-asyncio: whoever opens a ledger does so inside
-`trio_asyncio.open_loop()`. A whole transaction is one asyncio function under a shield, since a
-cancellation between BEGIN and COMMIT would leave the write lock held, and closing is shielded,
-since an open connection keeps its thread, and with it the process, alive.
+aiosqlite opens and closes through trio-asyncio: whoever opens a ledger does so inside
+`trio_asyncio.open_loop()`. A whole transaction is one call in its thread, since a cancellation
+between BEGIN and COMMIT would leave the write lock held, and closing is shielded, since an open
+connection keeps its thread, and with it the process, alive.
 """
 
 import logging
@@ -32,7 +32,7 @@ from node.ledger.opening import SCHEMA as SCHEMA
 from node.ledger.opening import SCHEMA_VERSION as SCHEMA_VERSION
 from node.ledger.opening import check_network as check_network
 from node.ledger.opening import check_version as check_version
-from node.ledger.opening import commit, connect, migrate, prepare, prepare_reader
+from node.ledger.opening import connect, migrate, prepare, prepare_reader, write_rows
 from node.ledger.projections import project_auctions, project_tasks
 from node.ledger.reader import LedgerReader, RunAsyncio
 from node.ledger.rebuild import read_stale, rebuild
@@ -49,6 +49,7 @@ from node.ledger.rows import (
     build_log_entry_row,
 )
 from node.ledger.states import Statements, build_begin, build_coming, build_snapshot
+from node.ledger.thread import run_in_thread
 from node.ledger.troubles import Troubles
 from node.logger.lines import about
 from node.machine.disk_words import describe
@@ -63,7 +64,7 @@ QUEUE_COUNT_MAX = 20_000
 QUEUE_BYTES_MAX = 128 * 1024 * 1024
 GROUP_COUNT_MAX = 2_000
 GROUP_BYTES_MAX = 16 * 1024 * 1024
-GROUP_WAIT_SECONDS = 0.02
+GROUP_WAIT_SECONDS = 0.1
 """How long a write waits for others to share its sync, unless somebody waits for it."""
 
 PROJECTIONS = "the ledger's lists of tasks, auctions, balances and accounts"
@@ -130,7 +131,8 @@ class _Queue:
 
 
 class Ledger(LedgerReader):
-    """One node's ledger; see `open`. Reads see what is durable.
+    """One node's ledger; see `open`. Reads see what is durable, and wait for the batches that
+    were appended before.
 
     Once a write failed (disk full, damaged file) the ledger takes nothing more: every waiting
     and later call raises LedgerError, and so does the block of `open`.
@@ -153,6 +155,8 @@ class Ledger(LedgerReader):
         self._queue = _Queue()
         self._tips: dict[bytes, CommitteeTip] = {}
         self._queued_tips: dict[bytes, tuple[int, bytes]] = {}
+        self._last_batch = 0
+        """The count of jobs up to the newest batch."""
         self._wake = trio.Event()
         self._hurry = trio.Event()
         self._progress = trio.Event()
@@ -218,11 +222,15 @@ class Ledger(LedgerReader):
             raise LedgerError(f"batch {header.position} does not follow the last one, {position}")
         self._put(batch.count_bytes(), lambda rows: self._build_batch(rows, batch))
         self._queued_tips[batch.committee] = (header.position, header.hash())
+        self._last_batch = self._queue.accepted
 
     async def append_wait(self, batch: ExecutedBatch) -> None:
         """`append`, after waiting for room in the queue."""
         await self.wait_room(batch.count_bytes())
         self.append(batch)
+
+    def has_room(self, size: int) -> bool:
+        return self._queue.has_room(size)
 
     async def wait_room(self, size: int) -> None:
         """Until the queue takes a write of about `size` bytes. Raises LedgerError."""
@@ -329,6 +337,11 @@ class Ledger(LedgerReader):
 
         self._put(len(data), build)
 
+    async def change_small(self, statements: Statements) -> None:
+        """`change` for a few rows, which share their transaction and its sync with others."""
+        await self.wait_room(0)
+        self._put(0, lambda rows: rows.statements.extend(statements))
+
     async def change(self, statements: Statements) -> None:
         """Queue a transaction of its own that touches no row of what is appended."""
         await self._put_alone(0, lambda: statements)
@@ -337,6 +350,12 @@ class Ledger(LedgerReader):
         """Return once all that was queued before the call is durable. Raises LedgerError."""
         target = self._queue.accepted
         await self._wait_until(lambda: self._queue.durable >= target)
+
+    async def _fetch(self, sql: str, *parameters: Any) -> list[Any]:
+        """Who has seen the state may ask next for what led to it."""
+        if self._queue.durable < (target := self._last_batch) and self._failure is None:
+            await self._wait_until(lambda: self._queue.durable >= target)
+        return await super()._fetch(sql, *parameters)
 
     async def _put_alone(self, size: int, build: Callable[[], Statements]) -> None:
         await self._wait_until(lambda: self._queue.has_room(size))
@@ -353,7 +372,8 @@ class Ledger(LedgerReader):
         self._wake.set()
 
     async def _wait_until(self, is_done: Callable[[], bool]) -> None:
-        await trio.lowlevel.checkpoint()
+        if is_done():
+            await trio.lowlevel.checkpoint()
         while not is_done():
             if self._failure is not None:
                 raise self._failure
@@ -386,7 +406,7 @@ class Ledger(LedgerReader):
         try:
             for job in group:
                 job.build(rows)
-            await self._run_asyncio(commit, self._writer, rows)
+            await run_in_thread(self._writer, write_rows, rows)
             self._note_stale(rows.stale)
         except sqlite3.Error as error:
             reason = describe(error, self.path)
@@ -405,9 +425,7 @@ class Ledger(LedgerReader):
             return
         await self.flush()
         try:
-            tip.tasks, tip.auctions = await self._run_asyncio(
-                self._writer._execute, rebuild, self._writer._conn, make_chain
-            )
+            tip.tasks, tip.auctions = await run_in_thread(self._writer, rebuild, make_chain)
         except Exception as error:  # the same reader again: another program may do better
             self.troubles.note("the rebuilding of projections", committee, tip.position, error)
             return
@@ -447,7 +465,7 @@ class Ledger(LedgerReader):
             record_hash = await self.read_record_hash(committee)
             self._tips[committee] = CommitteeTip(position, head, record_hash, tasks, auctions)
             self._queued_tips[committee] = (position, head)
-        stale = await self._run_asyncio(self._writer._execute, read_stale, self._writer._conn)
+        stale = await run_in_thread(self._writer, read_stale)
         self._note_stale(stale)
 
 

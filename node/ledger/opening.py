@@ -6,14 +6,17 @@ writes a transaction.
 
 import logging
 import sqlite3
+from collections.abc import Sequence
+from itertools import chain
 from pathlib import Path
+from typing import Any
 
 import aiosqlite
 import trio
 
 from node.ledger import migrations
 from node.ledger.reader import RunAsyncio
-from node.ledger.rows import LedgerError, Rows
+from node.ledger.rows import INSERTS, LedgerError, Rows
 from node.logger.lines import about
 from node.machine.disk_words import describe
 from node.machine.sqlite_fitness import explain_journal, explain_old_library
@@ -34,6 +37,12 @@ UNWRITABLE = (
     *(sqlite3.IntegrityError, sqlite3.InterfaceError, sqlite3.ProgrammingError),
 )
 """What a row's content raises; a full disk or a damaged file is another matter."""
+ROWS_AT_ONCE = (32, 4)
+_MANY_ROWS = {
+    (sql, count): sql + f", {sql.partition(' VALUES ')[2]}" * (count - 1)
+    for sql in map(INSERTS.__getitem__, ("records", "record_accounts", "batches", "entries"))
+    for count in ROWS_AT_ONCE
+}
 
 
 def migrate(path: Path) -> None:
@@ -133,26 +142,17 @@ async def prepare_reader(connection: aiosqlite.Connection) -> None:
     await connection.execute("PRAGMA query_only = ON")
 
 
-async def commit(connection: aiosqlite.Connection, rows: Rows) -> None:
-    """asyncio: one transaction, whole or not at all.
-
-    aiosqlite's thread is asked once, not once for each statement: the crossings cost more than
-    the statements. Its own `executemany` is this same call.
-    """
-    await connection._execute(write_rows, connection._conn, rows)
-
-
 def write_rows(connection: sqlite3.Connection, rows: Rows) -> None:
     """One transaction, whole or not at all; in aiosqlite's thread. Projections that cannot be
     written are left out, and `rows.stale` says so."""
     connection.execute("BEGIN IMMEDIATE")
     try:
         for sql, parameters in rows.list_statements():
-            connection.executemany(sql, parameters)
+            _execute_all(connection, sql, parameters)
         connection.execute("SAVEPOINT projections")
         try:
             for sql, parameters in rows.list_projections():
-                connection.executemany(sql, parameters)
+                _execute_all(connection, sql, parameters)
         except UNWRITABLE as error:
             connection.execute("ROLLBACK TO projections")
             reason = f"{type(error).__name__}: {error}"
@@ -165,3 +165,14 @@ def write_rows(connection: sqlite3.Connection, rows: Rows) -> None:
     except BaseException:  # whatever it was, the write lock must be let go
         connection.rollback()
         raise
+
+
+def _execute_all(connection: sqlite3.Connection, sql: str, rows: Sequence[tuple[Any, ...]]) -> None:
+    """Where it can, one statement takes many rows: after each statement this thread has to win
+    Python's lock back from the busy node."""
+    at = 0
+    for count in ROWS_AT_ONCE:
+        while (sql, count) in _MANY_ROWS and len(rows) - at >= count:
+            connection.execute(_MANY_ROWS[sql, count], [*chain(*rows[at : at + count])])
+            at += count
+    connection.executemany(sql, rows[at:])

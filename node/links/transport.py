@@ -148,6 +148,9 @@ class Transport:
         self._nursery: trio.Nursery | None = None
         self.on_link: OnLink = lambda _peer, _is_up: None
         """Called when a link is there or broke; must not block."""
+        self.on_frames: Callable[[], None] = self.inbound.wake
+        """Called by the task that has put frames into `inbound`, which wake nobody else."""
+        self._has_taken = False
         self.guests: frozenset[bytes] = frozenset()
         """Those named by `set_peers` that are only dialled, and else treated as any account."""
         self.unknown_drops = 0  # frames for peers we have no link to
@@ -382,6 +385,7 @@ class Transport:
     async def _read(self, peer: bytes, stream: Any, scope: trio.CancelScope) -> None:
         size_max = FRAME_BYTES_MAX if self.is_member(peer) else self._frame_bytes_max
         splitter = FrameSplitter(size_max)
+        stream.conn.on_read = self._tell_taken
 
         def take(data: bytes) -> int:
             return 0 if scope.cancel_called else self._take(peer, data, size_max)
@@ -421,11 +425,17 @@ class Transport:
             return 0  # the stream's own task finds it, too, and ends the stream
         taken = 0
         for frame in frames:
-            if not self.inbound.put(peer, Inbound(peer, frame), len(frame)):
+            if not self.inbound.put_quietly(peer, Inbound(peer, frame), len(frame)):
                 break
+            self._has_taken = True
             self._count(peer, frame)
             taken += count_wire_bytes(frame)
         return taken
+
+    def _tell_taken(self) -> None:
+        if self._has_taken:
+            self._has_taken = False
+            self.on_frames()
 
     async def _deliver(self, peer: bytes, frame: bytes) -> None:
         await self.inbound.put_wait(peer, Inbound(peer, frame), len(frame))

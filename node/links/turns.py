@@ -118,10 +118,14 @@ class Turns(Generic[T]):
 
     def put(self, peer: bytes, item: T, size: int = 0) -> bool:
         """False when there is no room for more of this peer."""
-        if not self._find_lane(peer).put(peer, item, size):
+        if not self.put_quietly(peer, item, size):
             return False
         self._news.set()
         return True
+
+    def put_quietly(self, peer: bytes, item: T, size: int) -> bool:
+        """`put` for a caller that will `wake` the receiver itself, or take the item."""
+        return self._find_lane(peer).put(peer, item, size)
 
     async def put_wait(self, peer: bytes, item: T, size: int = 0) -> None:
         """`put` as soon as there is room."""

@@ -100,6 +100,8 @@ class BoundedYamux(Yamux):
         """Who is no member shares the time in which this node reads."""
         self.on_violation: Callable[[str], None] = lambda _reason: None
         """Is told what the peer did that no release does, before the connection ends."""
+        self.on_read: Callable[[], None] = lambda: None
+        """Is called when all of one read has reached its streams."""
         self._replies = bytearray()
         self._rest = memoryview(b"")
         """What `write_now` could not write: it goes out before anything else."""
@@ -133,6 +135,7 @@ class BoundedYamux(Yamux):
                     self._parse(buffer)
                 else:
                     await self._parse_in_turns(buffer, pace)
+                self.on_read()
                 self.last_heard = trio.current_time()
         except YamuxViolation as error:
             self.ended_because = str(error)
@@ -150,6 +153,7 @@ class BoundedYamux(Yamux):
             logger.debug(
                 "connection of %s ended: %r", self.peer_id, error, extra=about("connection_ended")
             )
+        self.on_read()  # what came before the end
 
     async def _parse_in_turns(self, buffer: bytearray, pace: Pace) -> None:
         """The turn comes before the work, or all who rested could have theirs at one moment."""

@@ -270,3 +270,14 @@ async def test_peers_logs_and_forks_come_back(tmp_path: Path) -> None:
             (entry, b"proof") for entry in entries[1:3]
         ]
         assert await ledger.read_forks() == [(author, 3, b"fork")]
+
+
+@in_loop
+async def test_a_read_sees_the_batches_that_were_appended_before(tmp_path: Path) -> None:
+    network = Network()
+    batches = [network.make_genesis_batch(), network.make_batch(37), network.make_batch()]
+    async with Ledger.open(tmp_path / "l", network.id) as ledger:
+        for batch in batches:
+            ledger.append(batch)
+        read = await ledger.read_batches(network.committee.id, 0, count_max=9, bytes_max=1 << 30)
+    assert read == batches

@@ -1,0 +1,70 @@
+"""Which heads a member signs, and that it signs none before its ledger holds it."""
+
+from types import SimpleNamespace
+
+import pytest
+import trio
+from trio.testing import wait_all_tasks_blocked
+
+from crdt.facts import AuctionEnded, Exported, Paid
+from node.consensus.confirmer import QUIET_SECONDS, SHARING_BATCHES, Confirmer, is_due
+from tests.crdt.samples import KINDS, make_facts
+
+ONE, OTHER = b"1" * 16, b"2" * 16
+
+
+def check_due(position, *kinds, end=None):
+    facts = [make_facts(kind)[1] for kind in kinds]
+    core = SimpleNamespace(end=end, checkpoints=SimpleNamespace(interval=10))
+    return is_due(SimpleNamespace(position=position, facts=facts), core)
+
+
+class Rig:
+    """A confirmer whose ledger takes `sync_s` for a sync."""
+
+    def __init__(self, nursery, sync_s=0.0):
+        self.told = []
+        ledger = SimpleNamespace(flush=lambda: trio.sleep(sync_s))
+        self.confirmer = Confirmer(ledger, lambda *told: self.told.append(told))
+        nursery.start_soon(self.confirmer.run)
+
+    def note(self, position, committee=ONE):
+        self.confirmer.note(committee, position, is_due=position % SHARING_BATCHES == 0)
+
+
+def test_what_is_signed_at_once():
+    assert [at for at in range(1, 21) if check_due(at, Paid)] == [8, 10, 16, 20]
+    assert check_due(3, Paid, end=3)
+    assert {kind for kind in KINDS if check_due(3, kind)} == {AuctionEnded, Exported}
+
+
+@pytest.mark.parametrize("sync_s", [0.0, 0.004, 0.03])
+async def test_members_with_different_disks_sign_the_same_heads(nursery, autojump_clock, sync_s):
+    rig = Rig(nursery, sync_s)
+    for position in range(1, 28):
+        rig.note(position)
+        await trio.sleep(0.005)
+    await trio.sleep(QUIET_SECONDS + 2 * sync_s)
+    assert rig.told == [(ONE, 8), (ONE, 16), (ONE, 24), (ONE, 27)]
+
+
+async def test_nothing_is_told_that_came_after_the_sync_began(nursery, autojump_clock):
+    rig = Rig(nursery, 1.0)
+    rig.note(8)
+    await wait_all_tasks_blocked()
+    rig.note(16)
+    await trio.sleep(0.9)
+    assert rig.told == []
+    await trio.sleep(0.2)
+    assert rig.told == [(ONE, 8)]
+    await trio.sleep(1.0)
+    assert rig.told == [(ONE, 8), (ONE, 16)]
+
+
+async def test_a_busy_committee_does_not_hold_up_a_quiet_one(nursery, autojump_clock):
+    rig = Rig(nursery)
+    rig.note(5, OTHER)
+    for position in range(1, 4):
+        rig.note(position)
+        await trio.sleep(QUIET_SECONDS / 2)
+    assert rig.told == [(OTHER, 5)]
