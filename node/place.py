@@ -15,6 +15,7 @@ from identity.keys import PrivateKey, compute_peer_id, parse_peer_id
 from node.consensus.account import Account
 from node.consensus.accuser import Accuser
 from node.consensus.driver import Driver
+from node.consensus.payer import Payer
 from node.consensus.vote_log import VoteLog
 from node.home.addresses import is_wildcard, list_dialable
 from node.home.config import Config
@@ -203,6 +204,7 @@ class Place:
         self.receipts = Receipts(lambda: self.committee, node.key, node.blobs, node.send_to)
         submitter = Submitter(self.committee, node.key, chain.get_next_nonce(node.key.public))
         self.account = Account(node.driver, self.seat, submitter)
+        self.payer = Payer(self.account)
         self.accuser = Accuser(chain, self.seat, self.account, node.key.public)
 
     @property

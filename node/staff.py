@@ -75,6 +75,7 @@ class Staff:
         self.announcer.announce()
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.place.account.run)
+            nursery.start_soon(self.place.payer.run)
             nursery.start_soon(self.agent.run)
             nursery.start_soon(self.solver.run)
             nursery.start_soon(self.bidder.run)

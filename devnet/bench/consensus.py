@@ -17,10 +17,19 @@ from devnet.bench.member import ACCOUNT_OUTSTANDING_MAX
 from devnet.bench.member_protocol import Reading
 from devnet.bench.report import Recorder, Report, Setting
 
-PHASES = {"single": 1, "outstanding_64": 64, "saturated": 1_024, "bundles": 64}
+PHASES = {
+    "single": 1,
+    "outstanding_64": 64,
+    "saturated": 1_024,
+    "bundles": 64,
+    "together_64": 64,
+    "together_saturated": 1_024,
+}
 ACCOUNTS = -(-max(PHASES.values()) // ACCOUNT_OUTSTANDING_MAX)
 BUNDLE = 100
-"""Payments in each operation of the last phase; its figures are those of payments."""
+"""Payments in each operation of the phase `bundles`; its figures are those of payments."""
+TOGETHER = ("together_64", "together_saturated")
+"""Phases in which the transfers that wait at one account share an operation."""
 REPETITIONS = 3
 WARM_UP_SHARE = 0.3
 EXTENSIONS_MAX = 20
@@ -84,8 +93,9 @@ async def _measure(
         for repetition in range(repetitions):
             for name, outstanding in PHASES.items():
                 progress(f"{name}, repetition {repetition + 1} of {repetitions}")
+                bundle = BUNDLE if name == "bundles" else 1
                 before, after = await run_phase(
-                    group, outstanding, phase_seconds, BUNDLE if name == "bundles" else 1
+                    group, outstanding, phase_seconds, bundle, name in TOGETHER
                 )
                 for key, value in evaluate(before, after).items():
                     samples[f"{name}_{key[0]}", key[1]].append(value)
@@ -96,9 +106,9 @@ async def _measure(
 
 
 async def run_phase(
-    group: Group, outstanding: int, seconds: float, bundle: int = 1
+    group: Group, outstanding: int, seconds: float, bundle: int = 1, together: bool = False
 ) -> tuple[list[Reading], list[Reading]]:
-    await group.set_load(outstanding, bundle)
+    await group.set_load(outstanding, bundle, together)
     await trio.sleep(seconds * WARM_UP_SHARE)
     before = await group.read()
     for _ in range(EXTENSIONS_MAX):

@@ -108,8 +108,8 @@ class Group:
         await member.ask(Meet(self.addresses))
         return member
 
-    async def set_load(self, outstanding: int, bundle: int = 1) -> None:
-        await self.loaded.ask(Load(outstanding, bundle))
+    async def set_load(self, outstanding: int, bundle: int = 1, together: bool = False) -> None:
+        await self.loaded.ask(Load(outstanding, bundle, together))
 
 
 @asynccontextmanager

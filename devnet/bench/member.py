@@ -34,6 +34,7 @@ from devnet.bench.member_protocol import (
 from identity.keys import PrivateKey, compute_peer_id, parse_peer_id
 from identity.schema import U63_MAX
 from node.consensus.account import Account
+from node.consensus.payer import Payer
 from node.home.config import Config
 from node.home.config import Network as NetworkSection
 from node.home.folder import Home
@@ -62,7 +63,8 @@ class Generator:
 
     def __init__(self, node: Node, nursery: trio.Nursery) -> None:
         self._node, self._nursery = node, nursery
-        self._accounts: list[Account] = []
+        self._accounts: list[tuple[Account, Payer]] = []
+        self._together = False
         self._scope: trio.CancelScope | None = None
         self._ended = trio.Event()
         self._body = _make_body(node.key.public, 1)
@@ -80,7 +82,7 @@ class Generator:
     def on_transferred(self, transferred: Transferred) -> None:
         self.transfers += 1
 
-    async def set_load(self, outstanding: int, bundle: int = 1) -> None:
+    async def set_load(self, outstanding: int, bundle: int = 1, together: bool = False) -> None:
         """Replace the load; returns when nothing of the previous one is pending."""
         if self._scope is not None:
             self._scope.cancel()
@@ -88,6 +90,7 @@ class Generator:
         if outstanding:
             self._scope, self._ended = trio.CancelScope(), trio.Event()
             self._body = _make_body(self._node.key.public, bundle)
+            self._together = together
             self._nursery.start_soon(self._run, outstanding, self._scope, self._ended)
         else:
             self._scope = None
@@ -98,14 +101,17 @@ class Generator:
             self._add_account()
         async with trio.open_nursery() as nursery:
             for number in range(outstanding):
-                nursery.start_soon(self._repeat, self._accounts[number % needed], scope)
+                nursery.start_soon(self._repeat, *self._accounts[number % needed], scope)
         ended.set()
 
-    async def _repeat(self, account: Account, scope: trio.CancelScope) -> None:
+    async def _repeat(self, account: Account, payer: Payer, scope: trio.CancelScope) -> None:
         """Submit and wait; if the load ends meanwhile, still wait for what was submitted."""
         while not scope.cancel_called:
             began = time.perf_counter()
-            ordered = await account.submit(self._body)
+            if self._together and isinstance(self._body, Transfer):
+                ordered = await payer.pay(self._body)
+            else:
+                ordered = await account.submit(self._body)
             await ordered.wait()
             self.latencies_ms.append((time.perf_counter() - began) * 1000)
 
@@ -116,7 +122,9 @@ class Generator:
         account = Account(node.driver, main.seat, Submitter(main.committee, key, next_nonce))
         node.driver.add_listener(main.id, account)
         self._nursery.start_soon(account.run)
-        self._accounts.append(account)
+        payer = Payer(account)
+        self._nursery.start_soon(payer.run)
+        self._accounts.append((account, payer))
 
 
 def _make_body(to: bytes, bundle: int) -> AnyBody:
@@ -234,7 +242,7 @@ async def _run(path: Path, *, batches_only: bool) -> None:
                         for peer, at in command.addresses.items()
                     )
                 case Load():
-                    await generator.set_load(command.outstanding, command.bundle)
+                    await generator.set_load(command.outstanding, command.bundle, command.together)
             _say(read(node, generator, watcher))
         nursery.cancel_scope.cancel()
 

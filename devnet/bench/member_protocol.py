@@ -31,10 +31,12 @@ class Meet(msgspec.Struct, frozen=True, tag="meet"):
 
 class Load(msgspec.Struct, frozen=True, tag="load"):
     """Keep this many operations pending from now on; 0 ends the load and waits for what is
-    pending. Each pays `bundle` times, in one operation if that is more than once."""
+    pending. Each pays `bundle` times, in one operation if that is more than once. With
+    `together` they are single transfers, which the node may join."""
 
     outstanding: int
     bundle: int = 1
+    together: bool = False
 
 
 class Read(msgspec.Struct, frozen=True, tag="read"):

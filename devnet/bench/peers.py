@@ -14,7 +14,7 @@ from devnet.bench.group import open_group
 from devnet.bench.report import Recorder, Report
 from node.problem import Problem
 
-PHASES = {name: load for name, load in consensus.PHASES.items() if name != "bundles"}
+PHASES = {name: consensus.PHASES[name] for name in ("single", "outstanding_64", "saturated")}
 
 
 def measure_peers(

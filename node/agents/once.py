@@ -15,11 +15,12 @@ import trio
 
 from crdt.facts import decode_fact
 from node.consensus.account import Ordered, find_rejected
+from node.consensus.payer import Keep, is_refused_together
 from node.grants import purse
 from node.ledger.operations import find_operation, has_gap
 from node.place import Place
 from node.problem import Problem
-from protocols.economy.operations.operation import AnyBody
+from protocols.economy.operations.operation import AnyBody, Transfer
 from protocols.requests import parse_request
 
 PAUSE_SECONDS = 0.1
@@ -57,15 +58,25 @@ ASKED: ContextVar[Asked | None] = ContextVar("asked", default=None)
 
 async def submit(place: Place, body: AnyBody) -> Ordered:
     """`Account.submit`. For a request that came before, the operation that it led to then."""
+    return await _send_once(place, partial(purse.submit, place, body))
+
+
+async def submit_together(place: Place, transfer: Transfer) -> Ordered:
+    """`submit` in one operation with other transfers, and alone if that one is refused."""
+    ordered = await _send_once(place, partial(place.payer.pay, transfer))
+    return await submit(place, transfer) if is_refused_together(ordered) else ordered
+
+
+async def _send_once(place: Place, send: Callable[[Keep | None], Awaitable[Ordered]]) -> Ordered:
     asked = ASKED.get()
     if asked is None:
-        return await purse.submit(place, body)
+        return await send(None)
     if asked.begun is not None and not asked.is_known and asked.begun.committee == place.id:
         found = await recall(place, asked.begun)
         asked.is_known = True
         if found is not None:
             return found
-    return await purse.submit(place, body, partial(asked.note, place))
+    return await send(partial(asked.note, place))
 
 
 def name_request(about: bytes) -> bytes:

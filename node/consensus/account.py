@@ -37,6 +37,14 @@ class Ordered:
         if self._rejected is not None:
             raise Rejection(self._rejected)
 
+    async def wait_ended(self) -> None:
+        """Until `wait` would return or raise."""
+        await self._done.wait()
+
+    @property
+    def is_rejected(self) -> bool:
+        return self._rejected is not None
+
     def settle(self, position: int, facts: tuple[Fact, ...], rejected: Rejected | None) -> None:
         """It was executed with the batch at `position`."""
         self.position, self.facts, self._rejected = position, facts, rejected
@@ -89,9 +97,14 @@ class Account:
             return ordered  # through the lock, callers would pass one by one, in a message each
         async with self._turn:
             while (ordered := self.try_submit(body)) is None:
-                self._room = trio.Event()
-                await self._room.wait()
+                await self.wait_room()
             return ordered
+
+    async def wait_room(self) -> None:
+        """Until fewer operations may be under way."""
+        if self._room.is_set():
+            self._room = trio.Event()
+        await self._room.wait()
 
     def try_submit(self, body: AnyBody) -> Ordered | None:
         """Like `submit`, or None when too many operations are under way."""

@@ -129,6 +129,7 @@ class AuctionService:
             )
         if wait:
             await self._news.wait_certified(results[0].position)
+        await self._node.ledger.flush()
         return await trio.to_thread.run_sync(
             make_result_file, self._node.home.ledger_path, self._node.genesis, row.auction.hex()
         )

@@ -25,7 +25,7 @@ from node.owner.graphs import GraphService
 from node.owner.history import HistoryService
 from node.owner.log_news import LogNews
 from node.owner.market import MarketService
-from node.owner.orders import order, order_fact, require_rules
+from node.owner.orders import order, order_fact, order_together, require_rules, tell_fact
 from node.owner.proofs import ProofService
 from node.owner.task_specs import list_notes, make_specs
 from node.owner.task_words import describe_task
@@ -76,17 +76,17 @@ class CommitteeService:
         self._node = place.node
         self._place = place
         self._committee = place.id
-        self._news = LogNews(place)
+        self.news = LogNews(place)
         self._waits = Waits(place.chain)
         self.views = ViewsService(place)
-        self.auctions = AuctionService(place, staff.bidder, self._news)
+        self.auctions = AuctionService(place, staff.bidder, self.news)
         self.market = MarketService(place, staff.anomalies)
         self.variables = VariableService(place, staff.reporter)
         self.crossings = CrossingService(place, funder)
         self.graphs = GraphService(place, walker)
         self.upgrades = UpgradeService(place)
         self.votes = VoteService(place)
-        self.cells = CellService(place, self._news)
+        self.cells = CellService(place, self.news)
         self.history = HistoryService(place, self._waits, proofs)
 
     def get_id(self) -> bytes:
@@ -297,14 +297,12 @@ class CommitteeService:
             next=following,
         )
 
-    async def transfer(self, to: str, amount: int) -> service.Executed:
-        target, me = parse_peer_id(to), self._node.key.public
-
-        def is_paid(fact: facts.Fact) -> bool:
-            wanted = (me, target, amount)
-            return isinstance(fact, facts.Paid) and (fact.account, fact.to, fact.amount) == wanted
-
-        return await order_fact(self._place, Transfer(to=target, amount=amount), is_paid)
+    async def transfer(self, to: str, amount: int, together: bool = False) -> service.Executed:
+        body, me = Transfer(to=parse_peer_id(to), amount=amount), self._node.key.public
+        ordered = await (order_together if together else order)(self._place, body)
+        kind = facts.PaidAll if isinstance(ordered.request.operation.body, PayAll) else facts.Paid
+        move = facts.Move(me, "free", body.to, "free", amount)
+        return tell_fact(ordered, lambda fact: isinstance(fact, kind) and move in fact.moves)
 
     async def pay_all(self, payments: Sequence[service.Transfer]) -> service.Executed:
         """Problems: rules-too-old, insufficient-credits, unknown-account, too-many-accounts."""
@@ -405,7 +403,7 @@ class CommitteeService:
     async def wait_facts(self, position: int, limit: int) -> service.LogPage:
         """Like `facts`, but waits until there is an entry at `position`."""
         while True:
-            more = self._news.get_next()
+            more = self.news.get_next()
             if position <= self._place.chain.get_position():
                 await self._node.ledger.flush()
                 page = await self.facts(position, limit)

@@ -111,5 +111,4 @@ class HistoryService:
     async def prove_entry(self, position: int) -> bytes:
         """A light proof of all facts of an entry, as `econode ledger prove --position` writes it.
         Problems: not-found, not-certified, epoch-not-held."""
-        await self._node.ledger.flush()
         return await self._proofs.of_entry(self._place.id, position)

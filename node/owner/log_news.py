@@ -5,6 +5,8 @@ import trio
 from node.place import Place
 from protocols.step import Certified
 
+SETTLE_SECONDS_MAX = 1.0
+
 
 class LogNews:
     """Hears from the driver what was executed and certified in one committee."""
@@ -32,6 +34,12 @@ class LogNews:
     def get_next(self) -> trio.Event:
         """Set when more is executed than now."""
         return self._executed
+
+    async def settle(self) -> None:
+        """Until the ledger holds the certificate of what is executed, if that comes in a moment."""
+        with trio.move_on_after(SETTLE_SECONDS_MAX):
+            await self.wait_certified(self._place.chain.get_position())
+        await self._place.node.ledger.flush()
 
     async def wait_certified(self, position: int) -> None:
         """Until the entry at `position` is proven by a certificate that the ledger holds: the core

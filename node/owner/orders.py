@@ -9,11 +9,13 @@ from node.answers.facts import describe_fact
 from node.answers.refusals import Rejection, explain_reason, explain_refusal
 from node.answers.service import Executed
 from node.consensus.account import Ordered
+from node.grants.purse import ASKER
 from node.place import Place
 from node.problem import Problem
 from node.watch.versions import explain_outdated
+from protocols.economy.members.accounts import PAY_ALL_SINCE
 from protocols.economy.model import Refused
-from protocols.economy.operations.operation import AnyBody
+from protocols.economy.operations.operation import AnyBody, Transfer
 
 
 @contextmanager
@@ -27,6 +29,20 @@ def explained() -> Iterator[None]:
 
 async def order(place: Place, body: AnyBody) -> Ordered:
     """Have an operation executed. Raises Problem for one that is refused."""
+    _check_open(place)
+    return await finish(place, await once.submit(place, body))
+
+
+async def order_together(place: Place, transfer: Transfer) -> Ordered:
+    """`order`, in one operation with the other transfers that wait. Not under rules without
+    `pay_all`, and not for a token: what that spends is counted by operations."""
+    if place.committee.semantics < PAY_ALL_SINCE or ASKER.get() is not None:
+        return await order(place, transfer)
+    _check_open(place)
+    return await finish(place, await once.submit_together(place, transfer))
+
+
+def _check_open(place: Place) -> None:
     outdated = explain_outdated(place)
     if outdated is not None:
         raise outdated
@@ -39,12 +55,14 @@ async def order(place: Place, body: AnyBody) -> Ordered:
             remedy="see `econode evidence list`; its members must agree how to go on",
             status=503,
         )
-    return await finish(place, await once.submit(place, body))
 
 
 async def order_fact(place: Place, body: AnyBody, is_told: Callable[[Fact], bool]) -> Executed:
     """Have an operation executed, and tell the last of its facts for which `is_told` holds."""
-    ordered = await order(place, body)
+    return tell_fact(await order(place, body), is_told)
+
+
+def tell_fact(ordered: Ordered, is_told: Callable[[Fact], bool]) -> Executed:
     found = [fact for fact in ordered.facts if is_told(fact)]
     return Executed(
         operation=ordered.request.digest.hex(),

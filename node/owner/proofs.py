@@ -1,6 +1,7 @@
 """Light proofs for this node's owner: made from its ledger, and checked with its genesis alone."""
 
 import time
+from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 import trio
@@ -17,10 +18,15 @@ from protocols.light import decode_bundle, encode_bundle, make_anchor, verify_bu
 
 class ProofService:
     """Light proofs, over the ledger file at `path`. See NodeService for what holds for all
-    methods."""
+    methods. `settle` waits for the certificate of what a committee has just executed."""
 
-    def __init__(self, path: Path, genesis: Genesis) -> None:
-        self._path = path
+    def __init__(
+        self,
+        path: Path,
+        genesis: Genesis,
+        settle: Callable[[bytes], Awaitable[None]] = lambda _: trio.lowlevel.checkpoint(),
+    ) -> None:
+        self._path, self._settle = path, settle
         self._network = genesis.compute_network_id()
         self._anchor = make_anchor(genesis)
         self._trust = Trust(genesis, self._anchor)
@@ -28,10 +34,12 @@ class ProofService:
     async def of_task(self, committee: bytes, prefix: str) -> bytes:
         """How the task whose id begins with `prefix` ended, as `econode ledger prove` writes it.
         Problems: not-found, ambiguous, not-certified, epoch-not-held."""
+        await self._settle(committee)
         return await trio.to_thread.run_sync(lambda: self._prove_light(committee, task=prefix))
 
     async def of_entry(self, committee: bytes, position: int) -> bytes:
         """All facts of the entry at a position. Problems: the same."""
+        await self._settle(committee)
         return await trio.to_thread.run_sync(
             lambda: self._prove_light(committee, position=position)
         )
@@ -52,6 +60,7 @@ class ProofService:
                 remedy="see what another committee decided with `econode ledger verify`",
                 status=409,
             )
+        await self._settle(committee)
         return await trio.to_thread.run_sync(self._prove, about, id_)
 
     def _prove(self, about: About, id_: str) -> Proven:

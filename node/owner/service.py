@@ -40,7 +40,7 @@ class NodeService:
         self._node = node
         self._stop = stop
         self._committees: dict[bytes, CommitteeService] = {}
-        self.proofs = ProofService(node.home.ledger_path, node.genesis)
+        self.proofs = ProofService(node.home.ledger_path, node.genesis, self._settle)
         self.evidence = EvidenceService(node)
         self.data = DataService(node.logs, node.key.public)
         """Application data, in the logs of peers."""
@@ -75,6 +75,9 @@ class NodeService:
                 self.proofs,
             )
         return self._committees[place.id]
+
+    async def _settle(self, committee: bytes) -> None:
+        await self.at(committee.hex()).news.settle()
 
     def _find(self, committee: str) -> Place:
         for place in self._node.places.values():

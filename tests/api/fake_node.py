@@ -351,7 +351,7 @@ class FakeNode(FakeViews):
             next=following,
         )
 
-    async def transfer(self, to: str, amount: int) -> service.Executed:
+    async def transfer(self, to: str, amount: int, together: bool = False) -> service.Executed:
         key, free = parse_peer(to), self._stake.get(self._key, "free")
         if free < amount:
             raise Problem("insufficient-credits", f"{free} credits, {amount} are needed")

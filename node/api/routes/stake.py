@@ -23,6 +23,14 @@ from node.owner.service import NodeService
 from node.pages import cut_page
 from protocols.genesis import MAIN_COMMITTEE
 
+Together = Annotated[
+    bool,
+    Query(
+        description="It may share one operation, and its fee, with other transfers that wait. Its "
+        "fact is then a `paid_all`."
+    ),
+]
+
 
 class StakeRoutes:
     """Handlers over `node`; `add` registers them."""
@@ -74,12 +82,15 @@ class StakeRoutes:
         return answer(await self._node.at(committee).views.stake_facts(account, limit, cursor))
 
     async def _transfer(
-        self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
+        self,
+        request: Request,
+        together: Together = False,
+        committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
         """Pay credits to another account; answers once it is executed."""
         transfer = parse(await request.body(), service.Transfer)
         check_peer("to", transfer.to)
-        done = await self._node.at(committee).transfer(transfer.to, transfer.amount)
+        done = await self._node.at(committee).transfer(transfer.to, transfer.amount, together)
         return answer(done)
 
     async def _pay_all(
