@@ -27,6 +27,8 @@ SCHEMA_VERSION = migrations.LEDGER.version
 APPLICATION_ID = migrations.LEDGER.application_id
 SCHEMA = Path(__file__).with_name("schema.sql")
 BUSY_TIMEOUT_MS = 5_000
+IDLE_WAL_BYTES = 16 << 20
+"""The write-ahead log grows while somebody reads for long, as a backup does; then it is cut."""
 STALE_TABLE = (
     "CREATE TABLE IF NOT EXISTS stale (committee BLOB NOT NULL PRIMARY KEY, "
     "position INTEGER NOT NULL, reason TEXT NOT NULL) STRICT, WITHOUT ROWID"
@@ -96,6 +98,7 @@ async def prepare(connection: aiosqlite.Connection, path: str, network: bytes) -
         if (problem := explain_journal(mode)) is not None:
             raise LedgerError(f"{path}: {problem}")
         await connection.execute("PRAGMA synchronous = FULL")
+        await connection.execute(f"PRAGMA journal_size_limit = {IDLE_WAL_BYTES}")
         if not tables:
             await _create(connection, network)
         owner = list(await connection.execute_fetchall("SELECT id FROM network"))

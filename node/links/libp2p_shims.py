@@ -65,6 +65,11 @@ GOSSIP_SUBSCRIPTION_MESSAGES_MAX = 1024
 RECORD_CACHE_PEERS_MAX = 0  # of address records; programs may import it
 
 logger = logging.getLogger("econode.links")
+_ALARMING = (
+    *("transport.tcp.tcp", "host.basic_host", "network.swarm"),
+    "protocol_muxer.multiselect_client",
+)
+"""Each failed dial, handshake and stream is an ERROR there: peers' doing, and we report ours."""
 
 _installed = False
 gossip_outbound_drops = 0  # RPCs that found a peer's queue full, over the life of the process
@@ -239,7 +244,6 @@ def install() -> None:
     libp2p_logger.propagate = True
     if libp2p_logger.level == logging.NOTSET:
         libp2p_logger.setLevel(logging.WARNING)
-    for name in ("libp2p.transport.tcp.tcp", "libp2p.host.basic_host", "libp2p.network.swarm"):
-        # Each failed dial, handshake and stream an ERROR: peers' doing, and we report ours.
-        logging.getLogger(name).setLevel(logging.CRITICAL)
+    for name in _ALARMING:
+        libp2p_logger.getChild(name).setLevel(logging.CRITICAL)
     _installed = True

@@ -15,6 +15,7 @@ from crdt import log
 from crdt.facts import decode_fact
 from node.ledger import ledger as ledger_module
 from node.ledger.ledger import Ledger, LedgerError, LedgerFull
+from node.ledger.opening import IDLE_WAL_BYTES
 from tests.ledger.network import MEMBERS, Network
 
 Test = Callable[..., Awaitable[None]]
@@ -281,3 +282,22 @@ async def test_a_read_sees_the_batches_that_were_appended_before(tmp_path: Path)
             ledger.append(batch)
         read = await ledger.read_batches(network.committee.id, 0, count_max=9, bytes_max=1 << 30)
     assert read == batches
+
+
+@in_loop
+async def test_what_a_long_reader_has_piled_up_is_given_back(tmp_path: Path) -> None:
+    path = tmp_path / "l"
+    async with Ledger.open(path, Network().id) as ledger:
+
+        async def write(number: int, size: int) -> int:
+            ledger.put_evidence(number.to_bytes(32), bytes(size), 0)
+            await ledger.flush()
+            return path.with_name("l-wal").stat().st_size
+
+        reader = sqlite3.connect(path, isolation_level=None)
+        reader.execute("BEGIN")
+        reader.execute("SELECT * FROM network").fetchall()
+        assert await write(0, 2 * IDLE_WAL_BYTES) > 2 * IDLE_WAL_BYTES
+        reader.close()
+        await write(1, 1)
+        assert await write(2, 1) <= IDLE_WAL_BYTES
