@@ -83,7 +83,8 @@ class Agent(Woken):
         node.executor.health.on_change.append(lambda: self._news.set())
 
     def on_executed(self, executed: Executed) -> None:
-        is_busy = self._was_behind or self._place.chain.state.books.tasks
+        books = self._place.chain.state.books
+        is_busy = self._was_behind or books.tasks or books.auctions
         if is_busy or not PAYMENTS.issuperset(map(type, executed.facts)):
             self._news.set()
 
