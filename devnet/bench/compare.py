@@ -22,7 +22,7 @@ def compare(
     """`words` follow `econode bench`. Both use the libraries of this Python. Raises Problem."""
     recorder = Recorder("compare", {"commit": commit, "bench": " ".join(words), "rounds": rounds})
     with tempfile.TemporaryDirectory(prefix="econode-bench-") as folder:
-        _unpack(commit, Path(folder))
+        unpack(commit, Path(folder))
         trees = {"this checkout": TREE, commit: Path(folder)}
         sides = {name: partial(_measure, name, tree, words) for name, tree in trees.items()}
         add_ratios(recorder, *take_turns(sides, rounds, progress))
@@ -55,7 +55,8 @@ def add_ratios(recorder: Recorder, ours: Sequence[Report], theirs: Sequence[Repo
                 recorder.add(f"{figure.name}_ratio", "ratio", ratios)
 
 
-def _unpack(commit: str, folder: Path) -> None:
+def unpack(commit: str, folder: Path) -> None:
+    """Write the files of a commit of this clone into `folder`. Raises Problem."""
     try:
         command = ["git", "-C", str(TREE), "archive", "--end-of-options", commit]
         files = subprocess.run(command, capture_output=True, check=True).stdout

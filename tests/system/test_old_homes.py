@@ -1,18 +1,25 @@
-"""Homes of an older program, which a halted market had ended for good, start and go on."""
+"""Homes of an older program, which a halted market had ended for good, start and go on. So does a
+network in which half of the members still run that program."""
 
 import tarfile
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import msgspec
 import pytest
 
+from devnet.bench.compare import unpack
 from devnet.manifest import choose_ports
 from node.answers.service import TaskRequest
 from node.home.config_file import load_config
-from tests.system.network import RealNode, read_place, wait_until
+from node.problem import Problem
+from tests.system.fixtures.make_old_homes import OFFER
+from tests.system.network import Network, RealNode, read_place, wait_until
 
 pytestmark = [pytest.mark.full, pytest.mark.timeout(300)]
 HOMES = Path(__file__).parent / "fixtures" / "old-homes.tar.xz"
 NODES = 4
+OLD_COMMIT = "a0f79c0"
 
 
 @pytest.fixture
@@ -75,3 +82,43 @@ def test_a_network_that_a_halt_had_ended_goes_on(nodes):
         assert node.verify()["valid"]
         config = load_config(node.home.config_path)
         assert config.ledger.retention_hours == config.storage.blob_retention_hours == 0
+
+
+@pytest.fixture
+def mixed(tmp_path):
+    """The first two primaries are an old and a new program."""
+    (program := tmp_path / "program").mkdir()
+    try:
+        unpack(OLD_COMMIT, program)
+    except Problem:
+        pytest.skip(f"this is no clone with the commit {OLD_COMMIT}")
+    network = Network(tmp_path, NODES, semantics=msgspec.UNSET)
+    for node in network.nodes[::2]:
+        node.root = program
+    for node, address in zip(network.nodes, network.addresses, strict=True):
+        node.home.config_path.write_text(f'[network]\nlisten = ["{address}"]\n{OFFER}')
+    yield network
+    network.end()
+
+
+def test_a_network_with_half_its_members_on_the_old_program_goes_on(mixed):
+    old, new, *_, last = mixed.nodes
+
+    def work():
+        with ThreadPoolExecutor(4) as pool:
+            list(pool.map(lambda _: last.client.transfer(new.peer_id, 1), range(60)))
+        assert count(last) == b"10"
+        position = last.client.status().position
+        wait_until(lambda: last.client.status().certified_position >= position, "a certificate")
+
+    mixed.start()
+    work()
+    for primary in (old, new):
+        primary.kill()
+        work()
+        primary.start()
+        mixed.wait_linked()
+        mixed.wait_equal()
+    for node in mixed.nodes:
+        assert node.stop() == 0
+        assert node.verify()["valid"]
