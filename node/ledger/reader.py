@@ -26,7 +26,7 @@ from node.ledger.rows import (
     make_marks,
 )
 from node.ledger.states import SELECT_GAPS, StoredState, read_checkpoint
-from node.ledger.thread import run_in_thread
+from node.ledger.thread import fetch_all, run_in_thread
 from node.machine.disk_words import describe
 
 READ_COUNT_MAX = 1_000
@@ -494,10 +494,6 @@ class LedgerReader:
     async def _fetch(self, sql: str, *parameters: Any) -> list[Any]:
         """Raises LedgerError where the disk or the file lets it down."""
         try:
-            return await run_in_thread(self._reader, _fetch_all, sql, parameters)
+            return await run_in_thread(self._reader, fetch_all, sql, parameters)
         except sqlite3.Error as error:
             raise LedgerError(f"{self.path}: {describe(error, self.path)}") from error
-
-
-def _fetch_all(connection: sqlite3.Connection, sql: str, parameters: tuple[Any, ...]) -> list[Any]:
-    return connection.execute(sql, parameters).fetchall()

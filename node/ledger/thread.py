@@ -7,7 +7,7 @@ So the work is put into the thread's queue directly, and wakes its caller itself
 import sqlite3
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Concatenate, ParamSpec, TypeVar
+from typing import Any, Concatenate, ParamSpec, TypeVar
 
 import aiosqlite
 import trio
@@ -43,3 +43,7 @@ async def run_in_thread(
     if errors:
         raise errors.pop()
     return results[0]
+
+
+def fetch_all(connection: sqlite3.Connection, sql: str, parameters: tuple[Any, ...]) -> list[Any]:
+    return connection.execute(sql, parameters).fetchall()

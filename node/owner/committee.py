@@ -13,6 +13,7 @@ from identity.keys import compute_peer_id, parse_peer_id
 from node.answers import service
 from node.answers.refusals import explain_reason
 from node.answers.task_options import TaskState
+from node.consensus.account import Ordered
 from node.crossings.funding import Funder
 from node.graphs.walker import Walker
 from node.ledger.file import explain_absence
@@ -297,12 +298,14 @@ class CommitteeService:
             next=following,
         )
 
-    async def transfer(self, to: str, amount: int, together: bool = False) -> service.Executed:
-        body, me = Transfer(to=parse_peer_id(to), amount=amount), self._node.key.public
-        ordered = await (order_together if together else order)(self._place, body)
-        kind = facts.PaidAll if isinstance(ordered.request.operation.body, PayAll) else facts.Paid
-        move = facts.Move(me, "free", body.to, "free", amount)
-        return tell_fact(ordered, lambda fact: isinstance(fact, kind) and move in fact.moves)
+    async def transfer(self, to: str, amount: int) -> service.Executed:
+        body = Transfer(to=parse_peer_id(to), amount=amount)
+        return _tell_paid(await order(self._place, body), body)
+
+    async def transfer_together(self, to: str, amount: int) -> service.Executed:
+        """`transfer`, which may share its operation with others that wait."""
+        body = Transfer(to=parse_peer_id(to), amount=amount)
+        return _tell_paid(await order_together(self._place, body), body)
 
     async def pay_all(self, payments: Sequence[service.Transfer]) -> service.Executed:
         """Problems: rules-too-old, insufficient-credits, unknown-account, too-many-accounts."""
@@ -461,3 +464,10 @@ class CommitteeService:
                 "ambiguous", f"several tasks begin with {prefix}", remedy="give more digits"
             )
         return rows[0]
+
+
+def _tell_paid(ordered: Ordered, transfer: Transfer) -> service.Executed:
+    request = ordered.request
+    kind = facts.PaidAll if isinstance(request.operation.body, PayAll) else facts.Paid
+    move = facts.Move(request.signer, "free", transfer.to, "free", transfer.amount)
+    return tell_fact(ordered, lambda fact: isinstance(fact, kind) and move in fact.moves)

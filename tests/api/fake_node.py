@@ -351,7 +351,7 @@ class FakeNode(FakeViews):
             next=following,
         )
 
-    async def transfer(self, to: str, amount: int, together: bool = False) -> service.Executed:
+    async def transfer(self, to: str, amount: int) -> service.Executed:
         key, free = parse_peer(to), self._stake.get(self._key, "free")
         if free < amount:
             raise Problem("insufficient-credits", f"{free} credits, {amount} are needed")
@@ -361,6 +361,8 @@ class FakeNode(FakeViews):
         return service.Executed(
             operation="00" * 32, position=position, fact=service.describe_fact(fact)
         )
+
+    transfer_together = transfer
 
     async def pay_all(self, payments: Sequence[service.Transfer]) -> service.Executed:
         for payment in payments:

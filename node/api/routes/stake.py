@@ -90,8 +90,9 @@ class StakeRoutes:
         """Pay credits to another account; answers once it is executed."""
         transfer = parse(await request.body(), service.Transfer)
         check_peer("to", transfer.to)
-        done = await self._node.at(committee).transfer(transfer.to, transfer.amount, together)
-        return answer(done)
+        at = self._node.at(committee)
+        pay = at.transfer_together if together else at.transfer
+        return answer(await pay(transfer.to, transfer.amount))
 
     async def _pay_all(
         self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
