@@ -20,11 +20,11 @@ def check_due(position, *kinds, end=None):
 
 
 class Rig:
-    """A confirmer whose ledger takes `sync_s` for a sync."""
+    """A confirmer whose ledger syncs by `flush`."""
 
-    def __init__(self, nursery, sync_s=0.0):
+    def __init__(self, nursery, flush=trio.lowlevel.checkpoint):
         self.told = []
-        ledger = SimpleNamespace(flush=lambda: trio.sleep(sync_s))
+        ledger = SimpleNamespace(flush=flush)
         self.confirmer = Confirmer(ledger, lambda *told: self.told.append(told))
         nursery.start_soon(self.confirmer.run)
 
@@ -40,7 +40,7 @@ def test_what_is_signed_at_once():
 
 @pytest.mark.parametrize("sync_s", [0.0, 0.004, 0.03])
 async def test_members_with_different_disks_sign_the_same_heads(nursery, autojump_clock, sync_s):
-    rig = Rig(nursery, sync_s)
+    rig = Rig(nursery, lambda: trio.sleep(sync_s))
     for position in range(1, 28):
         rig.note(position)
         await trio.sleep(0.005)
@@ -49,7 +49,7 @@ async def test_members_with_different_disks_sign_the_same_heads(nursery, autojum
 
 
 async def test_nothing_is_told_that_came_after_the_sync_began(nursery, autojump_clock):
-    rig = Rig(nursery, 1.0)
+    rig = Rig(nursery, lambda: trio.sleep(1.0))
     rig.note(8)
     await wait_all_tasks_blocked()
     rig.note(16)
