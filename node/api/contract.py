@@ -14,6 +14,7 @@ from crdt.facts_market import VariableTerms
 from node.answers.answer import CHANGES, KEY_HEADER, Answer, ProblemDocument
 from node.answers.fact_schema import make_fact_schemas
 from node.api.idempotency import KEY_CHARS_MAX
+from node.api.late_route import LateRoute
 from node.api.rights import Right, get_right
 from node.audit.proven import Proven
 from protocols.graphs.graph import Graph
@@ -131,19 +132,22 @@ class Contract:
             extra["parameters"] = [_KEY_PARAMETER]
         if route.right == "anyone":
             extra["security"] = []
-        self._app.add_api_route(
+        late = LateRoute(
+            method,
             path,
             handler,
-            methods=[method],
             operation_id="_".join([method.lower(), *re.findall("[a-z]+", path.replace("/v1", ""))]),
             response_class=Response,
             response_model=None,
             responses=responses,
             openapi_extra=extra,
         )
+        self._app.router.routes.append(late)
 
     def _describe(self) -> dict[str, Any]:
         if self._app.openapi_schema is None:
+            routes = self._app.router.routes
+            routes[:] = [each.built if isinstance(each, LateRoute) else each for each in routes]
             document = FastAPI.openapi(self._app)
             structs = [*Answer.__subclasses__(), VariableTerms, Graph]
             _, schemas = msgspec.json.schema_components(structs, ref_template=TEMPLATE)

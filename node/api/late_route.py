@@ -1,0 +1,29 @@
+"""A route that the framework builds when it is first asked for.
+
+To build all of them slows each start and takes memory, and most are never used.
+"""
+
+from collections.abc import Callable
+from functools import cached_property
+from typing import Any
+
+from fastapi.routing import APIRoute
+from starlette.routing import Route
+from starlette.types import Receive, Scope, Send
+
+
+class LateRoute(Route):
+    """Matches as the `APIRoute` of these arguments does, and leaves all else to that one."""
+
+    def __init__(self, method: str, path: str, handler: Callable[..., Any], **options: Any) -> None:
+        super().__init__(path, handler)
+        self.methods = {method}  # without the HEAD that Starlette adds
+        self._options = options
+
+    @cached_property
+    def built(self) -> APIRoute:
+        return APIRoute(self.path, self.endpoint, methods=self.methods, **self._options)
+
+    async def handle(self, scope: Scope, receive: Receive, send: Send) -> None:
+        scope["route"] = self.built
+        await self.built.handle(scope, receive, send)
