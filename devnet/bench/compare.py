@@ -43,16 +43,22 @@ def take_turns(
 
 
 def add_ratios(recorder: Recorder, ours: Sequence[Report], theirs: Sequence[Report]) -> None:
-    """Of each figure that all reports have: both sides, and ours over theirs round by round."""
-    known = [{figure.name for figure in report.figures} for report in (*ours, *theirs)]
+    """Our figures. Where they have it, too: theirs, and ours over theirs round by round."""
     for figure in ours[0].figures:
-        if all(figure.name in names for names in known):
-            here, there = ([each.get(figure.name) for each in side] for side in (ours, theirs))
+        here, there = (_list_values(side, figure.name) for side in (ours, theirs))
+        if here:
             recorder.add(figure.name, figure.unit, here)
+        if here and there:
             recorder.add(f"{figure.name}_other", figure.unit, there)
             if all(there):
                 ratios = [one / other for one, other in zip(here, there, strict=True)]
                 recorder.add(f"{figure.name}_ratio", "ratio", ratios)
+
+
+def _list_values(reports: Sequence[Report], name: str) -> list[float]:
+    """Nothing unless each report has the figure."""
+    values = [each.value for report in reports for each in report.figures if each.name == name]
+    return values if len(values) == len(reports) else []
 
 
 def unpack(commit: str, folder: Path) -> None:

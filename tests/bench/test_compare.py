@@ -31,7 +31,7 @@ def test_each_side_runs_its_own_code_in_turn(tmp_path, monkeypatch):
     told = []
     found = compare.compare(former, ["small"], 2, told.append)
     expected = {"rate": 10, "rate_other": 4, "rate_ratio": 2.5, "faults": 1, "faults_other": 0}
-    assert {each.name: each.value for each in found.figures} == expected
+    assert {each.name: each.value for each in found.figures} == expected | {"newer": 1}
     assert [former in line for line in told] == [False, True, True, False]
     for commit, bench, kind in (("--list", "small", "commit"), (former, "large", "compare")):
         with pytest.raises(Problem) as raised:
