@@ -41,9 +41,9 @@ class LedgerReader:
     """The reading half of `node.ledger.ledger.Ledger`, on its own connection."""
 
     def __init__(self, reader: aiosqlite.Connection, run_asyncio: RunAsyncio) -> None:
+        """`run_asyncio` is not used; programs may still pass it."""
         self.path = Path("ledger.sqlite3")
         self._reader = reader
-        self._run_asyncio = run_asyncio
 
     async def read_committees(self) -> list[bytes]:
         rows = await self._fetch("SELECT DISTINCT committee FROM entries ORDER BY committee")
