@@ -141,6 +141,13 @@ class Seat:
         self.core.suspicion.on_link(peer, is_up, now_ms, step)
         return step
 
+    def on_refused(self, peer: bytes, now_ms: int) -> Step:
+        """The transport's first attempt to restore its link to `peer` failed."""
+        step = Step()
+        if not self.is_halted:
+            self.core.suspicion.on_refused(peer, now_ms, step)
+        return step
+
     def resign(self, now_ms: int) -> Step:
         """This node is about to stop: others replace it where it is primary."""
         step = Step()
@@ -329,6 +336,12 @@ class Router:
         step = Step()
         for seat in self.seats.values():
             step.extend(seat.on_link(peer, is_up, now_ms))
+        return step
+
+    def on_refused(self, peer: bytes, now_ms: int) -> Step:
+        step = Step()
+        for seat in self.seats.values():
+            step.extend(seat.on_refused(peer, now_ms))
         return step
 
     def resign(self, now_ms: int) -> Step:

@@ -198,7 +198,10 @@ class Member:
     def _take_links(self) -> None:
         told, self._links = self._links, []
         for peer, is_up in told:
-            self.drive(self.router.on_link(peer, is_up, self.read_timer_ms()))
+            step = self.router.on_link(peer, is_up, self.read_timer_ms())
+            if not is_up and self.world.plan.tells_refusals:
+                step.extend(self.router.on_refused(peer, self.read_timer_ms()))
+            self.drive(step)
 
     def post(self, step: Step) -> None:
         """Drive the result of a call that this node itself made to its core."""

@@ -180,6 +180,12 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
         others stay as they are."""
         return self.has_tasks and self.n >= 4 and self.seed % 16 == 7
 
+    @property
+    def tells_refusals(self) -> bool:
+        """Whether members also learn that a link could not be restored at once. By the seed alone,
+        like `has_votes`."""
+        return self.seed % 8 == 7
+
     def count_faults(self) -> int:
         return len(self.faults) + len(self.byzantine)
 

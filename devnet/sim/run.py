@@ -4,12 +4,14 @@ A failing seed is shrunk: faults and liars are removed from its plan one by one,
 fails in the same way.
 """
 
+import gc
 import hashlib
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import AbstractContextManager, nullcontext
+from functools import partial
 from typing import Any, Literal
 
 import msgspec
@@ -26,6 +28,7 @@ _SHORTCUTS: dict[Shortcut, Callable[[], AbstractContextManager[Memory | None]]] 
     "signatures": quick_signatures,
     "none": nullcontext,
 }
+COLLECTED_OBJECTS = 200_000
 CHUNK_SEEDS = 10
 """Seeds that a process runs between two reports of progress."""
 
@@ -144,13 +147,23 @@ def _run_chunks(
 def map_in_processes(work: Callable[[Any], Any], items: Iterable[Any], jobs: int) -> Iterator[Any]:
     """The result of `work` for each item, in order; with one job it runs in this process."""
     if jobs == 1:
-        yield from map(work, items)
+        yield from map(partial(_collect_rarely, work), items)
         return
     with ProcessPoolExecutor(jobs) as pool:
         try:
-            yield from pool.map(work, items)
+            yield from pool.map(partial(_collect_rarely, work), items)
         finally:
             pool.shutdown(cancel_futures=True)
+
+
+def _collect_rarely(work: Callable[[Any], Any], item: Any) -> Any:
+    """Most of a world lives until its end. Looking for garbage in it takes a fifth of the time."""
+    thresholds = gc.get_threshold()
+    gc.set_threshold(COLLECTED_OBJECTS)
+    try:
+        return work(item)
+    finally:
+        gc.set_threshold(*thresholds)
 
 
 def _run_chunk(chunk: tuple[range, int]) -> tuple[list[SeedResult], float]:

@@ -101,6 +101,7 @@ class Driver:
         self._view_watchers: dict[bytes, list[ViewWatcher]] = {}
         self._other: OtherMessages | None = None
         transport.on_link = self._on_link
+        transport.on_refused = lambda peer: self._insist(partial(self.router.on_refused, peer))
         self._local: deque[Input] = deque()
         self._alarm = trio.CancelScope()
         self._alarm_ms: int | None = None

@@ -55,11 +55,17 @@ class Link:
     """What we keep of one peer; `keep` runs it."""
 
     def __init__(
-        self, peer: bytes, on_change: Callable[[bool], None] = lambda _is_up: None
+        self,
+        peer: bytes,
+        on_change: Callable[[bool], None] = lambda _is_up: None,
+        on_refused: Callable[[], None] = lambda: None,
     ) -> None:
-        """`on_change` is told when the stream is there (True) and when it has ended (False)."""
+        """`on_change` is told when the stream is there (True) and when it has ended (False),
+        `on_refused` when it could not be restored at once."""
         self.peer = peer
         self._on_change = on_change
+        self._on_refused = on_refused
+        self._streams = 0  # how many there have been
         self.addresses: tuple[str, ...] = ()
         """Those that lead through relays come last."""
         self.queue = OutQueue()
@@ -124,25 +130,33 @@ class Link:
     async def keep(self, host: Host, protocol: str, allow: Callable[[bytes], bool]) -> None:
         """Hold a stream to the peer, again and again; ends when nobody wants it.
 
-        Wanted is a peer with an address, or one that is connected and allowed.
+        Wanted is a peer with an address, or one that is connected and allowed. A lost stream is
+        tried again without a pause, once in SETTLED_SECONDS: that tells a dead peer from a mishap.
         """
         failures, lost_at = 0, trio.current_time()
+        is_hurried, hurried_at = False, -math.inf
         try:
             while True:
                 connection = host.get_connection(self.peer)
                 if not self.addresses and (connection is None or not allow(self.peer)):
                     return
                 self._poked = trio.Event()
-                began = trio.current_time()
+                began, streams = trio.current_time(), self._streams
                 with trio.CancelScope() as self._scope:
                     await self._hold(host, protocol, connection, failures)
-                now = trio.current_time()
+                now, was_up = trio.current_time(), self._streams > streams
+                if is_hurried and not was_up:
+                    self._on_refused()
                 if now - began > SETTLED_SECONDS:
                     failures, lost_at = 0, now
-                else:
+                elif not is_hurried:
                     failures += 1
                 if now - lost_at > STALE_SECONDS:
                     self.drops += self.queue.clear()
+                is_hurried = was_up and now - hurried_at > SETTLED_SECONDS
+                if is_hurried:
+                    hurried_at = now
+                    continue
                 with trio.move_on_after(compute_retry(failures, now - lost_at)):
                     await self._poked.wait()
         finally:
@@ -161,6 +175,7 @@ class Link:
             )
             self._connection = connection
             self.last_error = ""
+            self._streams += 1
             self._on_change(True)
             await self._write(host, stream.muxed_stream)
         except DialError as error:

@@ -148,6 +148,8 @@ class Transport:
         self._nursery: trio.Nursery | None = None
         self.on_link: OnLink = lambda _peer, _is_up: None
         """Called when a link is there or broke; must not block."""
+        self.on_refused: Callable[[bytes], None] = lambda _peer: None
+        """Called when a link that broke could not be restored at once; must not block."""
         self.on_frames: Callable[[], None] = self.inbound.wake
         """Called by the task that has put frames into `inbound`, which wake nobody else."""
         self._has_taken = False
@@ -345,7 +347,7 @@ class Transport:
         return self._bans.is_out(address) and not (self.is_member(peer) or self._allow(peer))
 
     def _make_link(self, peer: bytes) -> Link:
-        return Link(peer, lambda is_up: self.on_link(peer, is_up))
+        return Link(peer, lambda is_up: self.on_link(peer, is_up), lambda: self.on_refused(peer))
 
     def _start(self, link: Link) -> None:
         if self._nursery is not None and not link.is_running:

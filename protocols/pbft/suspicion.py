@@ -80,6 +80,12 @@ class Suspicion:
             self._lost_ms.setdefault(peer, now_ms)
             step.wake(now_ms + LINK_GRACE_MS)
 
+    def on_refused(self, peer: bytes, now_ms: int, step: Step) -> None:
+        """An attempt to restore the broken link to `peer` failed: it will not be back in time."""
+        if peer in self._lost_ms:
+            self._lost_ms[peer] = min(self._lost_ms[peer], now_ms - LINK_GRACE_MS)
+            step.wake(now_ms)
+
     def on_waiting(self, now_ms: int, step: Step) -> None:
         """Requests arrived: wake up in time to pass them on to the primary, or to leave the
         view."""

@@ -207,6 +207,21 @@ async def test_a_restarted_peer_is_found_again_and_can_be_removed():
         assert not stays.send(goes.public_key, b"gone")
 
 
+async def test_a_peer_that_has_ended_is_told_from_a_connection_that_broke():
+    stays, goes, told = make(1), make(2), []
+    stays.on_link = lambda _peer, is_up: told.append(is_up)
+    stays.on_refused = told.append
+    third = make(3)
+    async with running(stays), running(third):
+        async with running(goes):
+            stays.set_peers([address_of(goes), address_of(third)])
+            await exchange(stays, goes)
+            await exchange(stays, third)
+            third._host.disconnect(stays.public_key)
+            await until(lambda: told == [True, True, False, True])
+        await until(lambda: told[4:] == [False, goes.public_key])
+
+
 class Names(trio.abc.HostnameResolver):
     """Knows one name at a time."""
 

@@ -66,6 +66,27 @@ def test_a_dead_primary_is_left_as_soon_as_its_links_stay_broken(n):
     assert not world.faults
 
 
+def test_a_primary_that_refuses_a_new_link_is_left_without_a_wait():
+    world = ready(4)
+    die(world, 0)
+    for node in world.nodes[1:]:
+        node.drive(node.seat.on_refused(world.nodes[0].key.public, world.now_ms))
+    world.submit()
+    pass_time(world, LINK_GRACE_MS // 2)
+    assert get_views(world) == {1}
+    assert count_executed(world) == {4}
+
+
+def test_a_refusal_counts_for_nothing_while_the_link_is_there():
+    world = ready(4)
+    world.nodes[0].seat.core.pool.take = lambda *_: []
+    world.submit()
+    for node in world.nodes[1:]:
+        node.drive(node.seat.on_refused(world.nodes[0].key.public, world.now_ms))
+    pass_time(world, 2 * LINK_GRACE_MS)
+    assert get_views(world) == {0}
+
+
 def test_two_dead_primaries_in_a_row_are_left_at_once_at_n_7():
     world = ready(7)
     die(world, 0)
