@@ -39,6 +39,7 @@ def _begin(world: "World", fault: Fault) -> None:
             for member in _members(world, fault):
                 if fault.value and member.is_up:  # it was told to stop, and resigns first
                     world.note_fault(member, "stop")
+                    member.is_stopping = True
                     member.post(member.router.resign(member.read_timer_ms()))
                     world.at(world.now_ms + fault.value, _lose_power, world, member, fault.detail)
                 else:
@@ -66,6 +67,8 @@ def _end(world: "World", fault: Fault) -> None:
         case "power_loss":
             for member in _members(world, fault):
                 member.ends_at = None
+                if member.is_stopping:  # it wrote nothing since, but a process that is told ends
+                    _lose_power(world, member, "idle")
                 if not member.is_up:
                     world.note_fault(member, "restart")
                     member.start()

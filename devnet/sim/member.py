@@ -74,6 +74,7 @@ class Member:
         self.life = 0
         self._random = Random(world.plan.seed * 1_009 + id_)
         self._inbox: deque[tuple[bytes, bytes]] = deque()
+        self.is_stopping = False
         self._links: list[tuple[bytes, bool]] = []
         """Changes of links that were reported while a step was being written."""
         self._writing: Step | None = None
@@ -143,7 +144,7 @@ class Member:
         self._end()
 
     def _end(self) -> None:
-        self.is_up = False
+        self.is_up = self.is_stopping = False
         self._links.clear()
         self.world.connections.on_process(self, False)
         self.life += 1

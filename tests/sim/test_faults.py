@@ -27,6 +27,13 @@ def test_everybody_loses_power_at_once():
     assert run(faults=(fault,))["power_loss_idle"] == 4
 
 
+def test_who_is_told_to_stop_ends_although_it_writes_nothing_more():
+    """Seed 1359: members that resigned and lived on replaced each other for ever."""
+    times = {"at_ms": 2_000, "until_ms": 2_050, "value": 49}
+    fault = Fault(kind="power_loss", nodes=(0, 1, 2, 3), detail="before_sync", **times)
+    assert run(faults=(fault,))["restart"] == 4
+
+
 @pytest.mark.parametrize(
     ("kind", "nodes", "value", "counted"),
     [
