@@ -9,6 +9,7 @@ beside the entry and is never part of its hash: members hold different signer se
 
 import hashlib
 from collections.abc import Sequence
+from functools import lru_cache
 from typing import Annotated
 
 import msgspec
@@ -18,6 +19,7 @@ from identity.schema import U63, Digest, TimeMs
 
 ITEMS_MAX = 65_536
 ITEM_BYTES_MAX = 1 << 20
+HEADERS_CACHED_MAX = 64
 GENESIS_PREVIOUS = bytes(32)
 
 HEAD_KIND = "head"
@@ -37,7 +39,12 @@ class Header(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     root: Digest
 
     def hash(self) -> bytes:
-        return hashlib.sha256(schema.encode(self)).digest()
+        return _hash_header(self)
+
+
+@lru_cache(HEADERS_CACHED_MAX)  # the chain and the ledger ask for each
+def _hash_header(header: Header) -> bytes:
+    return hashlib.sha256(schema.encode(header)).digest()
 
 
 class Entry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

@@ -75,31 +75,35 @@ class StakeView:
         return sum(totals.values()) == minted
 
     def _apply(self, move: Move) -> None:
-        for account, bucket in (
-            (move.source, move.source_bucket),
-            (move.target, move.target_bucket),
-        ):
-            if (account == COMMON) != (bucket in COMMON_BUCKETS):
-                raise Unbalanced(f"bucket {bucket} of account {account.hex()[:8]}")
-            if bucket != "transit" and is_transit_account(account):
-                raise Unbalanced(f"bucket {bucket} of what is in transit")
+        source, target = (move.source, move.source_bucket), (move.target, move.target_bucket)
+        balances = self._balances
+        if source not in balances:  # the others were checked when they got their first credits
+            _check_bucket(*source)
+        if target not in balances:
+            _check_bucket(*target)
         if move.target_bucket == "minted":
             raise Unbalanced("nothing is ever moved back to the mint")
-        source = (move.source, move.source_bucket)
         if move.source_bucket == "minted":
-            self._balances[source] += move.amount
-        elif self.get(*source) < move.amount:
+            balances[source] += move.amount
+        elif (held := balances.get(source, 0)) < move.amount:
             raise Unbalanced(
-                f"{move.source.hex()[:8]} has {self.get(*source)} {move.source_bucket}, "
-                f"{move.amount} are needed"
+                f"{move.source.hex()[:8]} has {held} {move.source_bucket}, {move.amount} are needed"
             )
         else:
-            self._balances[source] -= move.amount
-        self._balances[(move.target, move.target_bucket)] += move.amount
-        if move.target != COMMON and not is_transit_account(move.target):
+            balances[source] = held - move.amount
+        balances[target] += move.amount
+        is_known = move.target in self._accounts or move.target == COMMON
+        if not is_known and not is_transit_account(move.target):
             self._accounts.add(move.target)
 
     def _revert(self, move: Move) -> None:
         source = (move.source, move.source_bucket)
         self._balances[source] += -move.amount if move.source_bucket == "minted" else move.amount
         self._balances[(move.target, move.target_bucket)] -= move.amount
+
+
+def _check_bucket(account: bytes, bucket: Bucket) -> None:
+    if (account == COMMON) != (bucket in COMMON_BUCKETS):
+        raise Unbalanced(f"bucket {bucket} of account {account.hex()[:8]}")
+    if bucket != "transit" and is_transit_account(account):
+        raise Unbalanced(f"bucket {bucket} of what is in transit")

@@ -12,11 +12,13 @@ from crdt.facts import AnyFact
 
 @dataclass(frozen=True, slots=True)
 class Ordered:
-    """An operation in a batch: `digest` is its statement's SHA-256."""
+    """An operation in a batch: `digest` is its statement's SHA-256. Transfers that share it pay
+    a fee each, up to `fees_max`."""
 
     digest: bytes
     signer: bytes
     nonce: int
+    fees_max: int = 1
 
 
 @dataclass(frozen=True, slots=True)

@@ -204,20 +204,23 @@ def _count_in_transit(history: History, committee: bytes) -> int:
 
 
 def check_debits(history: History) -> Iterator[Violation]:
-    """C3 and S6: no account pays more fees than it signed distinct nonces, each operation has
+    """C3 and S6: no account pays more fees than its distinct nonces allow, each operation has
     exactly one outcome, and nonces are consecutive."""
     nonces: defaultdict[bytes, set[int]] = defaultdict(set)
+    allowed: Counter[bytes] = Counter()
     debits: Counter[bytes] = Counter()
     outcomes: Counter[bytes] = Counter()
     for entry in history.entries:
         for operation in entry.operations:
+            if operation.nonce not in nonces[operation.signer]:
+                allowed[operation.signer] += operation.fees_max
             nonces[operation.signer].add(operation.nonce)
         for fact in entry.facts:
             if isinstance(fact, facts.Charged | facts.Rejected):
                 outcomes[fact.operation] += 1
             for move in filter(_is_fee, fact.moves):
                 debits[move.source] += 1
-                if debits[move.source] > len(nonces[move.source]):
+                if debits[move.source] > allowed[move.source]:
                     yield Violation(
                         "C3 one debit per nonce",
                         history.node,

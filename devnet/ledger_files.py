@@ -18,6 +18,7 @@ from node.ledger.rows import LedgerError, decode_list
 from protocols.committee import Committee
 from protocols.economy.chain import Chain
 from protocols.economy.operations.operation import OPERATION_BYTES_MAX, decode_operation
+from protocols.economy.operations.payments import Transfers
 from protocols.economy.operations.receipts import check_receipt
 from protocols.genesis import Founding, Genesis
 from protocols.messages import COMMIT_KIND, VOTE_BYTES_MAX, Commit, decode_vote
@@ -106,5 +107,6 @@ def _read_view(proof: Sequence[bytes]) -> int | None:
 
 def _parse_operation(data: bytes) -> Ordered:
     statement = envelope.parse(data, size_max=_STATEMENT_BYTES_MAX)
-    nonce = decode_operation(statement.payload).nonce
-    return Ordered(hashlib.sha256(data).digest(), statement.signer, nonce)
+    operation = decode_operation(statement.payload)
+    fees_max = len(operation.body.payments) if isinstance(operation.body, Transfers) else 1
+    return Ordered(hashlib.sha256(data).digest(), statement.signer, operation.nonce, fees_max)

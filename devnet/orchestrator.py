@@ -248,14 +248,15 @@ class Devnet:
         return able - set(banned)
 
     def _submit(self, requester: NodeClient, files: list[SourceFile]) -> None:
-        requests = []
-        for file in files:
+        def read(file: SourceFile) -> bytes:
             data = workload.read_file(file)
             self.job.plain.add(file.name, data)
-            digest = requester.put_blob(data).digest
-            requests.append(TaskRequest(capability=file_stats.NAME, input=digest))
             self._drain()
             self._reporter.show(self.describe())
+            return data
+
+        digests = requester.put_blobs(map(read, files))
+        requests = [TaskRequest(capability=file_stats.NAME, input=each) for each in digests]
         budget = compute_budget(max(file.size_bytes for file in files))
         duration_ms = TASK_MS_MIN + TASK_MS_EACH * len(files)
         done = requester.submit_tasks(requests, budget, duration_ms)

@@ -41,7 +41,7 @@ def compute() -> dict[str, bytes | str]:
         "committee id of main": committee,
         "payload: nonce 1, pay 5 to the second member": payload,
         "Sig_structure, which is signed; it ends with external_aad and payload": (
-            envelope._to_be_signed(context, envelope._PROTECTED_PREFIX + signer.public, payload)
+            envelope._to_be_signed(context.encode(), signer.public, payload)
         ),
         "statement, as it travels; it ends with the signature": statement.data,
         "digest of the operation": digest,

@@ -212,13 +212,9 @@ class AsyncNode:
         ActorFailed, and NoAnswer after so many `seconds`."""
         return refer(self._caller, address, seconds, key)
 
-    async def transfer(
-        self, to: str, amount: int, *, together: bool = False, key: str | None = None
-    ) -> Document:
-        """Pay credits to another account, a PeerId. With `together`, transfers that wait at the
-        same time may share one operation and its fee; their fact is then a `paid_all`."""
-        params, body = {"together": together or None}, {"to": to, "amount": amount}
-        return await self.ask("POST", "/v1/transfers", params=params, body=body, key=key)
+    async def transfer(self, to: str, amount: int, *, key: str | None = None) -> Document:
+        """Pay credits to another account, a PeerId."""
+        return await self.ask("POST", "/v1/transfers", body={"to": to, "amount": amount}, key=key)
 
     async def pay_all(self, payments: Mapping[str, int], *, key: str | None = None) -> Document:
         """Pay each account its credits, or none of them anything; at most 256."""

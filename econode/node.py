@@ -132,10 +132,8 @@ class Node:
     def actor(self, address: str, *, seconds: float = CALL_S, key: str | None = None) -> ActorRef:
         return refer(self._caller, address, seconds, key, finish)
 
-    def transfer(
-        self, to: str, amount: int, *, together: bool = False, key: str | None = None
-    ) -> Document:
-        return finish(self._node.transfer(to, amount, together=together, key=key))
+    def transfer(self, to: str, amount: int, *, key: str | None = None) -> Document:
+        return finish(self._node.transfer(to, amount, key=key))
 
     def pay_all(self, payments: Mapping[str, int], *, key: str | None = None) -> Document:
         return finish(self._node.pay_all(payments, key=key))

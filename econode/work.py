@@ -8,6 +8,7 @@ from os import PathLike
 from pathlib import Path
 from typing import Any, Literal, TypedDict
 
+from econode.blobs import put_all
 from econode.caller import Caller
 from econode.errors import TaskFailed
 
@@ -88,11 +89,8 @@ async def submit(
     """Open a task for each of at most TASKS_PER_REQUEST inputs: their ids in that order, and the
     position in the log behind which they end. With the same `key` it is done once."""
     options: dict[str, Any] = {**terms}
-    params = {"sealed": "true"} if options.pop("sealed", False) else None
-    tasks = []
-    for each in inputs:
-        stored = await caller.ask_json("PUT", "/v1/blobs", params, content=read_input(each))
-        tasks.append({"capability": capability, "input": stored["digest"]})
+    digests = await put_all(caller, map(read_input, inputs), options.pop("sealed", False))
+    tasks = [{"capability": capability, "input": digest} for digest in digests]
     budget, seconds = options.pop("budget", BUDGET), options.pop("seconds", SECONDS)
     body = {
         "tasks": tasks,

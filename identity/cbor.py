@@ -27,6 +27,13 @@ ITEMS_MAX = 1 << 17
 _LEAVES = frozenset((bytes, str, bool, type(None)))
 INT_MIN = -(1 << 63)
 INT_MAX = (1 << 63) - 1
+USUAL_UINT = rb"([\0-\x17]|\x18[\x18-\xff]|\x19[^\0].|\x1a(?!\0\0).{4}|\x1b(?!\0{4})[\0-\x7f].{7})"
+"""A group of a regular expression: an integer from 0 to INT_MAX in its shortest spelling."""
+
+
+def read_usual_uint(item: bytes) -> int:
+    """The value of what USUAL_UINT matched."""
+    return int.from_bytes(item[1:] or item)
 
 
 def _refuse_tag(*_: Any) -> Any:
@@ -108,7 +115,8 @@ def _check_plain(value: Any, *, is_ordered: bool, is_wide: bool = False) -> None
             if kinds == {int} and min(value) >= INT_MIN and max(value) <= INT_MAX:
                 return
         for item in value:
-            _check_plain(item, is_ordered=is_ordered, is_wide=is_wide)
+            if (kind := type(item)) not in _LEAVES and not (kind is int and 0 <= item <= INT_MAX):
+                _check_plain(item, is_ordered=is_ordered, is_wide=is_wide)
     elif kind is dict:
         last = (-1, b"")
         for key, item in value.items():
@@ -120,7 +128,8 @@ def _check_plain(value: Any, *, is_ordered: bool, is_wide: bool = False) -> None
                 if order <= last:
                     raise InvalidCbor("map keys out of order (RFC 8949 section 4.2.1)")
                 last = order
-            _check_plain(item, is_ordered=is_ordered, is_wide=is_wide)
+            if (kind := type(item)) not in _LEAVES and not (kind is int and 0 <= item <= INT_MAX):
+                _check_plain(item, is_ordered=is_ordered, is_wide=is_wide)
     else:
         raise InvalidCbor(f"a value of kind {kind.__name__} is not allowed")
 

@@ -10,8 +10,11 @@ another one. The signer's key is the key id (`kid`) in the protected header, whi
     cose         = << [protected, {}, payload, signature] >>      (untagged COSE_Sign1)
 """
 
+import re
 from dataclasses import dataclass
 from functools import lru_cache
+
+import msgspec
 
 from identity import cbor, keys
 from identity.errors import InvalidCbor, InvalidSignature
@@ -26,14 +29,19 @@ _PROTECTED_PREFIX = bytes.fromhex("a20127045820")  # {1: -8, 4: h'...32 bytes'}
 _PROTECTED_BYTES = len(_PROTECTED_PREFIX) + keys.PUBLIC_KEY_BYTES
 
 # RFC 8949 section 3, and the parts of a statement that are always the same.
-_UINT, _BYTES, _TEXT = 0, 2, 3
-_HEAD_LEAST = (24, 1 << 8, 1 << 16, 1 << 32)
-_ARRAY_OF_4, _COMMITTEE_HEAD, _EMPTY_MAP = 0x84, 0x50, 0xA0
+_BYTES = 2
 _NO_HEADERS, _SIGNATURE_HEAD = b"\xa0", b"\x58\x40"
 _SIGNATURE_ITEM_BYTES = len(_SIGNATURE_HEAD) + keys.SIGNATURE_BYTES
 _PROTECTED_HEAD = bytes((0x58, _PROTECTED_BYTES))
 _COSE_PREFIX = b"\x84" + _PROTECTED_HEAD + _PROTECTED_PREFIX
 _SIGNATURE1 = b"\x84\x6aSignature1" + _PROTECTED_HEAD
+_LONG_BYTES = rb"\x58[\x18-\xff]|\x59[^\0].|\x5a(?!\0\0).{4}"
+_USUAL_START = re.compile(
+    rb"\x84([\x60-\x77]|\x78[\x18-\xff])([a-z_]*)\x50(.{16})%b(%b)%b(.{32})\xa0([\x40-\x57]|%b)"
+    % (cbor.USUAL_UINT, _LONG_BYTES, re.escape(_COSE_PREFIX), _LONG_BYTES),
+    re.DOTALL,
+)
+"""A statement up to its payload, with the shortest heads."""
 PLACES_CACHED_MAX = 256
 """Encoded contexts that are remembered: a node meets few of them, again and again."""
 
@@ -51,8 +59,7 @@ class Context:
         return _encode_place(DOMAIN, MAJOR, self.network, self.committee, self.epoch, self.kind)
 
 
-@dataclass(frozen=True, slots=True)
-class Statement:
+class Statement(msgspec.Struct, frozen=True):
     """A signed statement as it travels, taken apart. Its signature is NOT checked yet.
 
     `data` is the whole encoding: what is stored, forwarded and compared.
@@ -68,15 +75,13 @@ class Statement:
 
     def check(self, network: bytes) -> None:
         """Raise InvalidSignature unless `signer` signed it for this place in `network`."""
-        context = Context(network, self.committee, self.epoch, self.kind)
-        protected = _PROTECTED_PREFIX + self.signer
-        keys.verify(self.signer, _to_be_signed(context, protected, self.payload), self.signature)
+        place = _encode_place(DOMAIN, MAJOR, network, self.committee, self.epoch, self.kind)
+        keys.verify(self.signer, _to_be_signed(place, self.signer, self.payload), self.signature)
 
 
 def sign(key: keys.PrivateKey, context: Context, payload: bytes) -> Statement:
     """The statement of `key`'s owner that `payload` holds in `context`."""
-    protected = _PROTECTED_PREFIX + key.public
-    signature = key.sign(_to_be_signed(context, protected, payload))
+    signature = key.sign(_to_be_signed(context.encode(), key.public, payload))
     return rebuild(context, key.public, payload, signature)
 
 
@@ -96,29 +101,25 @@ def _parse_usual(data: bytes) -> Statement | None:
     Every head must be the shortest and the lengths must end exactly where `data` ends, so what is
     taken is the deterministic encoding.
     """
-    try:
-        size, at = _read_head(data, 1, _TEXT)
-        kind, at = data[at : at + size].decode(), at + size
-        if data[0] != _ARRAY_OF_4 or data[at] != _COMMITTEE_HEAD:
-            return None
-        committee, at = data[at + 1 : at + 17], at + 17
-        epoch, at = _read_head(data, at, _UINT)
-        size, at = _read_head(data, at, _BYTES)
-        prefix_end = at + len(_COSE_PREFIX)
-        if at + size != len(data) or data[at:prefix_end] != _COSE_PREFIX:
-            return None
-        signer, at = data[prefix_end : prefix_end + 32], prefix_end + 32
-        if data[at] != _EMPTY_MAP:
-            return None
-        size, at = _read_head(data, at + 1, _BYTES)
-        payload, at = data[at : at + size], at + size
-    except (IndexError, ValueError):
+    found = _USUAL_START.match(data)
+    if found is None:
         return None
-    if at + _SIGNATURE_ITEM_BYTES != len(data) or data[at : at + 2] != _SIGNATURE_HEAD:
+    kind_head, kind, committee, epoch, cose_head, signer, payload_head = found.groups()
+    end = len(data) - _SIGNATURE_ITEM_BYTES
+    payload = data[found.end() : end]
+    if (
+        _read_size(kind_head) != len(kind)
+        or _read_size(cose_head) != len(data) - found.end(5)
+        or _read_size(payload_head) != end - found.end()
+        or data[end : end + 2] != _SIGNATURE_HEAD
+    ):
         return None
-    if epoch > cbor.INT_MAX:
-        return None
-    return Statement(kind, committee, epoch, signer, payload, data[at + 2 :], data)
+    epoch = cbor.read_usual_uint(epoch)
+    return Statement(kind.decode(), committee, epoch, signer, payload, data[end + 2 :], data)
+
+
+def _read_size(head: bytes) -> int:
+    return int.from_bytes(head[1:]) or head[0] & 31
 
 
 ITEMS_EXPLAINED_MAX = 64
@@ -151,9 +152,9 @@ def _parse_any(data: bytes, size_max: int) -> Statement:
     return Statement(kind, committee, epoch, signer, payload, signature, data)
 
 
-def _to_be_signed(context: Context, protected: bytes, payload: bytes) -> bytes:
-    signed = _encode_bytes(context.encode())
-    return b"".join((_SIGNATURE1, protected, signed, _encode_bytes(payload)))
+def _to_be_signed(place: bytes, signer: bytes, payload: bytes) -> bytes:
+    parts = (_SIGNATURE1, _PROTECTED_PREFIX, signer, _encode_bytes(place), _encode_bytes(payload))
+    return b"".join(parts)
 
 
 def rebuild(context: Context, signer: bytes, payload: bytes, signature: bytes) -> Statement:
@@ -189,18 +190,3 @@ def _encode_bytes(data: bytes) -> bytes:
     if size < 1 << 8:
         return bytes((0x58, size)) + data
     return (b"\x59" + size.to_bytes(2) if size < 1 << 16 else b"\x5a" + size.to_bytes(4)) + data
-
-
-def _read_head(data: bytes, at: int, major: int) -> tuple[int, int]:
-    """The number in the head at `at` and where it ends. Raises ValueError for another major type
-    or a longer spelling than needed, IndexError past the end."""
-    first = data[at] - (major << 5)
-    if 0 <= first < 24:
-        return first, at + 1
-    if not 24 <= first <= 27:
-        raise ValueError
-    end = at + 1 + (1 << first - 24)
-    number = int.from_bytes(data[at + 1 : end])
-    if number < _HEAD_LEAST[first - 24]:
-        raise ValueError
-    return number, end

@@ -80,7 +80,9 @@ def _convert(value: Any) -> Any:
     kind = type(value)
     if kind in _SCALARS:
         return value
-    return [_convert(item) for item in value] if kind is tuple else _to_plain(value)
+    if kind is not tuple:
+        return _to_plain(value)
+    return [item if type(item) in _SCALARS else _convert(item) for item in value]
 
 
 @cache

@@ -35,6 +35,7 @@ from node.invitations.book import InvitationBook
 from node.ledger.ledger import Ledger
 from node.links.transport import PEERS_MAX, PeerAddress
 from node.logger.lines import about
+from node.machine.beat import await_beat
 from node.machine.clock import list_shifts
 from node.machine.disk_words import check_writable
 from node.machine.memory import keep_releasing
@@ -190,14 +191,14 @@ class Node(Means):
     def handle(self, peer: bytes, message: AnyHop) -> None:
         """Handle hop messages that are not about consensus. Raises InvalidBytes."""
         match message:
+            case AboutActors():
+                self.actors.handle(peer, message)
             case BlobOffer() | BlobWant() | BlobChunk() | BlobHave() | BlobMissing():
                 self.blobs.handle(peer, message)
             case WantReceipt() | GiveReceipt():
                 place = self.places.get(message.committee)
                 if place is not None:
                     place.receipts.handle(peer, message)
-            case AboutActors():
-                self.actors.handle(peer, message)
             case TellEvidence():
                 self.docket.handle(peer, message)
             case _ if isinstance(message, AntiEntropyMessage):
@@ -226,7 +227,7 @@ class Node(Means):
         """Members and their cards come later."""
         while True:
             self.logs.partners = self._list_partners()
-            await trio.sleep(PEERS_SECONDS)
+            await await_beat(PEERS_SECONDS)
             self.update_peers()
 
     def _list_partners(self) -> frozenset[bytes]:

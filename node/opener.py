@@ -65,7 +65,7 @@ class Opener:
                 await self._news.wait()
 
     def on_executed(self, executed: Executed) -> None:
-        if any(isinstance(fact, CommitteeFormed) for fact in executed.facts):
+        if executed.find(CommitteeFormed):
             self._news.set()
 
     def on_transferred(self, transferred: Transferred) -> None:

@@ -16,6 +16,7 @@ import msgspec
 from crdt.log import HEAD_KIND, Head
 from identity import cbor, schema
 from identity.schema import U63, CommitteeId, Digest, TimeMs
+from protocols import usual
 from protocols.state_tree import CHUNKS_MAX, PATH_MAX, STATE_BYTES_MAX, STATE_CHUNK_BYTES
 
 FRAME_BYTES_MAX = 1 << 20
@@ -137,7 +138,14 @@ VOTE_TYPES: dict[str, type[PrePrepare | Prepare | Commit | Checkpoint | Head]] =
 def decode_vote(kind: str, payload: bytes) -> Any:
     """The payload of a statement whose type is in `VOTE_TYPES`. Cached because a COMMIT arrives as
     a vote, and again in proposals and proofs. Raises InvalidBytes."""
-    return schema.decode(payload, VOTE_TYPES[kind], size_max=VOTE_BYTES_MAX)
+    form = VOTE_TYPES[kind]
+    if (found := usual.read_slot_vote(payload)) is not None:
+        view, seq, digest, clock_ms = found
+        if form is Commit and clock_ms is not None:
+            return Commit(view, seq, digest, clock_ms)
+        if (form is Prepare or form is PrePrepare) and clock_ms is None:
+            return form(view, seq, digest)
+    return schema.decode(payload, form, size_max=VOTE_BYTES_MAX)
 
 
 def compute_batch_digest(time_ms: int, operation_digests: Sequence[bytes]) -> bytes:

@@ -13,6 +13,7 @@ from identity import cbor, envelope, schema
 from identity.certificate import Certificate
 from identity.envelope import Statement
 from identity.errors import ForgedSignature, InvalidBytes, InvalidSchema
+from protocols import usual
 from protocols.actors.messages import AboutActors
 from protocols.blob_messages import Message as BlobMessage
 from protocols.economy.semantics import SUPPORTED
@@ -374,6 +375,8 @@ def decode_frame(frame: bytes) -> AnyHop:
     The class is looked up by its tag: converting to the union itself would cost more than all
     the rest, since msgspec prepares an ad-hoc union anew at each call.
     """
+    if (votes := usual.read_votes(frame)) is not None:
+        return Votes(committee=votes[0], statements=votes[1])
     value = cbor.decode_hop(frame, size_max=FRAME_BYTES_MAX)
     tag = value.get("type") if isinstance(value, dict) else None
     kind = _HOPS.get(tag) if isinstance(tag, str) else None
@@ -385,6 +388,8 @@ def decode_frame(frame: bytes) -> AnyHop:
 def encode_frame(
     message: Hop | BlobMessage | AntiEntropyMessage | TellEvidence | AboutActors,
 ) -> bytes:
+    if type(message) is Votes:
+        return usual.write_votes(message.committee, message.statements) or schema.encode(message)
     return schema.encode(message)
 
 

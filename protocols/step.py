@@ -34,6 +34,7 @@ Several steps may be joined with `extend` and driven as one.
 
 from collections.abc import Iterator
 from dataclasses import dataclass
+from typing import TypeVar
 
 import msgspec
 
@@ -45,6 +46,8 @@ from identity.certificate import Certificate
 from identity.envelope import Statement
 from protocols.light import EpochEnd
 from protocols.messages import Hop
+
+F = TypeVar("F", bound=Fact)
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,6 +99,10 @@ class Executed:
     def seq(self) -> int:
         """The former name of `position`."""
         return self.position
+
+    def find(self, *kinds: type[F]) -> list[F]:
+        """The facts of exactly these classes, in order: much quicker than `isinstance`."""
+        return [fact for fact in self.facts if type(fact) in kinds]  # type: ignore[misc]
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,11 +21,14 @@ from protocols.economy.operations.operation import (
 )
 from protocols.messages import BATCH_OPERATIONS_MAX, Submit
 from protocols.pbft.pool import Request
+from protocols.step import Send
 
 RESEND_MS = 1_000
 IN_FLIGHT_MAX = 512
 """Operations of one account that are sent and not executed yet."""
 SUBMIT_BYTES_MAX = 512 * 1024
+JOINED_BYTES_MAX = 16 * 1024
+"""Longer ones are worth a batch of their own, while the next is being checked."""
 
 
 class Submitter:
@@ -129,3 +132,20 @@ def pack_submits(committee: bytes, requests: Iterable[Request]) -> list[Submit]:
     if operations:
         packed.append(Submit(committee=committee, operations=tuple(operations)))
     return packed
+
+
+def join_submits(sends: list[Send]) -> list[Send]:
+    """What several accounts submit at one moment, in one message where it fits: the primary would
+    else propose the first before it sees the others."""
+    joined = sends[:1]
+    for send in sends[1:]:
+        first, second = joined[-1].message, send.message
+        is_for_all = joined[-1].to is None and send.to is None
+        if is_for_all and type(first) is Submit and type(second) is Submit:
+            both = first.operations + second.operations
+            fits = len(both) <= BATCH_OPERATIONS_MAX and sum(map(len, both)) <= JOINED_BYTES_MAX
+            if fits and first.committee == second.committee:
+                joined[-1] = Send(None, Submit(committee=first.committee, operations=both))
+                continue
+        joined.append(send)
+    return joined

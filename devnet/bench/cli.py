@@ -57,6 +57,7 @@ def consensus(
         int, typer.Option(min=1, max=100, help="How often each phase is measured.")
     ] = 3,
     directory: DirectoryOption = None,
+    short: Annotated[bool, typer.Option("--short", help="Only the first three phases.")] = False,
     json: JsonOption = False,
 ) -> None:
     """Measure transfers in a committee of node processes: latency, throughput, costs.
@@ -67,7 +68,7 @@ def consensus(
     """
     from devnet.bench.consensus import measure_consensus
 
-    _show(measure_consensus(nodes, seconds, directory, repetitions, _tell(json)), json)
+    _show(measure_consensus(nodes, seconds, directory, repetitions, _tell(json), short), json)
 
 
 @app.command("failover")
@@ -451,13 +452,15 @@ def compare(
 ) -> None:
     """Run a benchmark here and in another commit, in turn: ratios and their spread.
 
+    BENCH may also be `devnet`: its job, and the CPU of its nodes while they are idle.
+
     \b
     Example:
       econode bench compare HEAD~1 auctions
     """
     from devnet.bench.compare import compare
 
-    words = bench or ["consensus", "--seconds", "20", "--repetitions", "1"]
+    words = bench or ["consensus", "--seconds", "20"]
     _show(compare(commit, words, rounds, _tell(json)), json)
 
 

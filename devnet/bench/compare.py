@@ -10,6 +10,7 @@ from pathlib import Path
 import msgspec
 
 from devnet.bench.report import Recorder, Report
+from devnet.bench.whole import measure_devnet
 from node.machine.installation import make_command
 from node.problem import Problem
 
@@ -19,7 +20,8 @@ TREE = Path(__file__).resolve().parents[2]
 def compare(
     commit: str, words: Sequence[str], rounds: int, progress: Callable[[str], None]
 ) -> Report:
-    """`words` follow `econode bench`. Both use the libraries of this Python. Raises Problem."""
+    """`words` follow `econode bench`, or are just `devnet`. Both sides use the libraries of this
+    Python. Raises Problem."""
     recorder = Recorder("compare", {"commit": commit, "bench": " ".join(words), "rounds": rounds})
     with tempfile.TemporaryDirectory(prefix="econode-bench-") as folder:
         unpack(commit, Path(folder))
@@ -74,6 +76,8 @@ def unpack(commit: str, folder: Path) -> None:
 
 
 def _measure(name: str, tree: Path, words: Sequence[str]) -> Report:
+    if list(words) == ["devnet"]:
+        return measure_devnet(name, tree)
     command = [*make_command("node.cli"), "bench", *words, "--json"]
     environment = os.environ | {"PYTHONPATH": str(tree)}
     done = subprocess.run(command, capture_output=True, text=True, cwd=tree, env=environment)

@@ -22,14 +22,15 @@ PHASES = {
     "outstanding_64": 64,
     "saturated": 1_024,
     "bundles": 64,
-    "together_64": 64,
-    "together_saturated": 1_024,
+    "apart_64": 64,
+    "apart_saturated": 1_024,
 }
 ACCOUNTS = -(-max(PHASES.values()) // ACCOUNT_OUTSTANDING_MAX)
 BUNDLE = 100
 """Payments in each operation of the phase `bundles`; its figures are those of payments."""
-TOGETHER = ("together_64", "together_saturated")
-"""Phases in which the transfers that wait at one account share an operation."""
+APART = ("apart_64", "apart_saturated")
+"""Phases in which each transfer has a signature of its own, as if no two had the same payer. In
+the others they go the node's usual way: those that wait at one account share a signature."""
 REPETITIONS = 3
 WARM_UP_SHARE = 0.3
 EXTENSIONS_MAX = 20
@@ -46,21 +47,23 @@ def measure_consensus(
     directory: Path | None = None,
     repetitions: int = REPETITIONS,
     progress: Callable[[str], None] = lambda _: None,
+    is_short: bool = False,
 ) -> Report:
     """Measure `nodes` members for about `seconds` in all; a tenth of that is for the machine's
-    limits.
+    limits. `is_short`: the first three phases alone.
 
     Raises Problem when a node fails.
     """
-    settings: dict[str, Setting] = {"nodes": nodes, "seconds": seconds, **PHASES}
+    phases = dict(list(PHASES.items())[:3]) if is_short else PHASES
+    settings: dict[str, Setting] = {"nodes": nodes, "seconds": seconds, **phases}
     recorder = Recorder("consensus", settings)
     progress("the machine's limits")
     share = seconds / 40
     sign_us, verify_us = limits.add_signatures(recorder, share)
     sync_us = limits.add_syncs(recorder, share, directory)
     round_trip_us = limits.add_links(recorder, 2 * share)
-    phase_seconds = 0.9 * seconds / repetitions / len(PHASES)
-    samples = trio.run(_measure, nodes, directory, phase_seconds, repetitions, progress)
+    phase_seconds = 0.9 * seconds / repetitions / len(phases)
+    samples = trio.run(_measure, nodes, directory, phases, phase_seconds, repetitions, progress)
     medians = {name: recorder.add(name, unit, found) for (name, unit), found in samples.items()}
     latency_us = medians["single_latency_p50"] * 1000
     recorder.add(
@@ -83,6 +86,7 @@ def compute_signature_ceiling(nodes: int, sign_us: float, verify_us: float) -> f
 async def _measure(
     nodes: int,
     directory: Path | None,
+    phases: dict[str, int],
     phase_seconds: float,
     repetitions: int,
     progress: Callable[[str], None],
@@ -91,11 +95,11 @@ async def _measure(
     progress(f"starting {nodes} nodes")
     async with open_group(nodes, ACCOUNTS, directory) as group:
         for repetition in range(repetitions):
-            for name, outstanding in PHASES.items():
+            for name, outstanding in phases.items():
                 progress(f"{name}, repetition {repetition + 1} of {repetitions}")
                 bundle = BUNDLE if name == "bundles" else 1
                 before, after = await run_phase(
-                    group, outstanding, phase_seconds, bundle, name in TOGETHER
+                    group, outstanding, phase_seconds, bundle, name not in APART
                 )
                 for key, value in evaluate(before, after).items():
                     samples[f"{name}_{key[0]}", key[1]].append(value)

@@ -21,7 +21,7 @@ import msgspec
 import trio
 import trio_asyncio
 
-from crdt.facts import Fact, PaidAll
+from crdt.facts import Fact, Paid, PaidAll
 from devnet.bench.member_protocol import (
     EVENTS_MAX,
     Command,
@@ -74,7 +74,7 @@ class Generator:
 
     def on_executed(self, executed: Executed) -> None:
         self.batches += 1
-        self.operations += len(executed.operations) + sum(map(_count_more, executed.facts))
+        self.operations += sum(map(_count_payments, executed.facts))
 
     def on_certified(self, certified: Certified) -> None:
         """Not counted."""
@@ -131,11 +131,10 @@ def _make_body(to: bytes, bundle: int) -> AnyBody:
     return Transfer(to, 1) if bundle == 1 else PayAll((Payment(to, 1),) * bundle)
 
 
-def _count_more(fact: Fact) -> int:
-    """Payments beside the first one of an operation."""
-    if not isinstance(fact, PaidAll):
-        return 0
-    return sum(move.target_bucket == "free" for move in fact.moves) - 1
+def _count_payments(fact: Fact) -> int:
+    if type(fact) is PaidAll:
+        return sum(move.target_bucket == "free" for move in fact.moves)
+    return type(fact) is Paid
 
 
 class Watcher:

@@ -40,7 +40,7 @@ async def _measure_own(nodes: int, seconds: float, directory: Path | None) -> Re
     recorder = Recorder("", {})
     async with open_group(nodes, consensus.ACCOUNTS, directory) as group:
         for phase, outstanding in PHASES.items():
-            readings = await consensus.run_phase(group, outstanding, seconds)
+            readings = await consensus.run_phase(group, outstanding, seconds, together=True)
             _add(recorder, phase, consensus.evaluate(*readings))
     return recorder.finish()
 

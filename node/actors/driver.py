@@ -12,9 +12,11 @@ from contextlib import closing
 from functools import partial
 from pathlib import Path
 
+import msgspec
 import trio
 
 from crdt.facts import CellEnded, CellWritten
+from identity import cbor
 from identity.errors import EconodeError
 from node.actors.registry import FENCE_CELL, PREFIX, Registry
 from node.actors.runner import Job, Replied, Runner
@@ -40,7 +42,6 @@ from protocols.actors.messages import (
 from protocols.actors.records import PROGRAM, Effect, Letter, Message, Run
 from protocols.actors.step import Setting
 from protocols.bounded import put_newest
-from protocols.router import encode_frame
 from protocols.step import Certified, Executed, Transferred
 
 logger = logging.getLogger("econode.actors")
@@ -73,6 +74,8 @@ class Actors:
         """Those that wait for a sync. No step is taken meanwhile."""
         self._failure: Exception | None = None
         self._timer_set = trio.Event()
+        self._date_ms, self._dated_ms = 0, -TIMER_MS
+        """The last estimate of agreed time, and when it was made."""
         self._spares, self._has_spared = Spares(), trio.Event()
         self._owners: set[bytes] = set()
         self._programs: dict[bytes, bytes] = {}
@@ -137,7 +140,7 @@ class Actors:
         self._node.transport.inbound.charge(peer, trio.current_time() - began)
 
     def on_executed(self, executed: Executed) -> None:
-        cells = (fact for fact in executed.facts if isinstance(fact, (CellWritten, CellEnded)))
+        cells: list[CellWritten | CellEnded] = executed.find(CellWritten, CellEnded)
         names = (fact.name for fact in cells if fact.owner in self._owners)
         if any(name.startswith(PREFIX) and name != FENCE_CELL for name in names):
             self._post(self._follow)
@@ -256,7 +259,10 @@ class Actors:
 
     def _step(self, host: Host, store: ActorStore) -> None:
         setting = host.setting
-        setting.now_ms, setting.date_ms = read_timer_ms(), self._node.main.estimate_agreed_ms()
+        now_ms = setting.now_ms = read_timer_ms()
+        if now_ms >= self._dated_ms + TIMER_MS:
+            self._dated_ms, self._date_ms = now_ms, self._node.main.estimate_agreed_ms()
+        setting.date_ms = self._date_ms + now_ms - self._dated_ms
         inputs, self._inputs = self._inputs, []
         self._frames.clear()
         for work in inputs:
@@ -309,7 +315,7 @@ class Actors:
                 if not node.actor_peers.get(peer):
                     self._dial(peer, set(map(type, parts)) - {ActorAnswer})
                 if parts != packed:
-                    packed, frames = parts, [encode_frame(message) for message in pack(parts)]
+                    packed, frames = parts, list(map(_encode, pack(parts)))
                 for frame in frames:
                     node.transport.send(peer, frame)
 
@@ -356,6 +362,11 @@ class Actors:
             else:
                 self._troubles.pop("fence", None)
                 return fence
+
+
+def _encode(message: AboutActors) -> bytes:
+    """`encode_frame` without the order of keys, which frames need not have."""
+    return cbor.encode_ordered(msgspec.to_builtins(message, builtin_types=(bytes,)))
 
 
 def _take_own(parts: Iterable[AnyPart], host: Host) -> None:

@@ -9,7 +9,7 @@ from collections import defaultdict
 from protocols.actors.messages import AnyPart, GroupPropose, GroupStored
 from protocols.bounded import put_newest
 
-LAG_S = 0.02
+LAG_S = 0.05
 """`release` is due this long after something began to wait."""
 GROUPS_MAX = 4_096
 
@@ -45,8 +45,9 @@ class Spares:
         return waiting
 
     def _is_spare(self, peer: bytes, part: AnyPart) -> bool:
-        """Whether a majority without this peer has reported the entry before, and it has not."""
+        """Whether a majority without this peer has reported the entry before, sooner than it."""
         if not isinstance(part, GroupPropose) or part.group not in self._quickest:
             return False
         _, peers = self._quickest[part.group]
-        return peer not in peers and len(peers) >= len(part.entry.head.hosts) // 2
+        needed = len(part.entry.head.hosts) // 2
+        return len(peers) >= needed and peer not in peers[:needed]

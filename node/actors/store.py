@@ -60,6 +60,7 @@ class ActorStore:
         db = open_private(self._path, _TABLES, VERSION, "newer-actors")
         try:
             db.execute(f"PRAGMA cache_size = -{CACHE_KIB}")
+            db.execute("PRAGMA locking_mode = EXCLUSIVE")  # saves six system calls a sync
             db.execute("BEGIN")
             db.execute("CREATE TABLE IF NOT EXISTS journal (changes BLOB NOT NULL)")  # format 2
             db.execute(f"PRAGMA user_version = {VERSION}")

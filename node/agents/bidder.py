@@ -58,10 +58,8 @@ class Bidder:
     # --- the driver's listener ----------------------------------------------------------------
 
     def on_executed(self, executed: Executed) -> None:
-        for fact in executed.facts:
-            match fact:
-                case AuctionEnded() | AuctionCancelled():
-                    self._ended.append((fact.auction, self._count_won(fact)))
+        for fact in executed.find(AuctionEnded, AuctionCancelled):
+            self._ended.append((fact.auction, self._count_won(fact)))
         if self._ended or self._place.chain.state.books.auctions:
             self._news.set()
 

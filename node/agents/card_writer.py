@@ -41,7 +41,7 @@ class CardWriter:
         """Observers see few certificates, and their cards must tell others where they listen
         before they are members of anything. An offer of this node's own shows at once."""
         me = self._node.key.public
-        if any(isinstance(fact, Offered) and fact.agent == me for fact in executed.facts):
+        if any(fact.agent == me for fact in executed.find(Offered)):
             self._checked_ms = 0
         self._look(executed.committee)
 

@@ -31,7 +31,7 @@ class KeyGiver(Woken):
         self._place = place
 
     def on_executed(self, executed: Executed) -> None:
-        if any(isinstance(fact, Awarded | VerifiersDrawn) for fact in executed.facts):
+        if executed.find(Awarded, VerifiersDrawn):
             self._news.set()
 
     async def run(self) -> None:

@@ -17,6 +17,7 @@ from node.home import config
 from node.home.capability import CapabilitySpec, make_judge, make_spec, pair_judges
 from node.home.config import Config
 from node.logger.lines import about
+from node.machine.beat import await_beat
 from node.work.executor import Executor
 from protocols.agents.strategies import STRATEGIES, Cost, Strategy
 from protocols.economy.model import Task
@@ -153,7 +154,7 @@ class Offers:
     async def run(self) -> None:
         """End leases, until cancelled."""
         while True:
-            await trio.sleep(LOOK_SECONDS)
+            await await_beat(LOOK_SECONDS)
             for loan in list(self.loans.values()):
                 if not self.is_running(loan):
                     self._tidy(loan)

@@ -15,7 +15,7 @@ import trio
 
 from crdt.facts import decode_fact
 from node.consensus.account import Ordered, find_rejected
-from node.consensus.payer import Keep, is_refused_together
+from node.consensus.payer import find_own
 from node.grants import purse
 from node.ledger.operations import find_operation, has_gap
 from node.place import Place
@@ -27,11 +27,13 @@ PAUSE_SECONDS = 0.1
 
 
 class Begun(msgspec.Struct, frozen=True, array_like=True):
-    """An operation that was signed when its committee's log stood at `position`."""
+    """An operation that was signed when its committee's log stood at `position`. Where transfers
+    share it, `index` says which is meant."""
 
     committee: bytes
     position: int
     statement: bytes
+    index: int = 0
 
 
 class Asked:
@@ -45,9 +47,9 @@ class Asked:
         self.is_known = begun is None
         self._note = note
 
-    async def note(self, place: Place, ordered: Ordered) -> None:
+    async def note(self, place: Place, ordered: Ordered, index: int = 0) -> None:
         """Durable when it returns. The operation may be sent then."""
-        self.begun = Begun(place.id, place.chain.get_position(), ordered.request.data)
+        self.begun = Begun(place.id, place.chain.get_position(), ordered.request.data, index)
         self.is_known = True
         await self._note(self.begun)
 
@@ -58,25 +60,26 @@ ASKED: ContextVar[Asked | None] = ContextVar("asked", default=None)
 
 async def submit(place: Place, body: AnyBody) -> Ordered:
     """`Account.submit`. For a request that came before, the operation that it led to then."""
-    return await _send_once(place, partial(purse.submit, place, body))
+    return await _recall_asked(place) or await purse.submit(place, body, _find_keep(place))
 
 
-async def submit_together(place: Place, transfer: Transfer) -> Ordered:
-    """`submit` in one operation with other transfers, and alone if that one is refused."""
-    ordered = await _send_once(place, partial(place.payer.pay, transfer))
-    return await submit(place, transfer) if is_refused_together(ordered) else ordered
+async def pay(place: Place, transfer: Transfer) -> Ordered:
+    """`submit`, in one operation with the other transfers that wait."""
+    return await _recall_asked(place) or await place.payer.pay(transfer, _find_keep(place))
 
 
-async def _send_once(place: Place, send: Callable[[Keep | None], Awaitable[Ordered]]) -> Ordered:
+async def _recall_asked(place: Place) -> Ordered | None:
     asked = ASKED.get()
-    if asked is None:
-        return await send(None)
-    if asked.begun is not None and not asked.is_known and asked.begun.committee == place.id:
-        found = await recall(place, asked.begun)
-        asked.is_known = True
-        if found is not None:
-            return found
-    return await send(partial(asked.note, place))
+    if asked is None or asked.begun is None or asked.is_known or asked.begun.committee != place.id:
+        return None
+    found = await recall(place, asked.begun)
+    asked.is_known = True
+    return found and find_own(found, asked.begun.index)
+
+
+def _find_keep(place: Place) -> Callable[..., Awaitable[None]] | None:
+    asked = ASKED.get()
+    return None if asked is None else partial(asked.note, place)
 
 
 def name_request(about: bytes) -> bytes:

@@ -34,13 +34,11 @@ class Teller(Woken):
 
     def on_executed(self, executed: Executed) -> None:
         me = self._place.node.key.public
-        for fact in executed.facts:
+        for fact in executed.find(AnswersCounted, WorkCommitted, WorkFailed):
             if isinstance(fact, AnswersCounted):
                 requesters = (move.source for move in fact.moves)
                 if me in requesters or any(seat.party == me for seat in fact.seats):
                     self._results.append(fact)
-            elif not isinstance(fact, WorkCommitted | WorkFailed):
-                continue
             self._news.set()
 
     async def run(self) -> None:

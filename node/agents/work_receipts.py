@@ -21,7 +21,7 @@ class Journal:
 
     def on_executed(self, executed: Executed) -> None:
         receipts: list[WorkReceipt] = []
-        for fact in executed.facts:
+        for fact in executed.find(TaskOpened, Settled, TaskEnded):
             match fact:
                 case TaskOpened() if fact.requester == self._node.key.public:
                     self._open.add(fact.task)

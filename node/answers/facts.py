@@ -3,6 +3,7 @@
 from typing import Any
 
 import msgspec
+from msgspec.structs import astuple
 
 from crdt.facts import COMMON, Fact
 from crdt.moves import TRANSIT_PREFIX, is_transit_account
@@ -28,6 +29,7 @@ PEER_FIELDS = frozenset(
     }
 )
 """Fields of facts that hold keys; every other field of bytes holds a digest."""
+_PLAIN = frozenset({int, str, bool, type(None)})
 
 
 def name_account(key: bytes) -> str:
@@ -45,15 +47,15 @@ def describe_fact(fact: Fact) -> dict[str, Any]:
 
 
 def _describe(value: Any, *, key: bool = False) -> Any:
-    if isinstance(value, bytes):
+    kind = type(value)
+    if kind is bytes:
         return name_account(value) if key else value.hex()
-    if isinstance(value, tuple):
+    if kind is tuple:
         return [_describe(item, key=key) for item in value]
-    if isinstance(value, msgspec.Struct):
-        fields = ((name, getattr(value, name)) for name in value.__struct_fields__)
-        return {
-            name: _describe(held, key=name in PEER_FIELDS)
-            for name, held in fields
-            if held is not msgspec.UNSET
-        }
-    return value
+    if not isinstance(value, msgspec.Struct):
+        return value
+    return {
+        name: held if type(held) in _PLAIN else _describe(held, key=name in PEER_FIELDS)
+        for name, held in zip(value.__struct_fields__, astuple(value), strict=True)
+        if held is not msgspec.UNSET
+    }

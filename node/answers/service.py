@@ -8,6 +8,7 @@ from typing import Annotated, Literal, get_args
 
 import msgspec
 
+from econode.blobs import SEVERAL_MAX
 from identity.schema import U63_MAX, Positive
 from node.answers.answer import Answer as Answer
 from node.answers.answer import FactDocument
@@ -210,6 +211,18 @@ class BlobStored(Answer, frozen=True):
 
     digest: str
     size_bytes: int
+
+
+class Blobs(Answer, frozen=True, forbid_unknown_fields=True):
+    """Inputs in base64, 1 MiB at most together."""
+
+    blobs: Annotated[tuple[bytes, ...], msgspec.Meta(min_length=1, max_length=SEVERAL_MAX)]
+
+
+class BlobsStored(Answer, frozen=True):
+    """In the order in which they were given."""
+
+    blobs: tuple[BlobStored, ...]
 
 
 class Task(Answer, frozen=True):

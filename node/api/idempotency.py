@@ -23,7 +23,7 @@ from node.problem import Problem
 KEY_CHARS_MAX = 128
 ANSWER_BYTES_MAX = 16 * 1024
 """An answer that is kept; those of routes that change something are smaller."""
-CONTENT_ADDRESSED = frozenset({"/v1/blobs"})
+CONTENT_ADDRESSED = frozenset({"/v1/blobs", "/v1/blobs/several"})
 """Here the answer follows from the body alone, so a repetition changes nothing without a key."""
 UNKEPT = CONTENT_ADDRESSED | {"/v1/hooks", "/v1/tokens"}
 """Where a key has no effect. A new secret must not be kept with the answer."""

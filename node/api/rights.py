@@ -105,6 +105,7 @@ RIGHTS: dict[Right, tuple[str, ...]] = {
         "POST /v1/variables",
         "POST /v1/variables/value",
         "PUT /v1/blobs",
+        "PUT /v1/blobs/several",
         "PUT /v1/cells/value",
         "PUT /v1/data",
     ),

@@ -21,6 +21,7 @@ from starlette.types import ASGIApp
 
 from crdt.items import VALUE_BYTES_MAX
 from econode.address import make_url
+from econode.blobs import SEVERAL_BYTES_MAX
 from identity.envelope import STATEMENT_OVERHEAD_BYTES
 from node.answers.actors import BODY_BYTES_MAX as ACTOR_BYTES_MAX
 from node.answers.evidence import EVIDENCE_BODY_BYTES_MAX
@@ -89,6 +90,8 @@ def compute_body_bytes_max(method: str, path: str) -> int:
         return 0
     if path == "/v1/blobs":
         return BLOB_BYTES_MAX
+    if path == "/v1/blobs/several":
+        return SEVERAL_BYTES_MAX * 4 // 3 + JSON_BYTES_MAX  # in base64
     if path == "/v1/data":
         return VALUE_BYTES_MAX
     if path == "/v1/operations":

@@ -224,7 +224,8 @@ def check_database(path: Path, schema: Schema, remedy: str) -> Finding:
 
 def _check_mark(home: Home) -> Iterator[Finding]:
     with closing(connect_readonly(home.votes_path)) as votes:
-        if read_version(home.votes_path, migrations.VOTES) != migrations.VOTES.version:
+        version = read_version(home.votes_path, migrations.VOTES) or 0
+        if not 2 <= version <= migrations.VOTES.version:  # the mark came with schema 2
             return
         row = votes.execute("SELECT max(restored_ms) FROM restored").fetchone()
         passed = votes.execute("SELECT count(*) FROM passed").fetchone()[0]

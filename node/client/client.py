@@ -172,11 +172,9 @@ class NodeClient(HttpClient):
     def stake(self, account: str | None = None) -> service.Stake:
         return self.ask_list("/v1/stake", service.Stake, "accounts", account=account)
 
-    def transfer(self, to: str, amount: int, *, together: bool = False) -> service.Executed:
+    def transfer(self, to: str, amount: int) -> service.Executed:
         body = service.Transfer(to=to, amount=amount)
-        return self.change(
-            "POST", "/v1/transfers", service.Executed, body, together=together or None
-        )
+        return self.change("POST", "/v1/transfers", service.Executed, body)
 
     def pay_all(self, payments: Mapping[str, int]) -> service.Executed:
         """Accounts, and what each gets."""

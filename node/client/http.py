@@ -6,13 +6,14 @@ import hashlib
 import json
 import re
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from copy import copy
 from typing import Any, Self, TypeVar
 
 import msgspec
 
 from econode.address import Address
+from econode.blobs import put_all
 from econode.caller import Caller
 from econode.errors import Error, NoAnswer, NotRunning, Refused
 from econode.transport import Answer, Blocking, finish, iterate
@@ -121,6 +122,11 @@ class HttpClient:
         """Have something done. `body` is sent as JSON, unless it is bytes."""
         content = body or b"" if isinstance(body, bytes | None) else msgspec.json.encode(body)
         return decode(self._send(method, path, params, content), kind)
+
+    def put_blobs(self, inputs: Iterable[bytes], sealed: bool = False) -> list[str]:
+        """Store many inputs in few requests: their digests, in order."""
+        with _explain():
+            return finish(put_all(self._caller, inputs, sealed))
 
     def post_once(self, path: str, kind: type[T], body: Any, key: str) -> T:
         """`change` under the caller's own idempotency key."""

@@ -223,14 +223,16 @@ def _submit(client: "NodeClient", files: list[Path], terms: Terms) -> Sent:
         )
     sent = Sent()
     with client.together(), Progress("submitting", len(files)) as progress:
+
+        def read(file: Path) -> bytes:
+            progress.advance(1)
+            return read_file(file)
+
         while sent.count < len(files):
             part = files[sent.count : sent.count + TASKS_PER_REQUEST_MAX]
             try:
-                requests = []
-                for file in part:
-                    blob = client.put_blob(read_file(file), terms.sealed)
-                    requests.append(TaskRequest(capability=terms.capability, input=blob.digest))
-                    progress.advance(1)
+                digests = client.put_blobs(map(read, part), terms.sealed)
+                requests = [TaskRequest(capability=terms.capability, input=x) for x in digests]
                 _, budget, duration_ms, options, payer, _ = terms
                 if payer in (None, client.committee):
                     sent.ids += client.submit_tasks(requests, budget, duration_ms, options).tasks

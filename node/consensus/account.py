@@ -8,6 +8,7 @@ from crdt.facts import Fact, Rejected
 from identity.errors import EconodeError
 from node.answers.refusals import Rejection
 from node.consensus.driver import Driver
+from node.machine.beat import await_beat
 from protocols.economy.operations.operation import AnyBody, Operation
 from protocols.pbft.pool import Request
 from protocols.requests import parse_request
@@ -17,7 +18,7 @@ from protocols.submitter import RESEND_MS, Submitter, pack_submits
 
 
 class Ordered:
-    """A pending operation. `position` and `facts` are there once `wait` has returned."""
+    """A pending operation. `position`, `facts` and `rejected` are there once it has ended."""
 
     def __init__(self, request: Request) -> None:
         self.request = request
@@ -26,7 +27,7 @@ class Ordered:
         self.facts: tuple[Fact, ...] = ()
         self._done = trio.Event()
         self._loss = ""
-        self._rejected: Rejected | None = None
+        self.rejected: Rejected | None = None
 
     async def wait(self) -> None:
         """Until the operation is executed. Raises Rejection when it had no effect but its fee.
@@ -34,20 +35,16 @@ class Ordered:
         await self._done.wait()
         if self._loss:
             raise EconodeError(self._loss)
-        if self._rejected is not None:
-            raise Rejection(self._rejected)
+        if self.rejected is not None:
+            raise Rejection(self.rejected)
 
     async def wait_ended(self) -> None:
         """Until `wait` would return or raise."""
         await self._done.wait()
 
-    @property
-    def is_rejected(self) -> bool:
-        return self._rejected is not None
-
     def settle(self, position: int, facts: tuple[Fact, ...], rejected: Rejected | None) -> None:
         """It was executed with the batch at `position`."""
-        self.position, self.facts, self._rejected = position, facts, rejected
+        self.position, self.facts, self.rejected = position, facts, rejected
         self._done.set()
 
     def lose(self, reason: str) -> None:
@@ -147,7 +144,7 @@ class Account:
     async def run(self) -> None:
         """Repeat what has not been executed, until cancelled."""
         while True:
-            await trio.sleep(RESEND_MS / 1000)
+            await await_beat(RESEND_MS / 1000)
             self._give_up_unfunded()
             self._driver.post(self._resend)
 
@@ -235,7 +232,7 @@ class Account:
 
 def find_rejected(facts: Iterable[Fact]) -> dict[bytes, Rejected]:
     """Those of a batch, by the operation that had no effect."""
-    return {fact.operation: fact for fact in facts if isinstance(fact, Rejected)}
+    return {fact.operation: fact for fact in facts if type(fact) is Rejected}
 
 
 def _get_nonce(operation: Operation) -> int:

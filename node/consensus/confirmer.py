@@ -16,7 +16,7 @@ from node.ledger.ledger import Ledger
 from protocols.pbft.core import Core
 from protocols.step import Executed
 
-SHARING_BATCHES = 8
+SHARING_BATCHES = 16
 """At most so many share a certificate."""
 QUIET_SECONDS = 0.05
 """A batch that no other follows for so long gets its own."""

@@ -11,7 +11,7 @@ import time
 from collections import deque
 from collections.abc import Callable
 from functools import partial
-from typing import Protocol
+from typing import Protocol, cast, get_args
 
 import trio
 
@@ -42,6 +42,7 @@ from protocols.step import (
     Step,
     Transferred,
 )
+from protocols.submitter import join_submits
 
 logger = logging.getLogger("econode.driver")
 
@@ -57,6 +58,8 @@ VIOLATION_BYTES = 128 * 1024
 RESIGN_S_MAX = 1.0
 RESIGN_POLL_S = 0.01
 VOTE_ROWS = frozenset({"accepted", "prepared"})
+COMMITTEE_KINDS = frozenset(get_args(CommitteeMessage))
+TOLD = {Executed: "on_executed", Certified: "on_certified", Transferred: "on_transferred"}
 
 Input = Callable[[int], Step]
 """Something to do with the cores now: gets the local time in milliseconds, returns a step."""
@@ -241,9 +244,10 @@ class Driver:
         for seat in self.router.seats.values():
             seat.set_clock_offset(offset_ms)
         step = Step()
-        for _ in range(CHUNK_INPUTS_MAX):
+        inbound = self._transport.inbound
+        for _ in range(min(len(inbound), CHUNK_INPUTS_MAX)):
             try:
-                self._handle_frame(self._transport.inbound.receive_nowait(), now_ms, step)
+                self._handle_frame(inbound.receive_nowait(), now_ms, step)
             except trio.WouldBlock:
                 break
         for _ in range(min(len(self._local), CHUNK_INPUTS_MAX)):
@@ -257,8 +261,8 @@ class Driver:
         began, peer = time.perf_counter(), inbound.peer
         try:
             message = self._decode(inbound)
-            if isinstance(message, CommitteeMessage):
-                step.extend(self.router.handle(peer, message, now_ms))
+            if type(message) in COMMITTEE_KINDS:
+                step.extend(self.router.handle(peer, cast(CommitteeMessage, message), now_ms))
             elif message is not None and self._other is not None:
                 self._other.handle(peer, message)
         except InvalidBytes as error:
@@ -305,7 +309,7 @@ class Driver:
     def _send_all(self, step: Step) -> None:
         if step.sends or step.votes:
             with self._transport.at_once():
-                for send in (*step.sends, *pack_votes(step)):
+                for send in (*join_submits(step.sends), *pack_votes(step)):
                     self.send(send)
 
     def _finish(self, step: Step) -> None:
@@ -359,15 +363,10 @@ class Driver:
     def _tell(self, event: Executed | Certified | Transferred) -> None:
         """Tell the committee's listeners. Votes and ledger have what they need by now, so one that
         fails ends nothing but its own work."""
+        method = TOLD[type(event)]
         for listener in self._listeners.get(event.committee, ()):
             try:
-                match event:
-                    case Executed():
-                        listener.on_executed(event)
-                    case Certified():
-                        listener.on_certified(event)
-                    case Transferred():
-                        listener.on_transferred(event)
+                getattr(listener, method)(event)
             except Exception as error:  # whatever it stumbled over, all other nodes met it, too
                 name = type(listener).__name__
                 self._ledger.troubles.note(name, event.committee, event.position, error)

@@ -1,55 +1,69 @@
 """Transfers of one account that wait together go into one operation.
 
-Signing an operation, and checking it at every member, costs far more than a payment in it. While
-one such operation is under way, the next one fills.
+Signing an operation, and checking it at every member, costs far more than a transfer in it. While
+one such operation is under way, the next one fills. Each transfer has the fee, the fact and the
+result that it would have had alone.
 """
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
-from itertools import count
 
 import trio
 
 from node.consensus.account import Account, Ordered
 from protocols.economy.operations.operation import Transfer
-from protocols.economy.operations.payments import PAYMENTS_MAX, PayAll, Payment
+from protocols.economy.operations.payments import PAYMENTS_MAX, Payment, Transfers
 
-Keep = Callable[[Ordered], Awaitable[None]]
-"""Keeps a signed operation on disk; called before it is sent."""
+Keep = Callable[[Ordered, int], Awaitable[None]]
+"""Keeps a signed operation on disk, with the index of a transfer in it; called before it is
+sent."""
+
+
+@dataclass(slots=True, eq=False)
+class _Waiting:
+    transfer: Transfer
+    keep: Keep | None
+    index: int = 0
 
 
 @dataclass(slots=True)
 class _Group:
-    transfers: dict[int, tuple[Transfer, Keep | None]] = field(default_factory=dict)
+    waiting: list[_Waiting] = field(default_factory=list)
     ordered: Ordered | None = None
     is_sent: trio.Event = field(default_factory=trio.Event)
     has_ended: trio.Event = field(default_factory=trio.Event)
 
 
 class Payer:
-    """`run` sends what `pay` is given. The committee must know `pay_all`."""
+    """`run` sends what `pay` is given. The committee must know `transfers`."""
 
     def __init__(self, account: Account) -> None:
         self._account = account
         self._groups: list[_Group] = []
         """Those that are not signed yet, the oldest first."""
-        self._numbers = count()
         self._news = trio.Event()
 
     async def pay(self, transfer: Transfer, keep: Keep | None = None) -> Ordered:
-        """The operation with this transfer, once it has ended; its `wait` says how. Cancelling
-        takes the transfer back only if it is not signed yet."""
-        if not self._groups or len(self._groups[-1].transfers) >= PAYMENTS_MAX:
+        """The operation with this transfer, once it has ended; its `wait` says how the transfer
+        did. Cancelling takes the transfer back only if it is not signed yet."""
+        while True:
+            waiting = _Waiting(transfer, keep)
+            own = find_own(await self._share(waiting), waiting.index)
+            if own is not None:
+                return own
+
+    async def _share(self, waiting: _Waiting) -> Ordered:
+        if not self._groups or len(self._groups[-1].waiting) >= PAYMENTS_MAX:
             self._groups.append(_Group())
             self._news.set()
-        group, number = self._groups[-1], next(self._numbers)
-        group.transfers[number] = transfer, keep
+        group = self._groups[-1]
+        group.waiting.append(waiting)
         try:
             await group.has_ended.wait()
         except trio.Cancelled:
             if group.ordered is None:
-                del group.transfers[number]
-            elif keep is not None:
+                group.waiting.remove(waiting)
+            elif waiting.keep is not None:
                 with trio.CancelScope(shield=True):  # a repetition must find what `keep` writes
                     await group.is_sent.wait()
             raise
@@ -65,18 +79,17 @@ class Payer:
             self._news = trio.Event()
 
     async def _send(self, group: _Group) -> None:
-        while group.transfers and group.ordered is None:
-            group.ordered = self._account.prepare(_join(group))
+        while group.waiting and group.ordered is None:
+            group.ordered = self._account.prepare(_join(group.waiting))
             if group.ordered is None:
                 await self._account.wait_room()
         del self._groups[0]
         if group.ordered is None:
             return
+        for index, waiting in enumerate(group.waiting):
+            waiting.index = index
         try:
-            async with trio.open_nursery() as nursery:
-                for _, keep in group.transfers.values():
-                    if keep is not None:
-                        nursery.start_soon(keep, group.ordered)
+            await _keep_all(group.ordered, group.waiting)
             self._account.release(group.ordered)
         finally:
             group.is_sent.set()
@@ -84,13 +97,27 @@ class Payer:
         group.has_ended.set()
 
 
-def _join(group: _Group) -> Transfer | PayAll:
-    transfers = [transfer for transfer, _ in group.transfers.values()]
-    if len(transfers) == 1:
-        return transfers[0]
-    return PayAll(tuple(Payment(each.to, each.amount) for each in transfers))
+async def _keep_all(ordered: Ordered, waiting: list[_Waiting]) -> None:
+    if keeps := [(each.keep, each.index) for each in waiting if each.keep is not None]:
+        async with trio.open_nursery() as nursery:
+            for keep, index in keeps:
+                nursery.start_soon(keep, ordered, index)
 
 
-def is_refused_together(ordered: Ordered) -> bool:
-    """Whether several transfers were refused as one: then each may still succeed alone."""
-    return ordered.is_rejected and isinstance(ordered.request.operation.body, PayAll)
+def _join(waiting: list[_Waiting]) -> Transfer | Transfers:
+    if len(waiting) == 1:
+        return waiting[0].transfer
+    return Transfers(tuple(Payment(each.transfer.to, each.transfer.amount) for each in waiting))
+
+
+def find_own(ordered: Ordered, index: int) -> Ordered | None:
+    """An operation that has ended, as it went for its transfer `index`. None if one before that
+    was refused: then this one was not tried, and never will be."""
+    if ordered.rejected is None or not isinstance(ordered.request.operation.body, Transfers):
+        return ordered
+    refused = int(ordered.rejected.detail.split()[0])
+    if index >= refused:
+        return ordered if index == refused else None
+    paid = Ordered(ordered.request)
+    paid.settle(ordered.position, ordered.facts, None)
+    return paid

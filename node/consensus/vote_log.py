@@ -27,15 +27,9 @@ logger = logging.getLogger("econode.votes")
 
 SCHEMA_VERSION = migrations.VOTES.version
 _IDENTITY_TABLE = "CREATE TABLE identity (network BLOB NOT NULL, account BLOB NOT NULL) STRICT"
-_ROWS_TABLE = """CREATE TABLE rows (
-    committee BLOB NOT NULL,
-    epoch INTEGER NOT NULL,
-    kind TEXT NOT NULL,
-    seq INTEGER NOT NULL,
-    view INTEGER NOT NULL,
-    data BLOB NOT NULL,
-    PRIMARY KEY (committee, epoch, kind, seq)
-) STRICT, WITHOUT ROWID"""
+_NEWEST = "SELECT max(number) FROM rows GROUP BY committee, epoch, kind, seq"
+_DELETING = frozenset({"stable", "epoch", "view"})
+"""Kinds of rows with which others go."""
 
 
 class VoteLogError(EconodeError):
@@ -138,7 +132,7 @@ class VoteLog:
         if version == 0:
             self._db.execute("BEGIN IMMEDIATE")
             self._db.execute(_IDENTITY_TABLE)
-            self._db.execute(_ROWS_TABLE)
+            self._db.execute(migrations.VOTES_ROWS)
             for table in migrations.VOTES_RESTORED:
                 self._db.execute(table)
             self._db.execute("INSERT INTO identity VALUES (?, ?)", (network, account))
@@ -161,7 +155,8 @@ class VoteLog:
 
     def _read(self, committee: bytes) -> list[Persist]:
         found = self._db.execute(
-            "SELECT kind, view, seq, data, epoch FROM rows WHERE committee = ? ORDER BY epoch, seq",
+            "SELECT kind, view, seq, data, epoch FROM rows "
+            f"WHERE committee = ? AND number IN ({_NEWEST}) ORDER BY epoch, seq, kind",
             (committee,),
         )
         rows = [Persist(committee, *row) for row in found]
@@ -173,7 +168,7 @@ class VoteLog:
         return rows
 
     def _write(self, rows: Sequence[Persist]) -> None:
-        if len(rows) == 1 and rows[0].kind not in ("stable", "epoch"):  # one statement
+        if len(rows) == 1 and rows[0].kind not in _DELETING:  # one statement
             began_s = time.perf_counter()
             self._write_row(rows[0])
             self._sync_time.note(began_s)
@@ -194,7 +189,7 @@ class VoteLog:
             self._db.execute("INSERT OR IGNORE INTO passed VALUES (?)", (row.committee,))
             return
         self._db.execute(
-            "INSERT OR REPLACE INTO rows VALUES (?, ?, ?, ?, ?, ?)",
+            "INSERT INTO rows VALUES (NULL, ?, ?, ?, ?, ?, ?)",
             (row.committee, row.epoch, row.kind, row.seq, row.view, row.data),
         )
         if row.kind == "stable":
@@ -203,6 +198,8 @@ class VoteLog:
                 "AND kind NOT IN ('view', 'epoch') AND NOT (kind = 'stable' AND seq = ?)",
                 (row.committee, row.epoch, row.seq, row.seq),
             )
+        elif row.kind == "view":  # views may change for ever without a stable checkpoint
+            self._db.execute(f"DELETE FROM rows WHERE number NOT IN ({_NEWEST})")
         elif row.kind == "epoch":
             self._db.execute(
                 "DELETE FROM rows WHERE committee = ? AND epoch < ?", (row.committee, row.epoch)

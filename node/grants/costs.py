@@ -38,7 +38,7 @@ from protocols.economy.operations.operation import (
     OpenTasks,
     Transfer,
 )
-from protocols.economy.operations.payments import PayAll
+from protocols.economy.operations.payments import PayAll, Transfers
 from protocols.economy.operations.variables import OpenVariable
 from protocols.economy.task_terms import compute_escrow
 
@@ -77,6 +77,9 @@ def _list_more(place: Place, body: AnyBody) -> list[Part]:
             return [Part("auction", _compute_opening(place, body.terms))]
         case PayAll():
             return [Part("sum", sum(payment.amount for payment in body.payments))]
+        case Transfers():
+            fees = (len(body.payments) - 1) * state.parameters.operation_fee
+            return [Part("sum", fees + sum(payment.amount for payment in body.payments))]
         case WriteCell(value=bytes(value)):
             former = state.books.cells.get(body.owner, body.name, state.time_ms)
             own = former.deposit if former and former.holder == place.node.key.public else 0

@@ -1,7 +1,7 @@
 """Signs operations for whoever asks: within the limit of the token that the request came with."""
 
 from collections import Counter
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import asynccontextmanager, suppress
 from contextvars import ContextVar
 from typing import NamedTuple
@@ -9,7 +9,6 @@ from typing import NamedTuple
 import trio
 
 from node.consensus.account import Ordered
-from node.consensus.payer import Keep
 from node.grants.book import GrantBook
 from node.grants.costs import Part, list_parts, name_subject
 from node.grants.records import Grant, Hold
@@ -19,6 +18,9 @@ from protocols.economy.operations.operation import AnyBody
 
 PAUSE_SECONDS = 0.1
 """Between two attempts to sign while too many operations are under way."""
+
+Keep = Callable[[Ordered], Awaitable[None]]
+"""Keeps a signed operation on disk; called before it is sent."""
 
 
 class Asker(NamedTuple):

@@ -18,6 +18,7 @@ from node.answers.refusals import Rejection, explain_refusal
 from node.consensus.account import Account
 from node.invitations.file import Kept, read_file, write_file
 from node.logger.lines import about
+from node.machine.beat import await_beat
 from node.place import Means
 from node.problem import Problem, not_found
 from protocols.economy.operations.operation import Transfer
@@ -106,7 +107,7 @@ class InvitationBook:
     async def run(self) -> None:
         """Take back what has expired, until cancelled."""
         while True:
-            await trio.sleep(LOOK_SECONDS)
+            await await_beat(LOOK_SECONDS)
             try:
                 for invitation in self.list():
                     if invitation.state == "expired":

@@ -50,7 +50,21 @@ VOTES_RESTORED = (
 """`restored` has a row once the file was put back from a backup; `passed` has the committees that
 have since gone beyond whatever this member may have signed after the backup."""
 
-VOTES = Schema("vote log", 2, 0, {1: VOTES_RESTORED})
+VOTES_ROWS = (
+    "CREATE TABLE rows (number INTEGER PRIMARY KEY, committee BLOB NOT NULL, "
+    "epoch INTEGER NOT NULL, kind TEXT NOT NULL, seq INTEGER NOT NULL, view INTEGER NOT NULL, "
+    "data BLOB NOT NULL) STRICT"
+)
+"""A journal: rows are appended, and the newest of a committee, epoch, kind and seq counts. With an
+index a vote would change twice as many pages."""
+_VOTES_AS_JOURNAL = (
+    "ALTER TABLE rows RENAME TO former_rows",
+    VOTES_ROWS,
+    "INSERT INTO rows SELECT NULL, committee, epoch, kind, seq, view, data FROM former_rows",
+    "DROP TABLE former_rows",
+)
+
+VOTES = Schema("vote log", 3, 0, {1: VOTES_RESTORED, 2: _VOTES_AS_JOURNAL})
 _CHAIN_STARTS = (
     "CREATE TABLE chain_starts (committee BLOB NOT NULL, position INTEGER NOT NULL, "
     "hash BLOB NOT NULL, PRIMARY KEY (committee, position)) STRICT"

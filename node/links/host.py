@@ -14,7 +14,7 @@ import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
-from functools import partial
+from functools import lru_cache, partial
 from typing import Any
 
 import trio
@@ -77,6 +77,7 @@ class DialError(Exception):
     """A peer could not be reached at an address."""
 
 
+@lru_cache(1_024)
 def make_peer_id(public_key: bytes) -> ID:
     """The libp2p id of a 32-byte Ed25519 public key."""
     return ID.from_string(compute_peer_id(public_key))

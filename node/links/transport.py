@@ -12,6 +12,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import Any
 
+import msgspec
 import trio
 from libp2p.stream_muxer.exceptions import MuxedStreamEOF, MuxedStreamError
 
@@ -74,8 +75,7 @@ class PeerAddress:
     multiaddr: str
 
 
-@dataclass(frozen=True, slots=True)
-class Inbound:
+class Inbound(msgspec.Struct, frozen=True):
     """A frame and the key of the peer that sent it, proven by the Noise handshake."""
 
     peer: bytes
@@ -147,9 +147,8 @@ class Transport:
         self.gossip = self._gossip.messages
         self._nursery: trio.Nursery | None = None
         self.on_link: OnLink = lambda _peer, _is_up: None
-        """Called when a link is there or broke; must not block."""
         self.on_refused: Callable[[bytes], None] = lambda _peer: None
-        """Called when a link that broke could not be restored at once; must not block."""
+        """Are told what `Link` tells; they must not block."""
         self.on_frames: Callable[[], None] = self.inbound.wake
         """Called by the task that has put frames into `inbound`, which wake nobody else."""
         self._has_taken = False
@@ -425,10 +424,13 @@ class Transport:
             frames, _ = cut_frames(data, size_max)
         except FrameViolation:
             return 0  # the stream's own task finds it, too, and ends the stream
-        taken = 0
+        taken, is_member = 0, self.is_member(peer)
         for frame in frames:
-            if not self.inbound.put_quietly(peer, Inbound(peer, frame), len(frame)):
-                break
+            item = Inbound(peer, frame)
+            if not (is_member and self.inbound.put_first(item, len(frame))):
+                if not self.inbound.put_quietly(peer, item, len(frame)):
+                    break
+                self.inbound.charge(peer, len(frame) * BYTE_SECONDS)
             self._has_taken = True
             self._count(peer, frame)
             taken += count_wire_bytes(frame)
@@ -441,10 +443,10 @@ class Transport:
 
     async def _deliver(self, peer: bytes, frame: bytes) -> None:
         await self.inbound.put_wait(peer, Inbound(peer, frame), len(frame))
+        self.inbound.charge(peer, len(frame) * BYTE_SECONDS)
         self._count(peer, frame)
 
     def _count(self, peer: bytes, frame: bytes) -> None:
-        self.inbound.charge(peer, len(frame) * BYTE_SECONDS)
         link = self._links.get(peer)
         if link is not None:
             link.frames_in += 1

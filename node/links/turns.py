@@ -23,6 +23,7 @@ OTHERS_BURST_SECONDS = 0.02
 DEBT_SECONDS_MAX = 0.5
 """What they took beyond that is forgotten: it was rather the machine that was late."""
 KNOWN_MAX = 1_024
+FIRST_MAX, FIRST_BYTES_MAX = 16, 4_096
 PAUSE_SECONDS_MIN = 0.0001
 ROOM_SECONDS = 0.25
 """So often, at least, who waits for room looks again."""
@@ -107,14 +108,17 @@ class Turns(Generic[T]):
         self._is_member, self._read_seconds = is_member, read_seconds
         self._members: _Lane[T] = _Lane(count_max, bytes_max)
         self._others: _Lane[T] = _Lane(count_max, int(bytes_max * OTHERS_SHARE))
+        self._first_max = min(FIRST_MAX, count_max // 4)
         self._credit = OTHERS_BURST_SECONDS
         self._credit_at = -math.inf
         self._weigh = (sharing or Sharing()).join(lambda: self._count_pause() > 0)
+        self._first: deque[T] = deque()
+        """Members' items that came while no others waited."""
         self._news = trio.Event()
         self._seekers: dict[bytes, trio.Event] = {}
 
     def __len__(self) -> int:
-        return self._members.count + self._others.count
+        return len(self._first) + self._members.count + self._others.count
 
     def put(self, peer: bytes, item: T, size: int = 0) -> bool:
         """False when there is no room for more of this peer."""
@@ -126,6 +130,16 @@ class Turns(Generic[T]):
     def put_quietly(self, peer: bytes, item: T, size: int) -> bool:
         """`put` for a caller that will `wake` the receiver itself, or take the item."""
         return self._find_lane(peer).put(peer, item, size)
+
+    def put_first(self, item: T, size: int) -> bool:
+        """`put_quietly` for a member's small item while nobody waits for a turn: then nothing has
+        to be weighed. False where that does not hold."""
+        if self._members.count or self._others.count or size > FIRST_BYTES_MAX:
+            return False
+        if len(self._first) >= self._first_max:
+            return False
+        self._first.append(item)
+        return True
 
     async def put_wait(self, peer: bytes, item: T, size: int = 0) -> None:
         """`put` as soon as there is room."""
@@ -145,6 +159,8 @@ class Turns(Generic[T]):
     def receive_nowait(self) -> T:
         """The next item. Raises trio.WouldBlock when there is none, or only of those who have to
         wait."""
+        if self._first:
+            return self._first.popleft()
         if self._members.count:
             lane = self._members
         elif self._others.count and self._count_pause() <= 0:
@@ -176,7 +192,7 @@ class Turns(Generic[T]):
 
     async def wait(self) -> None:
         """Until there may be an item for `receive_nowait`, or `wake` is called."""
-        if self._members.count:
+        if self._first or self._members.count:
             await trio.lowlevel.checkpoint()
         else:
             await self._wait_for_news()

@@ -12,6 +12,7 @@ has no socket of its own, and always takes the library's way.
 """
 
 import os
+import struct
 import time
 from typing import Any, Protocol
 
@@ -26,6 +27,8 @@ READ_BYTES, PACED_BYTES = 64 * 1024, 8 * 1024
 PLAIN_BYTES_MAX = 65_535 - 16
 """What one Noise message holds beside its authentication tag."""
 _LENGTH_BYTES = 2
+_NONCE = struct.Struct("<4xQ")
+"""Of ChaCha20-Poly1305 in Noise: the number of the message."""
 
 
 class Wire(Protocol):
@@ -92,7 +95,11 @@ class DirectWire:
     def __init__(self, secured: Any) -> None:
         tcp = find_tcp(secured)
         self._socket: trio.socket.SocketType = tcp.stream.socket
-        self._noise = secured.conn.noise_state
+        noise = secured.conn.noise_state.noise_protocol
+        self._inward, self._outward = noise.cipher_state_decrypt, noise.cipher_state_encrypt
+        """Their counters go on here. The library's way to the cipher takes longer than that."""
+        self._decrypt = self._inward.cipher.cipher.decrypt
+        self._encrypt = self._outward.cipher.cipher.encrypt
         self._partial = bytearray()  # the beginning of a message
         self._due = 0  # its length, as far as that is known
         # During the handshake the library may have read more than it needed.
@@ -103,20 +110,29 @@ class DirectWire:
         data, self._plain = self._plain, b""
         while not data:
             await trio.lowlevel.wait_readable(self._socket)
-            size = max(PACED_BYTES, self._due - len(self._partial)) if pace else READ_BYTES
-            try:
-                received = os.read(self._socket.fileno(), size)
-            except BlockingIOError:
-                continue
-            except ConnectionError as error:
-                raise ConnectionClosedError("reset by the peer", transport="tcp") from error
-            if not received:
-                raise ConnectionClosedError("closed by the peer", transport="tcp")
-            began = time.thread_time() if pace else 0.0
-            data = self._open(received)
-            if pace:
-                pace.owe(time.thread_time() - began)
+            data = self.read_now(pace)
         return data
+
+    def read_now(self, pace: Pace | None = None) -> bytes:
+        """`read` without waiting, so it may give nothing. Not before the first `read`."""
+        size = max(PACED_BYTES, self._due - len(self._partial)) if pace else READ_BYTES
+        try:
+            received = os.read(self._socket.fileno(), size)
+        except BlockingIOError:
+            return b""
+        except ConnectionError as error:
+            raise ConnectionClosedError("reset by the peer", transport="tcp") from error
+        if not received:
+            raise ConnectionClosedError("closed by the peer", transport="tcp")
+        if pace is None:
+            return self._open(received)
+        began = time.thread_time()
+        data = self._open(received)
+        pace.owe(time.thread_time() - began)
+        return data
+
+    def fileno(self) -> int:
+        return self._socket.fileno()
 
     def _open(self, received: bytes) -> bytes:
         """Decrypt the messages that `received` completes; keeps the beginning of the next."""
@@ -135,7 +151,8 @@ class DirectWire:
                 self._due += size
                 break
             at = start + size
-            plain = self._noise.decrypt(received[start:at])
+            plain = self._decrypt(_NONCE.pack(self._inward.n), received[start:at], None)
+            self._inward.n += 1
             if not plain:
                 raise ConnectionClosedError("the peer sent an empty message", transport="tcp")
             parts.append(plain)
@@ -146,7 +163,9 @@ class DirectWire:
     def write_now(self, data: bytes) -> memoryview:
         parts: list[bytes] = []
         for at in range(0, len(data), PLAIN_BYTES_MAX):
-            sealed = self._noise.encrypt(data[at : at + PLAIN_BYTES_MAX])
+            nonce = _NONCE.pack(self._outward.n)
+            self._outward.n += 1
+            sealed = self._encrypt(nonce, data[at : at + PLAIN_BYTES_MAX], None)
             parts += (len(sealed).to_bytes(_LENGTH_BYTES), sealed)
         return self._send(memoryview(b"".join(parts)))
 

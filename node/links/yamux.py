@@ -20,6 +20,7 @@ import math
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 import trio
@@ -44,10 +45,12 @@ from libp2p.stream_muxer.yamux.yamux import (
     YamuxStream,
 )
 
+from node.links.poller import Polled
 from node.links.rate import Pace, RateLimit
 from node.links.stream import HEADER, BoundedStream
-from node.links.wire import cut, find_relay, open_wire
+from node.links.wire import DirectWire, cut, find_relay, open_wire
 from node.logger.lines import about
+from node.machine.beat import find_beat
 
 logger = logging.getLogger("econode.links.yamux")
 
@@ -102,6 +105,8 @@ class BoundedYamux(Yamux):
         """Is told what the peer did that no release does, before the connection ends."""
         self.on_read: Callable[[], None] = lambda: None
         """Is called when all of one read has reached its streams."""
+        self._polled: Polled | None = None
+        """A member's socket is read by the poller, together with the others."""
         self._replies = bytearray()
         self._rest = memoryview(b"")
         """What `write_now` could not write: it goes out before anything else."""
@@ -137,6 +142,10 @@ class BoundedYamux(Yamux):
                     await self._parse_in_turns(buffer, pace)
                 self.on_read()
                 self.last_heard = trio.current_time()
+                if pace is None and isinstance(self._wire, DirectWire) and not self._broken:
+                    read = partial(self._read_now, self._wire, buffer)
+                    self._polled = Polled(self._wire.fileno(), read, lambda: self.on_read())
+                    await self._polled.wait()
         except YamuxViolation as error:
             self.ended_because = str(error)
             logger.warning(
@@ -154,6 +163,12 @@ class BoundedYamux(Yamux):
                 "connection of %s ended: %r", self.peer_id, error, extra=about("connection_ended")
             )
         self.on_read()  # what came before the end
+
+    def _read_now(self, wire: DirectWire, buffer: bytearray, now: float) -> None:
+        if data := wire.read_now():
+            buffer += data
+            self._parse(buffer)
+            self.last_heard = now
 
     async def _parse_in_turns(self, buffer: bytearray, pace: Pace) -> None:
         """The turn comes before the work, or all who rested could have theirs at one moment."""
@@ -177,34 +192,26 @@ class BoundedYamux(Yamux):
                     self._open_inbound(stream_id)
                     # A data frame that opens a stream may be looked at twice while it is partial.
                     HEADER.pack_into(buffer, at, 0, kind, flags & ~FLAG_SYN, stream_id, length)
-                self._check_window(stream_id, length)
+                stream = self.streams.get(stream_id)
+                allowed = DEFAULT_WINDOW_SIZE if stream is None else stream.recv_window
+                if length > allowed:
+                    raise YamuxViolation(f"{length} bytes on stream {stream_id}, window {allowed}")
                 if end - at - HEADER_SIZE < length:
                     break
                 start = at + HEADER_SIZE
-                self._accept_data(stream_id, flags, buffer, start, start + length)
                 at = start + length
+                if stream is None:
+                    continue  # closed here a moment ago; what was in flight is dropped
+                if length:
+                    stream.recv_window -= length
+                    stream.accept(bytes(buffer[start:at]))
+                if flags:
+                    self._accept_flags(stream, flags)
             else:
                 at += HEADER_SIZE
                 self._accept_control(kind, flags, stream_id, length)
         del buffer[:at]
         return frames_left < 0 and not self._broken
-
-    def _check_window(self, stream_id: int, length: int) -> None:
-        stream = self.streams.get(stream_id)
-        allowed = DEFAULT_WINDOW_SIZE if stream is None else stream.recv_window
-        if length > allowed:
-            raise YamuxViolation(f"{length} bytes on stream {stream_id}, window {allowed}")
-
-    def _accept_data(
-        self, stream_id: int, flags: int, buffer: bytearray, start: int, end: int
-    ) -> None:
-        stream = self.streams.get(stream_id)
-        if stream is None:
-            return  # closed here a moment ago; what was in flight is dropped
-        if end > start:
-            stream.recv_window -= end - start
-            stream.accept(bytes(memoryview(buffer)[start:end]))
-        self._accept_flags(stream, flags)
 
     def _accept_control(self, kind: int, flags: int, stream_id: int, length: int) -> None:
         if kind == TYPE_PING:
@@ -326,7 +333,7 @@ class BoundedYamux(Yamux):
 
     async def _watch(self) -> None:
         while True:
-            due = trio.current_time() + PING_INTERVAL_SECONDS
+            due = find_beat(PING_INTERVAL_SECONDS)
             await trio.sleep_until(due)
             if (now := trio.current_time()) - due > STALL_SECONDS:
                 self.last_heard = now
@@ -340,6 +347,8 @@ class BoundedYamux(Yamux):
                 )
                 self.abort()
                 return
+            if self._polled is not None and self.find_pace() is not None:
+                self._polled.end()
             is_heard = now - self.last_heard < PING_INTERVAL_SECONDS
             if is_heard and now - self._ping_sent_at < RTT_INTERVAL_SECONDS:
                 continue
@@ -360,6 +369,8 @@ class BoundedYamux(Yamux):
     def abort(self) -> None:
         """Cut the connection now, without a word; the reading task does the rest."""
         self._broken = True
+        if self._polled is not None:
+            self._polled.end()
         cut(self.secured_conn)
 
     async def close(self, error_code: int = GO_AWAY_NORMAL) -> None:

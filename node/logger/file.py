@@ -19,6 +19,7 @@ from node.logger.lines import make_formatter
 from node.machine.files import PRIVATE_MODE
 
 LOG_BYTES_MAX = 4 << 20
+HELD_LINES_MAX = 64
 LOG_FILES_KEPT = 1
 """Full ones, besides the one that is written."""
 
@@ -31,6 +32,8 @@ class _Log(logging.handlers.RotatingFileHandler):
         self._error = error
         self._room = 0.0
         """Bytes that the file still takes."""
+        self.is_holding = False
+        self._held: list[str] = []
 
     def _open(self) -> io.TextIOWrapper:
         flags = os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC | os.O_NOFOLLOW
@@ -40,14 +43,20 @@ class _Log(logging.handlers.RotatingFileHandler):
         return io.TextIOWrapper(open(descriptor, "ab"), encoding="utf-8", errors="replace")
 
     def emit(self, record: logging.LogRecord) -> None:
-        """One place that takes nothing, such as a full disk, does not keep the line from the
+        self._held.append(self.format(record) + self.terminator)
+        self._last = record
+        if not self.is_holding or len(self._held) >= HELD_LINES_MAX:
+            self.write_held()
+
+    def write_held(self) -> None:
+        """One place that takes nothing, such as a full disk, does not keep the lines from the
         other."""
-        line = self.format(record) + self.terminator
-        for write in (self._write_file, self._write_error):
+        lines, self._held = "".join(self._held), []
+        for write in (self._write_file, self._write_error) if lines else ():
             try:
-                write(line)
+                write(lines)
             except Exception:  # as `logging` does: what cannot be logged ends nothing
-                self.handleError(record)
+                self.handleError(self._last)
 
     def _write_file(self, line: str) -> None:
         if self.stream is None:
@@ -81,6 +90,21 @@ def reopen_log() -> None:
     for handler in logging.getLogger().handlers:
         if isinstance(handler, _Log):
             handler.reopen()
+
+
+@contextlib.contextmanager
+def write_together() -> Iterator[None]:
+    """The lines that are logged in the block share their writes. It must not wait."""
+    logs = [handler for handler in logging.root.handlers if isinstance(handler, _Log)]
+    for log in logs:
+        log.is_holding = True
+    try:
+        yield
+    finally:
+        for log in logs:
+            with log.lock or contextlib.nullcontext():
+                log.is_holding = False
+                log.write_held()
 
 
 @contextlib.contextmanager

@@ -17,6 +17,7 @@ from zeroconf import DNSIncoming
 from identity.errors import InvalidBytes
 from identity.keys import PrivateKey, compute_peer_id
 from node.logger.lines import about
+from node.machine.beat import await_beat
 from node.nearby.group import Group
 from node.nearby.packets import KEEP_SECONDS, is_question, list_statements, write_answer
 from node.nearby.places import is_near, list_own_addresses, list_places
@@ -73,7 +74,7 @@ class Neighbours:
                 if self._own:
                     nursery.start_soon(self._speak)
                 while self._find_own() == self._own:
-                    await trio.sleep(LOOK_SECONDS)
+                    await await_beat(LOOK_SECONDS)
                 nursery.cancel_scope.cancel()
 
     def _find_own(self) -> dict[str, IPv4Interface]:

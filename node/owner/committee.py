@@ -1,12 +1,13 @@
 """One committee behind the local API: its state, tasks, credits, members and log."""
 
 import hashlib
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 import trio
 
 from crdt import facts
-from crdt.facts import decode_fact
+from crdt.facts import Fact, load_own_fact
+from crdt.log import Entry
 from crdt.tasks import TaskRow
 from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id, parse_peer_id
@@ -26,7 +27,7 @@ from node.owner.graphs import GraphService
 from node.owner.history import HistoryService
 from node.owner.log_news import LogNews
 from node.owner.market import MarketService
-from node.owner.orders import order, order_fact, order_together, require_rules, tell_fact
+from node.owner.orders import order, order_fact, order_transfer, require_rules, tell_fact
 from node.owner.proofs import ProofService
 from node.owner.task_specs import list_notes, make_specs
 from node.owner.task_words import describe_task
@@ -300,12 +301,7 @@ class CommitteeService:
 
     async def transfer(self, to: str, amount: int) -> service.Executed:
         body = Transfer(to=parse_peer_id(to), amount=amount)
-        return _tell_paid(await order(self._place, body), body)
-
-    async def transfer_together(self, to: str, amount: int) -> service.Executed:
-        """`transfer`, which may share its operation with others that wait."""
-        body = Transfer(to=parse_peer_id(to), amount=amount)
-        return _tell_paid(await order_together(self._place, body), body)
+        return _tell_paid(await order_transfer(self._place, body), body)
 
     async def pay_all(self, payments: Sequence[service.Transfer]) -> service.Executed:
         """Problems: rules-too-old, insufficient-credits, unknown-account, too-many-accounts."""
@@ -385,15 +381,8 @@ class CommitteeService:
         batches = await self._node.ledger.read_batches(
             self._committee, position, count_max=limit, bytes_max=PAGE_BYTES_MAX
         )
-        certified = self._place.seat.core.heads.certified
         entries = tuple(
-            service.LogEntry(
-                position=batch.position,
-                time_ms=batch.entry.header.time_ms,
-                hash=batch.entry.header.hash().hex(),
-                certified=batch.position <= certified,
-                facts=tuple(service.describe_fact(decode_fact(i)) for i in batch.entry.items),
-            )
+            self._describe_entry(batch.entry, map(load_own_fact, batch.entry.items))
             for batch in batches
         )
         gaps = await self._node.ledger.read_gaps(self._committee)
@@ -403,10 +392,23 @@ class CommitteeService:
             not_held=service.choose_gaps(gaps, position, entries, limit),
         )
 
+    def _describe_entry(self, entry: Entry, held: Iterable[Fact]) -> service.LogEntry:
+        header = entry.header
+        return service.LogEntry(
+            position=header.position,
+            time_ms=header.time_ms,
+            hash=header.hash().hex(),
+            certified=header.position <= self._place.seat.core.heads.certified,
+            facts=tuple(map(service.describe_fact, held)),
+        )
+
     async def wait_facts(self, position: int, limit: int) -> service.LogPage:
         """Like `facts`, but waits until there is an entry at `position`."""
         while True:
             more = self.news.get_next()
+            if (last := self.news.last) is not None and last.position == position:
+                entry = self._describe_entry(last.entry, last.facts)
+                return service.LogPage(entries=(entry,), next=position + 1, not_held=())
             if position <= self._place.chain.get_position():
                 await self._node.ledger.flush()
                 page = await self.facts(position, limit)

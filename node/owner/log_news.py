@@ -3,7 +3,7 @@
 import trio
 
 from node.place import Place
-from protocols.step import Certified
+from protocols.step import Certified, Executed
 
 SETTLE_SECONDS_MAX = 1.0
 
@@ -13,18 +13,25 @@ class LogNews:
 
     def __init__(self, place: Place) -> None:
         self._place = place
+        self.last: Executed | None = None
+        """The newest batch: who keeps up with the log need not wait for the ledger."""
         self._executed = trio.Event()
         self._certified = trio.Event()
         self._proven = place.seat.core.heads.certified
         place.node.driver.add_listener(place.id, self)
 
-    def on_executed(self, _: object) -> None:
+    def on_executed(self, executed: Executed) -> None:
+        self.last = executed
+        self._announce()
+
+    def on_transferred(self, _: object) -> None:
+        self.last = None
+        self._announce()
+
+    def _announce(self) -> None:
         self._executed.set()
         self._executed = trio.Event()
         self._place.views.announce()
-
-    def on_transferred(self, _: object) -> None:
-        self.on_executed(_)
 
     def on_certified(self, certified: Certified) -> None:
         self._proven = certified.position

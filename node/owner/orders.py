@@ -13,7 +13,7 @@ from node.grants.purse import ASKER
 from node.place import Place
 from node.problem import Problem
 from node.watch.versions import explain_outdated
-from protocols.economy.members.accounts import PAY_ALL_SINCE
+from protocols.economy.members.accounts import TRANSFERS_SINCE
 from protocols.economy.model import Refused
 from protocols.economy.operations.operation import AnyBody, Transfer
 
@@ -33,13 +33,13 @@ async def order(place: Place, body: AnyBody) -> Ordered:
     return await finish(place, await once.submit(place, body))
 
 
-async def order_together(place: Place, transfer: Transfer) -> Ordered:
+async def order_transfer(place: Place, transfer: Transfer) -> Ordered:
     """`order`, in one operation with the other transfers that wait. Not under rules without
-    `pay_all`, and not for a token: what that spends is counted by operations."""
-    if place.committee.semantics < PAY_ALL_SINCE or ASKER.get() is not None:
+    `transfers`, and not for a token: what that spends is counted by operations."""
+    if place.committee.semantics < TRANSFERS_SINCE or ASKER.get() is not None:
         return await order(place, transfer)
     _check_open(place)
-    return await finish(place, await once.submit_together(place, transfer))
+    return await finish(place, await once.pay(place, transfer))
 
 
 def _check_open(place: Place) -> None:

@@ -25,7 +25,7 @@ class Keeper:
         self._pin_all()
 
     def on_executed(self, executed: Executed) -> None:
-        for fact in executed.facts:
+        for fact in executed.find(TaskOpened, OutputHeld, TaskEnded):
             match fact:
                 case TaskOpened():
                     self._pin(fact.task, fact.input)

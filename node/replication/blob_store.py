@@ -116,9 +116,13 @@ class Writer:
             self.abort()
             raise BlobCorrupt(f"these bytes are not blob {self.digest.hex()}")
         with self._disk_errors():
+            has_new_folder = self._store._make_folder(self.digest)
             began_s = time.perf_counter()
             os.fsync(descriptor)
             self._store.sync_time.note(began_s)
+            if has_new_folder:  # most file systems have written it with the file
+                _sync_folder(self._store._folder)
+                self._store._synced_folders.add(self.digest[0])
             self._store._adopt(self, pin)
         os.close(descriptor)
         self._descriptor = None
@@ -173,6 +177,7 @@ class BlobStore:
         """Also of blobs that were lost since."""
         self._stored = self._free_bytes = self._reserved = 0
         self._writers: set[Writer] = set()
+        self._synced_folders: set[int] = set()
         (folder / _PARTIAL).mkdir(mode=0o700, parents=True, exist_ok=True)
         for left in (folder / _PARTIAL).iterdir():
             left.unlink()
@@ -303,20 +308,24 @@ class BlobStore:
             lacking -= self._entries[digest].size
             self._remove(digest)
 
+    def _make_folder(self, digest: bytes) -> bool:
+        """The one that this blob belongs into. False if it is known to be on the disk."""
+        if not os.path.isdir(folder := os.path.dirname(self._path(digest))):
+            self._synced_folders.discard(digest[0])
+            Path(folder).mkdir(mode=0o700, exist_ok=True)
+        return digest[0] not in self._synced_folders
+
     def _adopt(self, writer: Writer, pin: bool) -> None:
         """Give a checked file its name. Durable on return; the lock is not held while syncing."""
         path, now_s = self._path(writer.digest), read_clock_ms() / 1_000
         os.utime(writer._path, (now_s, now_s))
-        if not os.path.isdir(folder := os.path.dirname(path)):
-            Path(folder).mkdir(mode=0o700, exist_ok=True)
-            _sync_folder(self._folder)
         with self._lock:
             os.rename(writer._path, path)
             self._release(writer)
             self._add(writer.digest, _Entry(writer.size, now_s))
             if pin:
                 self.pin(writer.digest)
-        _sync_folder(folder)
+        _sync_folder(os.path.dirname(path))
 
     def _release(self, writer: Writer) -> None:
         with self._lock:

@@ -13,6 +13,7 @@ import trio
 from identity.errors import EconodeError
 from identity.keys import compute_peer_id
 from node.logger.lines import about
+from node.machine.beat import await_beat
 from node.replication.blob_store import (
     AsyncBlobStore,
     BlobAbsent,
@@ -42,6 +43,7 @@ from protocols.bounded import put_newest
 logger = logging.getLogger("econode.blobs")
 
 WORK_WAITING_MAX = 4_096
+WORK_AT_ONCE = 16
 OFFERS_AT_ONCE = 16
 """Offers under way to one peer; it takes at most twice as many."""
 TIMER_SECONDS = 1.0
@@ -82,6 +84,9 @@ class Blobs:
             try:
                 async for work in self._work_out:
                     await self._do_all(work())
+                    waiting = self._work_out.statistics().current_buffer_used
+                    for _ in range(min(waiting, WORK_AT_ONCE)):  # their answers share a write
+                        await self._do_all(self._work_out.receive_nowait()())
             finally:
                 for writer in self._writers.values():
                     writer.abort()
@@ -165,7 +170,7 @@ class Blobs:
 
     async def _tick(self) -> None:
         while True:
-            await trio.sleep(TIMER_SECONDS)
+            await await_beat(TIMER_SECONDS)
             self._post(lambda: self._transfers.on_timer(self._clock_ms()))
 
     async def _do_all(self, actions: list[Action]) -> None:

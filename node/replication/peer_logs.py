@@ -35,6 +35,7 @@ from node.ledger.log_replay import drop_rows, replay_log
 from node.links.gossip import GOSSIP_BYTES_MAX, GossipMessage
 from node.links.transport import Transport
 from node.logger.lines import about
+from node.machine.beat import await_beat
 from node.replication.log_backlog import Backlog
 from node.replication.outbox import Outbox, Waiting
 from protocols.committee import Committee
@@ -128,7 +129,7 @@ class Logs:
                 self._write()
                 self._ask_members()
                 self._send(self._exchange.tick())
-                await trio.sleep(TICK_SECONDS)
+                await await_beat(TICK_SECONDS)
 
     def handle(self, peer: bytes, message: AntiEntropyMessage) -> None:
         """Raises InvalidBytes for what no honest peer sends."""
@@ -211,7 +212,7 @@ class Logs:
                 author, start = self._let_go.popitem()
                 await self._backlog.flush()  # with the entry that lets them go
                 await drop_rows(self._ledger, author, start)
-            await trio.sleep(TICK_SECONDS)
+            await await_beat(TICK_SECONDS)
 
     def _write(self) -> None:
         if not self._may_write():

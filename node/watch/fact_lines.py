@@ -14,6 +14,7 @@ from typing import Any, Protocol
 from crdt.accounts import list_naming
 from crdt.facts import Fact
 from node.answers.facts import name_account
+from node.logger.file import write_together
 from node.logger.filter import find_bound
 from node.logger.lines import about
 from node.place import Place
@@ -66,18 +67,24 @@ class FactLines:
             return
         where = {"committee": self._place.name, "position": executed.position}
         drop = find_bound().drop
-        for digest in executed.operation_digests:
-            if not drop("operation_ordered"):
-                logger.info("", extra=about("operation_ordered", operation=digest, **where))
         least = logging.DEBUG if logger.isEnabledFor(logging.DEBUG) else logging.INFO
-        for level, line in list_lines(executed, self._place.name, least, drop):
-            logger.log(level, "", extra=line)
+        with write_together():
+            for digest in executed.operation_digests:
+                if not drop("operation_ordered"):
+                    _log(logging.INFO, about("operation_ordered", operation=digest, **where))
+            for level, line in list_lines(executed, self._place.name, least, drop):
+                _log(level, line)
 
     def on_certified(self, certified: Certified) -> None:
         """Certificates are many and say no more than the position."""
 
     def on_transferred(self, transferred: Transferred) -> None:
         """The driver's own line says it."""
+
+
+def _log(level: int, line: dict[str, Any]) -> None:
+    """`logger.log`, which would also search the stack for its caller."""
+    logger.handle(logger.makeRecord(logger.name, level, "", 0, "", (), None, extra=line))
 
 
 def list_lines(

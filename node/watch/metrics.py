@@ -170,7 +170,7 @@ class PlaceMeter:
         for fact in executed.facts:
             kind = str(fact.__struct_config__.tag)
             self.facts[kind] = self.facts.get(kind, 0) + 1
-            if isinstance(fact, Settled):
+            if type(fact) is Settled:
                 self.grades[fact.grade] = self.grades.get(fact.grade, 0) + 1
 
     def on_certified(self, certified: Certified) -> None:

@@ -130,13 +130,24 @@ class Group:
     def go_on(self) -> None:
         """After the inputs of one moment."""
         holder = self.holder
-        if holder is None:
+        if holder is None or self._is_settled(holder):
             return
         if self.mailroom is None and holder.is_serving:
             self.mailroom, self._fruitless = Mailroom(self._setting, holder, self._calls), 0
         if self.mailroom is not None:
             self._go_on_handing(holder, self.mailroom)
         holder.go_on()
+
+    def _is_settled(self, holder: Holder) -> bool:
+        """Nothing to do, as for most groups at most moments."""
+        mailroom = self.mailroom
+        return (
+            mailroom is not None
+            and self._heir is None
+            and not mailroom.is_paused
+            and self._setting.me in self.deployment.hosts
+            and holder.is_settled()
+        )
 
     # --- taking over, and handing on ----------------------------------------------------------
 

@@ -170,6 +170,13 @@ class Holder:
         elif self._proposed is None and (self._drafts or not self.is_serving or self._may_change()):
             self._propose_new()
 
+    def is_settled(self) -> bool:
+        """True where `go_on` would surely do nothing."""
+        if self._promises is not None or self._proposed is not None:
+            return self._promises is None
+        has_news = self.deployment.hosts_version > self._replica.standing.head.hosts_version
+        return self.is_serving and not self._drafts and not has_news
+
     def takes_pages(self) -> bool:
         """Only before it proposes may its copy move by others' doing."""
         return self._promises is not None

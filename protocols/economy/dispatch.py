@@ -47,7 +47,7 @@ from protocols.economy.operations.operation import (
     Transfer,
     Unbond,
 )
-from protocols.economy.operations.payments import PayAll
+from protocols.economy.operations.payments import PayAll, Transfers
 from protocols.economy.operations.tasks import (
     AcceptWork,
     CancelTask,
@@ -92,6 +92,8 @@ def execute(books: Books, ordered: OrderedOperation) -> list[tuple[int, str]]:
             slashing.accuse(books, body)
         case Transfer() as body:
             accounts.transfer(books, ordered, body)
+        case Transfers() as body:
+            return accounts.transfer_each(books, ordered, body)
         case PayAll() as body:
             accounts.pay_all(books, ordered.signer, body)
         case Bond() as body:

@@ -14,7 +14,7 @@ from protocols.economy.operations.borders import ReopenBorder
 from protocols.economy.operations.cells import NameWriter, Prepay, WriteCell
 from protocols.economy.operations.members import TakePlace, VoteMember
 from protocols.economy.operations.operation import Offer, OpenTasks, Operation
-from protocols.economy.operations.payments import PayAll
+from protocols.economy.operations.payments import PayAll, Transfers
 from protocols.economy.operations.tasks import GiveKeys
 from protocols.economy.operations.votes import AskVoters, OpenAnswers, SealAnswers
 
@@ -54,6 +54,7 @@ VERSIONS = (
         "tasks may be sealed, agents may vote on results, and accounts write cells and pay many at "
         "once",
     ),
+    Version(4, "transfers of one account that wait together share a signature"),
 )
 ADDED: tuple[Added, ...] = (
     Added(ReopenBorder, None, 2),
@@ -67,6 +68,7 @@ ADDED: tuple[Added, ...] = (
     Added(SealAnswers, None, 3),
     Added(AskVoters, None, 3),
     Added(OpenAnswers, None, 3),
+    Added(Transfers, None, 4),
 )
 SEALED_SINCE = 3
 """The version since which the terms of a task may say `sealed`."""

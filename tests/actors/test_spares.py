@@ -18,10 +18,10 @@ def propose(spares, index, *answering, hosts=HOSTS[:3]):
     return list_indexes(sent)
 
 
-def test_hosts_that_keep_up_get_everything_at_once():
+def test_the_slower_host_is_spare_although_it_keeps_up():
     spares = Spares()
-    for index in (1, 2, 3):
-        assert propose(spares, index, b"a", b"b") == {b"a": [index], b"b": [index]}
+    assert propose(spares, 1, b"b", b"a") == {b"a": [1], b"b": [1]}
+    assert propose(spares, 2, b"b") == {b"b": [2]}
 
 
 def test_the_spare_host_takes_the_place_of_one_that_is_silent():

@@ -1,5 +1,6 @@
 """The local API over real sockets: what it answers, whom it refuses, how it stops."""
 
+import base64
 import hashlib
 import json
 import re
@@ -13,6 +14,7 @@ import trio
 
 import node.api.server
 from crdt import facts
+from econode.blobs import SEVERAL_BYTES_MAX
 from econode.errors import read_refusal
 from identity import keys
 from node.answers import service
@@ -377,3 +379,12 @@ async def test_mcp_needs_its_extra(served, monkeypatch):
     answer = await served.client.post("/mcp", json={})
     assert answer.status_code == 503
     assert "make setup-mcp" in answer.json()["remedy"]
+
+
+async def test_several_inputs_are_stored_as_each_would_be_alone(served):
+    inputs = [b"", b"to be", bytes(SEVERAL_BYTES_MAX - 5)]
+    body = {"blobs": [base64.b64encode(data).decode() for data in inputs]}
+    stored = (await served.client.put("/v1/blobs/several", json=body)).json()["blobs"]
+    assert [each["digest"] for each in stored] == [hashlib.sha256(x).hexdigest() for x in inputs]
+    for blobs in ([], ["not base64!"], [""] * 65):
+        assert (await served.client.put("/v1/blobs/several", json={"blobs": blobs})).is_client_error

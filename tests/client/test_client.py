@@ -14,7 +14,9 @@ from scripted import Scripted, write_home
 import econode
 from econode import caller, transport
 from econode.async_node import AsyncNode
+from econode.blobs import SEVERAL_BYTES_MAX, put_all
 from econode.node import Node
+from econode.transport import finish
 
 DONE = (200, {"operation": "ab", "position": 7, "fact": {}})
 BUSY = (503, {"type": "urn:econode:problem:halted", "detail": "halted", "status": 503})
@@ -229,7 +231,7 @@ def test_many_tasks_are_under_way_before_the_first_result_is_awaited():
     ids = [f"{number:064x}" for number in range(100)]
     end = {"id": ids[0], "fact": {"kind": "task_ended", "outcome": "settled"}}
     answers = {
-        "/v1/blobs": [(200, {"digest": "ab"})],
+        "/v1/blobs/several": [(200, {"blobs": [{"digest": "ab"}] * count}) for count in (64, 36)],
         "/v1/tasks": [(200, {"tasks": part, "position": 7}) for part in (ids[:64], ids[64:])],
         "/v1/events": [(200, f"id: 8.0\nevent: task\ndata: {json.dumps(end)}\n\n".encode())],
         f"/v1/tasks/{ids[0]}/result": [(200, b"6")],
@@ -240,3 +242,16 @@ def test_many_tasks_are_under_way_before_the_first_result_is_awaited():
     before = paths[: paths.index("/v1/events")]
     assert before.count("/v1/tasks") == 2
     assert "from=8" in server.find("/v1/events")[0][1]
+
+
+def test_small_inputs_share_a_request_and_keep_their_order():
+    def several(*digests):
+        return 200, {"blobs": [{"digest": digest} for digest in digests]}
+
+    answers = {
+        "/v1/blobs/several": [several("a", "b"), several("d", "e")],
+        "/v1/blobs": [(200, {"digest": "c"})],
+    }
+    inputs = [b"", b"b", bytes(SEVERAL_BYTES_MAX), b"d", b"e"]
+    with Scripted(answers) as server, econode.connect(url=server.url, token="x") as node:
+        assert finish(put_all(node._node._caller, inputs)) == list("abcde")

@@ -25,6 +25,7 @@ def server():
     events = "".join(f"id: 8.0\nevent: task\ndata: {json.dumps(end)}\n\n" for end in ends)
     answers = {
         "/v1/blobs": [(200, {"digest": "ab"})],
+        "/v1/blobs/several": [(200, {"blobs": [{"digest": "ab"}] * 2})],
         "/v1/tasks": [(200, {"tasks": [GOOD, BAD], "position": 7})],
         "/v1/events": [(200, events.encode())],
         f"/v1/tasks/{GOOD}/result": [(200, b"6")],

@@ -46,7 +46,7 @@ from protocols.economy.operations.operation import (
     WorkCommitment,
     WorkOpening,
 )
-from protocols.economy.operations.payments import PayAll, Payment
+from protocols.economy.operations.payments import PayAll, Payment, Transfers
 from protocols.economy.operations.tasks import (
     AcceptWork,
     Beat,
@@ -238,6 +238,9 @@ def bodies(world: World) -> st.SearchStrategy[Any]:
         st.lists(st.builds(Payment, key, amount), min_size=1, max_size=3).map(
             lambda each: PayAll(tuple(each))
         ),
+        st.lists(st.builds(Payment, key, amount | st.just(U63_MAX)), min_size=1, max_size=3).map(
+            lambda each: Transfers(tuple(each))
+        ),
         st.builds(NameWriter, key, st.booleans()),
         st.builds(Prepay, key, st.just(bytes(16)), st.integers(1, (1 << 63) - 1)),
         st.builds(
@@ -424,7 +427,7 @@ def check_sequence(data: st.DataObject) -> None:
         ["wrong", "wrong", "other", "fail", "fail unreachable", "fail unreadable"]
     )
     mode = data.draw(st.sampled_from(get_args(Verification)))
-    semantics = 3 if mode == "votes" else data.draw(st.sampled_from([1, 2, 3]))
+    semantics = 3 if mode == "votes" else data.draw(st.sampled_from([1, 2, 3, 4]))
     checker = Checker(n, data.draw(st.lists(lies, max_size=(n - 1) // 3)), mode, semantics)
     for _ in range(data.draw(st.integers(1, 25))):
         one_step(data, checker)

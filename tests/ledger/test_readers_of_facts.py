@@ -77,6 +77,7 @@ TRIED_ELSEWHERE = {
     "node/audit/proven.py:is_about_cell": "a proof of a cell: tests/system/test_recipes.py",
     "node/audit/verify_committee.py:_check_accounts": "a ledger with proofs",
     "node/owner/cells.py:_find_revision": "an operation of this node's own",
+    "node/owner/committee.py:_describe_entry": "it only calls `describe_fact`",
     "node/owner/orders.py:order_fact": "an operation of this node's own",
     "node/owner/orders.py:tell_fact": "an operation of this node's own",
     "node/owner/service.py:_describe": "an operation of this node's own",

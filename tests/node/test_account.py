@@ -10,8 +10,9 @@ from identity.errors import EconodeError
 from node.consensus.account import Account, Ordered
 from protocols import submitter
 from protocols.economy.operations.operation import Transfer, decode_operation
+from protocols.messages import Submit
 from protocols.pbft.pool import Request
-from protocols.step import Executed, Step
+from protocols.step import Executed, Send, Step
 from protocols.submitter import RESEND_MS, Submitter
 from tests.pbft.world import World
 
@@ -195,3 +196,12 @@ async def test_callers_that_come_together_share_a_message_though_the_driver_is_a
         await trio.lowlevel.checkpoint()
         steps += bench.queue.run()
     assert 1 <= len(steps) <= 2
+
+
+def test_what_is_submitted_at_one_moment_shares_a_message():
+    def submit(*operations, committee=b"1" * 16):
+        return Send(None, Submit(committee=committee, operations=operations))
+
+    long, foreign = submit(bytes(submitter.JOINED_BYTES_MAX)), submit(b"d", committee=b"2" * 16)
+    sends = [submit(b"a"), submit(b"b", b"c"), foreign, submit(b"e"), long]
+    assert submitter.join_submits(sends) == [submit(b"a", b"b", b"c"), *sends[2:]]

@@ -8,6 +8,7 @@ import pytest
 from crdt.facts import TaskEnded, TaskOpened
 from node.replication.blob_pins import Keeper
 from node.replication.blob_store import BlobStore
+from protocols.step import Executed
 
 ME, OTHER = b"m" * 32, b"o" * 32
 INPUT, RESULTS = b"i" * 300, [b"mine" * 75, b"hers" * 75]
@@ -18,7 +19,7 @@ def digest(data):
 
 
 def execute(keeper, *facts):
-    keeper.on_executed(SimpleNamespace(facts=facts))
+    keeper.on_executed(Executed(b"", 1, b"", 0, (), (), (), None, facts))
 
 
 def open_task(task, requester):

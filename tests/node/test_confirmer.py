@@ -33,7 +33,7 @@ class Rig:
 
 
 def test_what_is_signed_at_once():
-    assert [at for at in range(1, 21) if check_due(at, Paid)] == [8, 10, 16, 20]
+    assert [at for at in range(1, 21) if check_due(at, Paid)] == [10, 16, 20]
     assert check_due(3, Paid, end=3)
     assert {kind for kind in KINDS if check_due(3, kind)} == {AuctionEnded, Exported}
 
@@ -41,24 +41,24 @@ def test_what_is_signed_at_once():
 @pytest.mark.parametrize("sync_s", [0.0, 0.004, 0.03])
 async def test_members_with_different_disks_sign_the_same_heads(nursery, autojump_clock, sync_s):
     rig = Rig(nursery, lambda: trio.sleep(sync_s))
-    for position in range(1, 28):
+    for position in range(1, 52):
         rig.note(position)
         await trio.sleep(0.005)
     await trio.sleep(QUIET_SECONDS + 2 * sync_s)
-    assert rig.told == [(ONE, 8), (ONE, 16), (ONE, 24), (ONE, 27)]
+    assert rig.told == [(ONE, 16), (ONE, 32), (ONE, 48), (ONE, 51)]
 
 
 async def test_nothing_is_told_that_came_after_the_sync_began(nursery, autojump_clock):
     rig = Rig(nursery, lambda: trio.sleep(1.0))
-    rig.note(8)
-    await wait_all_tasks_blocked()
     rig.note(16)
+    await wait_all_tasks_blocked()
+    rig.note(32)
     await trio.sleep(0.9)
     assert rig.told == []
     await trio.sleep(0.2)
-    assert rig.told == [(ONE, 8)]
+    assert rig.told == [(ONE, 16)]
     await trio.sleep(1.0)
-    assert rig.told == [(ONE, 8), (ONE, 16)]
+    assert rig.told == [(ONE, 16), (ONE, 32)]
 
 
 async def test_a_busy_committee_does_not_hold_up_a_quiet_one(nursery, autojump_clock):

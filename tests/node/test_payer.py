@@ -1,9 +1,13 @@
 """Transfers that wait together share an operation."""
 
+from dataclasses import replace
+
 import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
+from crdt.facts import Rejected
+from node.answers.refusals import Rejection
 from node.consensus.payer import Payer
 from protocols import submitter
 from protocols.economy.operations.operation import Transfer
@@ -37,11 +41,16 @@ class Rig(Bench):
         await wait_all_tasks_blocked()
         return scope
 
-    async def order(self):
-        """Execute what was sent; the amounts of each operation."""
+    async def order(self, refused=None):
+        """Execute what was sent, but for the transfer `refused`; the amounts of each operation."""
         self.queue.run()
         requests = list(self.seat.core.pool.requests())
-        self.account.on_executed(self.execute(*requests))
+        executed = self.execute(*requests)
+        if refused is not None:
+            why = {"reason": "unknown_account", "detail": f"{refused} unknown_account"}
+            fact = Rejected(operation=requests[0].digest, account=self.client.public, **why)
+            executed = replace(executed, facts=(fact,))
+        self.account.on_executed(executed)
         self.seat.core.pool.on_executed(requests, 0)
         await wait_all_tasks_blocked()
         bodies = (request.operation.body for request in requests)
@@ -62,6 +71,19 @@ async def test_the_next_operation_fills_while_one_is_under_way(rig):
     assert await rig.order() == [[2, 3, 4]]
     assert rig.ended[2] is rig.ended[4]
     assert rig.ended[2].position == 2
+
+
+async def test_those_before_a_refused_one_are_paid_and_those_behind_it_go_again(rig):
+    for amount in range(1, 6):
+        await rig.pay(amount)
+    await rig.order()
+    assert await rig.order(refused=1) == [[2, 3, 4, 5]]
+    await rig.ended[2].wait()
+    with pytest.raises(Rejection, match="unknown_account"):
+        await rig.ended[3].wait()
+    assert 4 not in rig.ended
+    assert await rig.order() == [[4, 5]]
+    await rig.ended[5].wait()
 
 
 async def test_more_than_fit_take_several_operations(rig):
@@ -85,16 +107,16 @@ async def test_who_gives_up_before_the_signing_pays_nothing(rig):
 async def test_nothing_is_sent_and_nobody_leaves_before_all_is_kept(rig):
     kept, is_synced = [], trio.Event()
 
-    async def keep(ordered):
+    async def keep(ordered, index):
         await is_synced.wait()
-        kept.append(ordered)
+        kept.append(index)
 
     (await rig.pay(1, 2, keep=keep)).cancel()
     await wait_all_tasks_blocked()
     assert (rig.queue.inputs, rig.ended) == ([], {})
     is_synced.set()
     await wait_all_tasks_blocked()
-    assert (len(kept), rig.ended) == (2, {"cancelled": True})
+    assert (sorted(kept), rig.ended) == ([0, 1], {"cancelled": True})
     assert await rig.order() == [[1, 2]]
 
 

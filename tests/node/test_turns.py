@@ -7,7 +7,7 @@ import trio
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node.links.turns import DEBT_SECONDS_MAX, OTHERS_SHARE, Turns, fits
+from node.links.turns import DEBT_SECONDS_MAX, FIRST_BYTES_MAX, FIRST_MAX, OTHERS_SHARE, Turns, fits
 
 MEMBERS = (b"member 1", b"member 2")
 
@@ -33,6 +33,15 @@ def test_members_come_first_and_each_keeps_its_order(turns):
     assert len(turns) == 6
     assert take_all(turns) == [(who, n) for who in ("member", "other") for n in range(3)]
     assert len(turns) == 0
+
+
+def test_a_few_small_items_need_no_turn_and_overtake_nobody(turns):
+    assert not turns.put_first("large", FIRST_BYTES_MAX + 1)
+    assert [turns.put_first(number, 1) for number in range(FIRST_MAX + 1)].count(False) == 1
+    assert turns.put(MEMBERS[0], "in turn")
+    assert turns.receive_nowait() == 0
+    assert not turns.put_first("late", 1)
+    assert take_all(turns) == [*range(1, FIRST_MAX), "in turn"]
 
 
 def test_whoever_took_less_time_is_next(turns):

@@ -20,7 +20,7 @@ TOO_MUCH = 10**15
 def transfer(network, amount, key):
     payer, payee = network.nodes[:2]
     with econode.connect(payer.home.path) as node:
-        return node.transfer(payee.peer_id, amount, together=True, key=key)
+        return node.transfer(payee.peer_id, amount, key=key)
 
 
 def count_received(network):
@@ -43,9 +43,11 @@ def pay_while_one_hangs(network, name, amounts):
         try:
             first = pool.submit(transfer, network, 1, f"{name}-first")
             wait_until(lambda: count_keys(BEGUN), "the first is signed")
-            others = [pool.submit(transfer, network, each, f"{name}-{each}") for each in amounts]
-            wait_until(lambda: count_keys("%") == 1 + len(amounts), "all have arrived")
-            payer.client.status()
+            others = []
+            for each in amounts:
+                others.append(pool.submit(transfer, network, each, f"{name}-{each}"))
+                wait_until(lambda: count_keys("%") == 1 + len(others), "it has arrived")
+                payer.client.status()
         finally:
             for node in paused:
                 node.process.send_signal(signal.SIGCONT)
@@ -56,27 +58,30 @@ def pay_while_one_hangs(network, name, amounts):
 def test_they_share_an_operation_and_are_made_once_over_a_crash(own_network):
     payer, before = own_network.nodes[0], count_received(own_network)
     done = [each.result() for each in pay_while_one_hangs(own_network, "a", (20, 300))]
-    assert done[0] == done[1]
-    assert done[0]["fact"]["kind"] == "paid_all"
+    assert done[0]["operation"] == done[1]["operation"]
+    assert [(each["fact"]["kind"], each["fact"]["amount"]) for each in done] == [
+        ("paid", 20),
+        ("paid", 300),
+    ]
     assert count_received(own_network) == before + 321
 
     position, committee = done[0]["position"], payer.client.committees().committees[0].id
     by_digest = {hashlib.sha256(data).hexdigest(): data for data in payer.read_operations(position)}
-    begun = Begun(bytes.fromhex(committee), position - 1, by_digest[done[0]["operation"]])
+    begun = Begun(bytes.fromhex(committee), position - 1, by_digest[done[0]["operation"]], 1)
     payer.kill()
     with closing(sqlite3.connect(payer.home.ledger_path)) as ledger, ledger:
         cut_off = "UPDATE answers SET status = 0, media = ?, body = ? WHERE key = 'a-300'"
         ledger.execute(cut_off, (BEGUN, msgspec.msgpack.encode(begun)))
     payer.start()
     own_network.wait_linked()
-    assert transfer(own_network, 300, "a-300") == transfer(own_network, 20, "a-20") == done[0]
+    assert [transfer(own_network, each, f"a-{each}") for each in (20, 300)] == done
     assert count_received(own_network) == before + 321
 
 
 def test_one_that_is_refused_does_not_keep_the_others_from_paying(own_network):
     before = count_received(own_network)
-    small, large = pay_while_one_hangs(own_network, "b", (20, TOO_MUCH))
-    assert small.result()["fact"]["amount"] == 20
+    first, large, last = pay_while_one_hangs(own_network, "b", (20, TOO_MUCH, 300))
+    assert [each.result()["fact"]["amount"] for each in (first, last)] == [20, 300]
     with pytest.raises(econode.Refused, match="credits"):
         large.result()
-    assert count_received(own_network) == before + 21
+    assert count_received(own_network) == before + 321

@@ -33,6 +33,7 @@ def is_ready(node):
 def test_metrics_say_what_the_api_says(village):
     node, other = village.nodes[:2]
     wait_until(lambda: is_ready(node), "the node is ready")
+    wait_until(lambda: any(peer.rtt_ms for peer in node.client.peers().peers), "a ping is back")
     before = read_metrics(node)
     done = node.client.transfer(other.peer_id, 5)
     metrics = read_metrics(node)

@@ -10,6 +10,7 @@ import trio
 
 from node.answers.auctions import AuctionLot, AuctionOrder
 from node.machine.clock import CLOCK_FILE_VARIABLE
+from node.machine.files import write_atomic
 from tests.system.holder import OTHER, Holder
 from tests.system.network import FREE, run_alone, wait_until
 from tests.waiting import until
@@ -128,8 +129,7 @@ def test_a_new_day_has_a_limit_of_its_own(alone):
     for each in (holder, whole):
         assert each.pay(44).status_code == 200
         assert each.ask("POST", "/v1/transfers", **order).status_code == 403
-    clock = Path(alone.environment[CLOCK_FILE_VARIABLE])
-    clock.write_text(str(DAY_S))
+    write_atomic(Path(alone.environment[CLOCK_FILE_VARIABLE]), b"%d" % DAY_S)
     assert holder.read() == (0, 0)
     assert holder.ask("POST", "/v1/transfers", **order).status_code == 200
     refused = whole.ask("POST", "/v1/transfers", **order)

@@ -2,6 +2,7 @@
 
 import json
 import multiprocessing
+import shutil
 import sqlite3
 import subprocess
 import sys
@@ -11,11 +12,13 @@ from collections.abc import Callable, Sequence
 from contextlib import closing
 from functools import partial
 from pathlib import Path
+from statistics import median
 
 import econode
 from devnet.bench.actors import others, programs
 from devnet.bench.auctions import open_village, read_cpu_ms, wait_connected
-from devnet.bench.limits import add_links, add_syncs
+from devnet.bench.limits import measure_syncs
+from devnet.bench.links import measure_links
 from devnet.bench.report import Recorder, Report
 from econode.actor import ActorRef
 from node.answers.actors import ActorOrder
@@ -25,7 +28,7 @@ from node.problem import Problem
 
 NODES = 4
 MANY = 256
-HOSTS = {"local": (0,), "remote": (1,), "replicated": (0, 1, 2)}
+HOSTS = {"replicated": (0, 1, 2), "local": (0,), "remote": (1,)}
 """Calls come from node 0, and the first host runs the actors."""
 _MIB = 1 << 20
 
@@ -41,11 +44,7 @@ def measure_actors(
     """`ray`: a Python that has Ray. Raises Problem when a node or a call fails."""
     settings = {"seconds": seconds, "many": MANY, "sleeping": sleeping}
     recorder = Recorder("actors", {**settings, "ray": "measured" if ray else "skipped: no --ray"})
-    link_us = add_links(recorder, seconds)
-    syncs_us = {
-        "sync": add_syncs(recorder, seconds, directory),
-        "shared_sync": _add_shared_syncs(recorder, seconds, directory),
-    }
+    limits_us: dict[str, list[float]] = defaultdict(list)
     found: dict[str, list[list[float]]] = defaultdict(list)
     progress(f"starting {NODES} nodes")
     with open_village(NODES, directory) as homes:
@@ -55,13 +54,17 @@ def measure_actors(
             caller, cpu_us = node.actor("caller"), []
             for number in range(repetitions):
                 progress(f"round {number + 1} of {repetitions}")
+                for name, value in _measure_limits(seconds, directory).items():
+                    limits_us[name].append(value)
                 for name in HOSTS:
                     node.actor(name).add(1)  # starts its worker
                     found[name].append(caller.measure(name, 1, seconds))
                 before_ms = read_cpu_ms(homes)
                 found["many"].append(many := caller.measure("replicated", MANY, seconds))
                 cpu_us.append(1000 * (read_cpu_ms(homes) - before_ms) / (many[0] * seconds))
-                found["api"].append(others.measure(partial(node.actor(name).add, 1), seconds))
+                found["api"].append(
+                    others.measure(partial(node.actor("replicated").add, 1), seconds)
+                )
                 for name, figures in _measure_others(ray, seconds, directory).items():
                     found[name].append(figures)
             progress(f"making {sleeping} actors")
@@ -72,18 +75,26 @@ def measure_actors(
         for place, (end, unit) in enumerate((("rate", "calls/s"), ("p50", "ms"), ("p99", "ms"))):
             recorder.add(f"{name}_{end}", unit, [figures[place] for figures in rounds])
     recorder.add("many_cpu_per_call", "us", cpu_us)
-    for name, sync_us in syncs_us.items():
-        ratios = [1000 * p50 / (link_us + sync_us) for _, p50, _ in found["replicated"]]
+    for name, values in limits_us.items():
+        recorder.add(name, "us", values)
+    for name, sync in (("sync", "sync_small_transaction"), ("shared_sync", "shared_sync")):
+        each = zip(found["replicated"], limits_us["link_round_trip"], limits_us[sync], strict=True)
+        ratios = [1000 * p50 / (link_us + sync_us) for (_, p50, _), link_us, sync_us in each]
         recorder.add(f"replicated_over_link_and_{name}", "ratio", ratios)
     return recorder.finish()
 
 
-def _add_shared_syncs(recorder: Recorder, seconds: float, directory: Path | None) -> float:
-    """A sync while the other hosts sync, too: here they all have one disk."""
+def _measure_limits(seconds: float, directory: Path | None) -> dict[str, float]:
+    """Microseconds, anew in each round: a machine's speed drifts. `shared_sync` is a sync while the
+    other hosts sync, too: here they all have one disk."""
     hosts = len(HOSTS["replicated"])
     with multiprocessing.get_context("spawn").Pool(hosts) as pool:
-        found = pool.starmap(add_syncs, [(recorder, seconds, directory)] * hosts)
-    return recorder.add("shared_sync", "us", found)
+        shared = pool.starmap(measure_syncs, [(seconds / 2, directory)] * hosts)
+    return {
+        "shared_sync": median(map(median, shared)),
+        "link_round_trip": measure_links(seconds)["request_p50_us"],
+        "sync_small_transaction": median(measure_syncs(seconds, directory)),
+    }
 
 
 def _deploy(clients: Sequence[NodeClient]) -> None:
@@ -124,7 +135,10 @@ def _add_sleepers(
 
 
 def _measure_file(home: Home) -> int:
-    """With the pages that are still in its write-ahead log."""
-    with closing(sqlite3.connect(home.actors_path)) as db:
-        query = "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size"
-        return db.execute(query).fetchone()[0]
+    """With the pages that are still in its write-ahead log. The node has locked it: so a copy."""
+    with tempfile.TemporaryDirectory(prefix="econode-bench-") as folder:
+        for path in home.path.glob(f"{home.actors_path.name}*"):
+            shutil.copy(path, folder)
+        with closing(sqlite3.connect(Path(folder) / home.actors_path.name)) as db:
+            query = "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size"
+            return db.execute(query).fetchone()[0]

@@ -21,6 +21,7 @@ class NodeRoutes:
         route("GET", "/v1/status", self._status, service.Status)
         route("GET", "/v1/peers", self._peers, service.Peers, problems=(409,))
         route("PUT", "/v1/blobs", self._put_blob, service.BlobStored, body=bytes)
+        route("PUT", "/v1/blobs/several", self._put_blobs, service.BlobsStored, body=service.Blobs)
         route("GET", "/v1/capabilities", self._capabilities, service.Capabilities, problems=(409,))
         route("GET", "/v1/committees", self._committees, service.Committees, problems=(409,))
         route("POST", "/v1/committees", self._form, service.Executed, body=service.FormRequest)
@@ -49,6 +50,12 @@ class NodeRoutes:
         """The raw bytes of an input; the answer names them by their SHA-256. With `sealed` the node
         seals them first, and gives the key to nobody but the agents that work on its tasks."""
         return answer(await self._node.put_blob(await request.body(), sealed))
+
+    async def _put_blobs(self, request: Request, sealed: bool = False) -> Response:
+        """Several small inputs, each as by `PUT /v1/blobs`."""
+        wanted = parse(await request.body(), service.Blobs)
+        stored = [await self._node.put_blob(data, sealed) for data in wanted.blobs]
+        return answer(service.BlobsStored(blobs=tuple(stored)))
 
     async def _capabilities(
         self,

@@ -23,14 +23,6 @@ from node.owner.service import NodeService
 from node.pages import cut_page
 from protocols.genesis import MAIN_COMMITTEE
 
-Together = Annotated[
-    bool,
-    Query(
-        description="It may share one operation, and its fee, with other transfers that wait. Its "
-        "fact is then a `paid_all`."
-    ),
-]
-
 
 class StakeRoutes:
     """Handlers over `node`; `add` registers them."""
@@ -82,17 +74,12 @@ class StakeRoutes:
         return answer(await self._node.at(committee).views.stake_facts(account, limit, cursor))
 
     async def _transfer(
-        self,
-        request: Request,
-        together: Together = False,
-        committee: CommitteeName = MAIN_COMMITTEE,
+        self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
         """Pay credits to another account; answers once it is executed."""
         transfer = parse(await request.body(), service.Transfer)
         check_peer("to", transfer.to)
-        at = self._node.at(committee)
-        pay = at.transfer_together if together else at.transfer
-        return answer(await pay(transfer.to, transfer.amount))
+        return answer(await self._node.at(committee).transfer(transfer.to, transfer.amount))
 
     async def _pay_all(
         self, request: Request, committee: CommitteeName = MAIN_COMMITTEE

@@ -15,10 +15,10 @@ from identity import keys
 from identity.errors import InvalidKey
 from protocols.economy.books import Books, compute_moves
 from protocols.economy.members.committees import FormedGenesis
-from protocols.economy.members.fees import find_purse
+from protocols.economy.members.fees import begin_operation, find_purse
 from protocols.economy.model import Agent, OrderedOperation, Refused
 from protocols.economy.operations.operation import Offer, Operation, Transfer
-from protocols.economy.operations.payments import PayAll
+from protocols.economy.operations.payments import PayAll, Payment, Transfers
 from protocols.genesis import Founding
 
 ACCOUNTS_MAX = 1_000_000
@@ -26,6 +26,8 @@ ACCOUNTS_MAX = 1_000_000
 executed again, and each is some hundred bytes of a state that has a bound."""
 PAY_ALL_SINCE = 3
 """The version of the semantics that `pay_all` came with."""
+TRANSFERS_SINCE = 4
+"""The version of the semantics that `transfers` came with."""
 NONCES_AHEAD_MAX = 1_024
 """How far beyond the last executed nonce an operation may wait to be ordered."""
 
@@ -88,15 +90,30 @@ def check_new_account(key: bytes) -> None:
         raise Refused("unknown_account")
 
 
-def transfer(books: Books, ordered: OrderedOperation, body: Transfer) -> None:
+def transfer(books: Books, ordered: OrderedOperation, body: Transfer | Payment) -> None:
     signer = ordered.signer
     if not books.stake.has(body.to):
         check_new_account(body.to)
         if books.semantics >= 2 and books.stake.count_accounts() >= ACCOUNTS_MAX:
             raise Refused("too_many_accounts")
     books.require_free(signer, body.amount)
-    moves = compute_moves((signer, "free", body.to, "free", body.amount))
+    moves = (Move(signer, "free", body.to, "free", body.amount),)
     books.emit(Paid(account=signer, to=body.to, amount=body.amount, moves=moves))
+
+
+def transfer_each(
+    books: Books, ordered: OrderedOperation, body: Transfers
+) -> list[tuple[int, str]]:
+    """The one that was refused, if any, as (index, reason). It pays its fee if it can."""
+    for index, payment in enumerate(body.payments):
+        begin_operation(books, ordered)
+        try:
+            if books.parameters.operation_fee and not books.has_unpaid_fee():
+                raise Refused("insufficient_credits")
+            transfer(books, ordered, payment)
+        except Refused as refused:
+            return [(index, refused.reason)]
+    return []
 
 
 def pay_all(books: Books, signer: bytes, body: PayAll) -> None:

@@ -27,7 +27,7 @@ from protocols.economy.operations.body import Body as Body
 from protocols.economy.operations.borders import ReopenBorder
 from protocols.economy.operations.cells import NameWriter, Prepay, WriteCell
 from protocols.economy.operations.members import TakePlace, VoteMember
-from protocols.economy.operations.payments import PayAll
+from protocols.economy.operations.payments import PayAll, Transfers
 from protocols.economy.operations.solutions import SubmitSolution
 from protocols.economy.operations.tasks import (
     AcceptWork,
@@ -325,6 +325,7 @@ AnyBody = (
     | SealAnswers
     | AskVoters
     | OpenAnswers
+    | Transfers
 )
 
 

@@ -1,4 +1,4 @@
-"""The operation that pays several accounts at once."""
+"""The operations that pay several accounts at once."""
 
 from typing import Annotated
 
@@ -19,5 +19,12 @@ class Payment(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
 
 class PayAll(Body, frozen=True, tag="pay_all"):
     """Pay each of them, or nobody."""
+
+    payments: Annotated[tuple[Payment, ...], msgspec.Meta(min_length=1, max_length=PAYMENTS_MAX)]
+
+
+class Transfers(Body, frozen=True, tag="transfers"):
+    """Transfers under one signature, each with its own fee and fact. They are made in order until
+    one is refused; those behind it are not tried."""
 
     payments: Annotated[tuple[Payment, ...], msgspec.Meta(min_length=1, max_length=PAYMENTS_MAX)]

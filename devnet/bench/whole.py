@@ -1,0 +1,64 @@
+"""The devnet's job, and what its nodes take when they have nothing to do.
+
+Only commands are used, so the figures can be had of any checkout.
+"""
+
+import json
+import os
+import subprocess
+import tempfile
+import time
+from contextlib import ExitStack
+from pathlib import Path
+
+from devnet.bench.auctions import read_cpu_ms
+from devnet.bench.report import Recorder, Report
+from node.home.folder import Home
+from node.machine.installation import make_command
+from node.problem import Problem
+
+SETTLE_S, IDLE_S = 8.0, 8.0
+_MIB = 1 << 20
+
+
+def measure_devnet(name: str, tree: Path) -> Report:
+    """With the code in `tree`, which is called `name`. Raises Problem."""
+    recorder, own = Recorder("devnet", {}), os.environ | {"PYTHONPATH": str(tree)}
+    with tempfile.TemporaryDirectory(prefix="econode-bench-") as folder:
+        command = [*make_command("node.cli"), "devnet", "--json", "--home", folder]
+        # Older devnets start their nodes with the code of the current folder.
+        done = subprocess.run(command, capture_output=True, text=True, env=own, cwd=tree)
+        if done.returncode:
+            said = " ".join((done.stdout or done.stderr).split())[:400]
+            raise Problem("bench-compare", f"the devnet failed: {said}", where=name)
+        found = json.loads(done.stdout)
+        recorder.add("tasks", "tasks/s", [found["tasks_per_second"]])
+        recorder.add("rss", "MiB", [max(found["rss_bytes"].values()) / _MIB])
+        homes = [Home(Path(folder) / node) for node in found["rss_bytes"]]
+        recorder.add("idle_cpu", "% of a core", [_measure_idle(homes, own)])
+    return recorder.finish()
+
+
+def _measure_idle(homes: list[Home], environment: dict[str, str]) -> float:
+    """Of one node, in percent."""
+    start, quiet = [*make_command("node.cli"), "start", "--home"], subprocess.DEVNULL
+    with ExitStack() as stack:
+        for home in homes:
+            node = subprocess.Popen(
+                [*start, home.path], stdout=quiet, stderr=quiet, env=environment
+            )
+            stack.enter_context(node)
+            stack.callback(node.terminate)
+        time.sleep(SETTLE_S)
+        _check_linked(homes, environment)
+        before_ms = read_cpu_ms(homes)
+        time.sleep(IDLE_S)
+        return (read_cpu_ms(homes) - before_ms) / len(homes) / IDLE_S / 10
+
+
+def _check_linked(homes: list[Home], environment: dict[str, str]) -> None:
+    """Raises Problem unless the first node has a link to all others."""
+    command = [*make_command("node.cli"), "status", "--json", "--home", str(homes[0].path)]
+    done = subprocess.run(command, capture_output=True, text=True, env=environment)
+    if done.returncode or json.loads(done.stdout)["connected_peers"] < len(homes) - 1:
+        raise Problem("bench-links", f"the nodes were not linked in {SETTLE_S:.0f} s")

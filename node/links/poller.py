@@ -1,0 +1,74 @@
+"""Reads all sockets that are ready in one go, without waking a task for each.
+
+What arrived from several members is then handled together: their votes share a sync, and the
+answers a frame.
+"""
+
+import selectors
+from collections.abc import Callable
+
+import trio
+
+
+class Polled:
+    """One socket. `read` is called with the time whenever it is readable, and `after` once all
+    that were have been read. Neither may block."""
+
+    def __init__(self, fd: int, read: Callable[[float], None], after: Callable[[], None]) -> None:
+        self.read, self.after = read, after
+        self._fd, self._selector = fd, _find_selector()
+        self._has_ended = trio.Event()
+        self._error: Exception | None = None
+        if (former := self._selector.get_map().get(fd)) is not None:
+            former.data.end()  # it was closed, and its number is free again
+        self._selector.register(fd, selectors.EVENT_READ, self)
+
+    async def wait(self) -> None:
+        """Until `end`. Raises what `read` or `after` raised."""
+        try:
+            await self._has_ended.wait()
+        finally:
+            self.end()
+        if self._error is not None:
+            raise self._error
+
+    def end(self, error: Exception | None = None) -> None:
+        """Poll it no more. Call this before the socket is closed."""
+        if not self._has_ended.is_set():
+            self._error = error
+            self._has_ended.set()
+            self._selector.unregister(self._fd)
+
+
+_SELECTOR = trio.lowlevel.RunVar[selectors.DefaultSelector | None]("selector", None)
+
+
+def _find_selector() -> selectors.DefaultSelector:
+    selector = _SELECTOR.get()
+    if selector is None:
+        selector = selectors.DefaultSelector()
+        _SELECTOR.set(selector)
+        trio.lowlevel.spawn_system_task(_poll, selector)
+    return selector
+
+
+async def _poll(selector: selectors.DefaultSelector) -> None:
+    fd = selector.fileno()  # type: ignore[attr-defined]
+    with selector:
+        while True:
+            await trio.lowlevel.wait_readable(fd)
+            _read_all([key.data for key, _ in selector.select(0)])
+
+
+def _read_all(ready: list[Polled]) -> None:
+    now = trio.current_time()
+    for polled in ready:
+        try:
+            polled.read(now)
+        except Exception as error:  # it ends that socket, and no other
+            polled.end(error)
+    for polled in ready:
+        try:
+            polled.after()
+        except Exception as error:  # likewise
+            polled.end(error)

@@ -1,0 +1,13 @@
+"""Tasks that look at something again and again do it at the same moments: waking the process costs
+more than most of them."""
+
+import trio
+
+
+def find_beat(seconds: float) -> float:
+    """The next multiple of `seconds` on trio's clock, which is another in each process."""
+    return (trio.current_time() // seconds + 1) * seconds
+
+
+async def await_beat(seconds: float) -> None:
+    await trio.sleep_until(find_beat(seconds))

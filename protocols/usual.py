@@ -1,0 +1,57 @@
+"""Shortcuts for the messages that each batch needs dozens of: frames of votes, and their payloads.
+
+They know one spelling, the deterministic one, and give None for all other bytes: the general
+decoder judges those. `tests/pbft/test_usual.py` compares both ways.
+"""
+
+import re
+from collections.abc import Sequence
+
+from identity.cbor import USUAL_UINT, read_usual_uint
+
+_VOTES_START = b"\xa3\x64type\x65votes\x69committee\x50"
+_STATEMENTS = b"\x6astatements"
+_COMMITTEE_END = len(_VOTES_START) + 16
+_ARRAY_AT = _COMMITTEE_END + len(_STATEMENTS)
+_ARRAY, _SHORT_BYTES, _IN_HEAD_MAX = 0x80, 0x58, 23
+_SLOT_VOTE = re.compile(
+    rb"(?:\xa3|(\xa4))\x63seq%b\x64view%b\x66digest\x58\x20(.{32})(?(1)\x68clock_ms%b)"
+    % (USUAL_UINT, USUAL_UINT, USUAL_UINT),
+    re.DOTALL,
+)
+
+
+def write_votes(committee: bytes, statements: Sequence[bytes]) -> bytes | None:
+    """The frame of `Votes` with a few short statements."""
+    if len(statements) > _IN_HEAD_MAX or len(committee) != 16:
+        return None
+    parts = [_VOTES_START, committee, _STATEMENTS, bytes((_ARRAY + len(statements),))]
+    for statement in statements:
+        if not _IN_HEAD_MAX < len(statement) < 256:
+            return None
+        parts += (bytes((_SHORT_BYTES, len(statement))), statement)
+    return b"".join(parts)
+
+
+def read_votes(frame: bytes) -> tuple[bytes, tuple[bytes, ...]] | None:
+    """The committee and the statements of what `write_votes` wrote."""
+    if not frame.startswith(_VOTES_START) or frame[_COMMITTEE_END:_ARRAY_AT] != _STATEMENTS:
+        return None
+    statements: list[bytes] = []
+    at, end = _ARRAY_AT + 1, len(frame)
+    while at + 2 <= end and frame[at] == _SHORT_BYTES and len(statements) < _IN_HEAD_MAX:
+        start, at = at + 2, at + 2 + frame[at + 1]
+        statements.append(frame[start:at])
+    if at != end or frame[_ARRAY_AT] != _ARRAY + len(statements):
+        return None
+    return frame[len(_VOTES_START) : _COMMITTEE_END], tuple(statements)
+
+
+def read_slot_vote(payload: bytes) -> tuple[int, int, bytes, int | None] | None:
+    """View, sequence number and digest, and the reading of the clock that a COMMIT has."""
+    found = _SLOT_VOTE.fullmatch(payload)
+    if found is None:
+        return None
+    _, seq, view, digest, clock = found.groups()
+    clock_ms = None if clock is None else read_usual_uint(clock)
+    return read_usual_uint(view), read_usual_uint(seq), digest, clock_ms
