@@ -64,7 +64,7 @@ QUEUE_COUNT_MAX = 20_000
 QUEUE_BYTES_MAX = 128 * 1024 * 1024
 GROUP_COUNT_MAX = 2_000
 GROUP_BYTES_MAX = 16 * 1024 * 1024
-GROUP_WAIT_SECONDS = 0.1
+GROUP_WAIT_SECONDS = 0.25
 """How long a write waits for others to share its sync, unless somebody waits for it."""
 
 PROJECTIONS = "the ledger's lists of tasks, auctions, balances and accounts"
