@@ -14,8 +14,6 @@ import re
 from dataclasses import dataclass
 from functools import lru_cache
 
-import msgspec
-
 from identity import cbor, keys
 from identity.errors import InvalidCbor, InvalidSignature
 
@@ -59,7 +57,8 @@ class Context:
         return _encode_place(DOMAIN, MAJOR, self.network, self.committee, self.epoch, self.kind)
 
 
-class Statement(msgspec.Struct, frozen=True):
+@dataclass(frozen=True, slots=True)
+class Statement:
     """A signed statement as it travels, taken apart. Its signature is NOT checked yet.
 
     `data` is the whole encoding: what is stored, forwarded and compared.

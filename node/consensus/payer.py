@@ -14,7 +14,7 @@ from node.consensus.account import Account, Ordered
 from protocols.economy.operations.operation import Transfer
 from protocols.economy.operations.payments import PAYMENTS_MAX, Payment, Transfers
 
-Keep = Callable[[Ordered, int], Awaitable[None]]
+KeepShared = Callable[[Ordered, int], Awaitable[None]]
 """Keeps a signed operation on disk, with the index of a transfer in it; called before it is
 sent."""
 
@@ -22,7 +22,7 @@ sent."""
 @dataclass(slots=True, eq=False)
 class _Waiting:
     transfer: Transfer
-    keep: Keep | None
+    keep: KeepShared | None
     index: int = 0
 
 
@@ -43,7 +43,7 @@ class Payer:
         """Those that are not signed yet, the oldest first."""
         self._news = trio.Event()
 
-    async def pay(self, transfer: Transfer, keep: Keep | None = None) -> Ordered:
+    async def pay(self, transfer: Transfer, keep: KeepShared | None = None) -> Ordered:
         """The operation with this transfer, once it has ended; its `wait` says how the transfer
         did. Cancelling takes the transfer back only if it is not signed yet."""
         while True:

@@ -12,7 +12,6 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import Any
 
-import msgspec
 import trio
 from libp2p.stream_muxer.exceptions import MuxedStreamEOF, MuxedStreamError
 
@@ -75,7 +74,8 @@ class PeerAddress:
     multiaddr: str
 
 
-class Inbound(msgspec.Struct, frozen=True):
+@dataclass(frozen=True, slots=True)
+class Inbound:
     """A frame and the key of the peer that sent it, proven by the Noise handshake."""
 
     peer: bytes

@@ -33,7 +33,7 @@ class _Log(logging.handlers.RotatingFileHandler):
         self._room = 0.0
         """Bytes that the file still takes."""
         self.is_holding = False
-        self._held: list[str] = []
+        self._held: list[logging.LogRecord] = []
 
     def _open(self) -> io.TextIOWrapper:
         flags = os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC | os.O_NOFOLLOW
@@ -43,20 +43,20 @@ class _Log(logging.handlers.RotatingFileHandler):
         return io.TextIOWrapper(open(descriptor, "ab"), encoding="utf-8", errors="replace")
 
     def emit(self, record: logging.LogRecord) -> None:
-        self._held.append(self.format(record) + self.terminator)
-        self._last = record
+        self._held.append(record)
         if not self.is_holding or len(self._held) >= HELD_LINES_MAX:
             self.write_held()
 
     def write_held(self) -> None:
         """One place that takes nothing, such as a full disk, does not keep the lines from the
         other."""
-        lines, self._held = "".join(self._held), []
+        records, self._held = self._held, []
+        lines = "".join(self.format(record) + self.terminator for record in records)
         for write in (self._write_file, self._write_error) if lines else ():
             try:
                 write(lines)
             except Exception:  # as `logging` does: what cannot be logged ends nothing
-                self.handleError(self._last)
+                self.handleError(records[-1])
 
     def _write_file(self, line: str) -> None:
         if self.stream is None:

@@ -470,6 +470,7 @@ class CommitteeService:
 
 def _tell_paid(ordered: Ordered, transfer: Transfer) -> service.Executed:
     request = ordered.request
+    # An earlier release joined transfers into a `pay_all`, and a repeated request may find one.
     kind = facts.PaidAll if isinstance(request.operation.body, PayAll) else facts.Paid
     move = facts.Move(request.signer, "free", transfer.to, "free", transfer.amount)
     return tell_fact(ordered, lambda fact: isinstance(fact, kind) and move in fact.moves)

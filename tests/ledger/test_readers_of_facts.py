@@ -138,3 +138,8 @@ def test_every_reader_is_tried():
     called = {(code.co_filename, code.co_firstlineno) for code in codes}
     missed = {name for path, line, name in list_readers() if (path, line) not in called}
     assert sorted(missed) == sorted(TRIED_ELSEWHERE)
+
+
+def test_no_kind_of_fact_is_a_special_case_of_another():
+    """`Executed.find` goes by the exact class."""
+    assert [(a, b) for a in KINDS for b in KINDS if a is not b and issubclass(a, b)] == []

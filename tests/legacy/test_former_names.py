@@ -1,5 +1,6 @@
 """What programs could import from the first release on, they still can: `names.json` lists it."""
 
+import dataclasses
 import importlib
 import json
 import subprocess
@@ -79,3 +80,10 @@ def test_nothing_unknown_is_found():
 def test_the_tables_name_what_was_there():
     assert set(MODULES) <= set(FORMER)
     assert {name.rpartition(".")[0] for name in NAMES} <= set(FORMER)
+
+
+@pytest.mark.parametrize(
+    ("module", "name"), [("identity.envelope", "Statement"), ("node.links.transport", "Inbound")]
+)
+def test_what_programs_take_apart_is_still_a_dataclass(module, name):
+    assert dataclasses.is_dataclass(take(module, name))

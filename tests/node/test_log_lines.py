@@ -123,7 +123,8 @@ def test_every_line_of_the_node_names_its_event():
     for where, call in list_log_calls():
         extra = next((word.value for word in call.keywords if word.arg == "extra"), None)
         is_named = isinstance(extra, ast.Name) or "about(" in ast.unparse(extra or call.func)
-        if call.func.attr not in ("isEnabledFor", "handle") and not is_named:
+        is_named = is_named or ast.unparse(call).startswith("logger.handle(logger.makeRecord(")
+        if call.func.attr != "isEnabledFor" and not is_named:
             bare.append(where)
     assert bare == []
 
