@@ -20,27 +20,24 @@ from protocols.submitter import RESEND_MS, Submitter, pack_submits
 class Ordered:
     """A pending operation. `position`, `facts` and `rejected` are there once it has ended."""
 
-    def __init__(self, request: Request) -> None:
+    def __init__(self, request: Request, has_ended: trio.Event | None = None) -> None:
         self.request = request
         self.submitted_at = trio.current_time()
         self.position = 0
         self.facts: tuple[Fact, ...] = ()
-        self._done = trio.Event()
+        self._done = has_ended or trio.Event()
         self._loss = ""
         self.rejected: Rejected | None = None
 
     async def wait(self) -> None:
         """Until the operation is executed. Raises Rejection when it had no effect but its fee.
         Cancelling does not take the operation back."""
-        await self._done.wait()
+        if not self._done.is_set():
+            await self._done.wait()
         if self._loss:
             raise EconodeError(self._loss)
         if self.rejected is not None:
             raise Rejection(self.rejected)
-
-    async def wait_ended(self) -> None:
-        """Until `wait` would return or raise."""
-        await self._done.wait()
 
     def settle(self, position: int, facts: tuple[Fact, ...], rejected: Rejected | None) -> None:
         """It was executed with the batch at `position`."""
@@ -110,14 +107,15 @@ class Account:
             self.release(ordered)
         return ordered
 
-    def prepare(self, body: AnyBody) -> Ordered | None:
+    def prepare(self, body: AnyBody, has_ended: trio.Event | None = None) -> Ordered | None:
         """Sign `body` and send it with `release`: a caller that must know of it after a restart
-        stores it in between. None when too many operations are under way."""
+        stores it in between. None when too many operations are under way. `has_ended` is set when
+        `wait` would return or raise."""
         request = self._submitter.sign(body)
         if request is None:
             return None
         self._submitter.hold(request)
-        ordered = self._ordered[request.digest] = Ordered(request)
+        ordered = self._ordered[request.digest] = Ordered(request, has_ended)
         return ordered
 
     def release(self, ordered: Ordered) -> None:

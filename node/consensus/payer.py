@@ -80,7 +80,7 @@ class Payer:
 
     async def _send(self, group: _Group) -> None:
         while group.waiting and group.ordered is None:
-            group.ordered = self._account.prepare(_join(group.waiting))
+            group.ordered = self._account.prepare(_join(group.waiting), group.has_ended)
             if group.ordered is None:
                 await self._account.wait_room()
         del self._groups[0]
@@ -93,8 +93,8 @@ class Payer:
             self._account.release(group.ordered)
         finally:
             group.is_sent.set()
-        await group.ordered.wait_ended()
-        group.has_ended.set()
+        await group.has_ended.wait()
+        await trio.lowlevel.checkpoint()  # its callers may come back with their next ones
 
 
 async def _keep_all(ordered: Ordered, waiting: list[_Waiting]) -> None:
