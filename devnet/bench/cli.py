@@ -51,7 +51,7 @@ def limits(
 def consensus(
     nodes: Annotated[int, typer.Option(min=2, max=31, help="Members of the committee.")] = 4,
     seconds: Annotated[
-        float, typer.Option(min=0.5, max=3600.0, help="Approximate time in all.")
+        float, typer.Option(min=0.5, max=3600.0, help="Of the first three phases, about.")
     ] = 45.0,
     repetitions: Annotated[
         int, typer.Option(min=1, max=100, help="How often each phase is measured.")

@@ -1,12 +1,14 @@
 """Transfers ordered by a committee of real nodes: latency, throughput and their costs.
 
 A phase keeps a number of operations pending. Its figures come from readings of all members at the
-beginning and the end of the measured time, after a warm-up. Each repetition runs all phases.
+beginning and the end of the measured time, after a warm-up. Each repetition runs the first three
+phases; the others follow afterwards, so that every version meets those three in the same state.
 """
 
 import os
 from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from itertools import product
 from pathlib import Path
 
 import trio
@@ -28,6 +30,7 @@ PHASES = {
 ACCOUNTS = -(-max(PHASES.values()) // ACCOUNT_OUTSTANDING_MAX)
 BUNDLE = 100
 """Payments in each operation of the phase `bundles`; its figures are those of payments."""
+FIRST = ("single", "outstanding_64", "saturated")
 APART = ("apart_64", "apart_saturated")
 """Phases in which each transfer has a signature of its own, as if no two had the same payer. In
 the others they go the node's usual way: those that wait at one account share a signature."""
@@ -49,12 +52,12 @@ def measure_consensus(
     progress: Callable[[str], None] = lambda _: None,
     is_short: bool = False,
 ) -> Report:
-    """Measure `nodes` members for about `seconds` in all; a tenth of that is for the machine's
-    limits. `is_short`: the first three phases alone.
+    """Measure `nodes` members for about `seconds`; a tenth of that is for the machine's limits.
+    Unless it `is_short`, the later phases take as long again.
 
     Raises Problem when a node fails.
     """
-    phases = dict(list(PHASES.items())[:3]) if is_short else PHASES
+    phases = {name: PHASES[name] for name in FIRST} if is_short else PHASES
     settings: dict[str, Setting] = {"nodes": nodes, "seconds": seconds, **phases}
     recorder = Recorder("consensus", settings)
     progress("the machine's limits")
@@ -62,7 +65,7 @@ def measure_consensus(
     sign_us, verify_us = limits.add_signatures(recorder, share)
     sync_us = limits.add_syncs(recorder, share, directory)
     round_trip_us = limits.add_links(recorder, 2 * share)
-    phase_seconds = 0.9 * seconds / repetitions / len(phases)
+    phase_seconds = 0.9 * seconds / repetitions / len(FIRST)
     samples = trio.run(_measure, nodes, directory, phases, phase_seconds, repetitions, progress)
     medians = {name: recorder.add(name, unit, found) for (name, unit), found in samples.items()}
     latency_us = medians["single_latency_p50"] * 1000
@@ -94,18 +97,21 @@ async def _measure(
     samples: Samples = defaultdict(list)
     progress(f"starting {nodes} nodes")
     async with open_group(nodes, ACCOUNTS, directory) as group:
-        for repetition in range(repetitions):
-            for name, outstanding in phases.items():
+
+        async def repeat(names: Sequence[str]) -> None:
+            for repetition, name in product(range(repetitions), names):
                 progress(f"{name}, repetition {repetition + 1} of {repetitions}")
                 bundle = BUNDLE if name == "bundles" else 1
                 before, after = await run_phase(
-                    group, outstanding, phase_seconds, bundle, name not in APART
+                    group, phases[name], phase_seconds, bundle, name not in APART
                 )
                 for key, value in evaluate(before, after).items():
                     samples[f"{name}_{key[0]}", key[1]].append(value)
-        last = await group.read()
-    for index, reading in enumerate(last):
-        samples[f"node{index}_rss", "MiB"].append(reading.rss_bytes / _MIB)
+
+        await repeat(FIRST)
+        for index, reading in enumerate(await group.read()):
+            samples[f"node{index}_rss", "MiB"].append(reading.rss_bytes / _MIB)
+        await repeat([name for name in phases if name not in FIRST])
     return samples
 
 
