@@ -25,7 +25,7 @@ class Ordered:
         self.submitted_at = trio.current_time()
         self.position = 0
         self.facts: tuple[Fact, ...] = ()
-        self._done = has_ended or trio.Event()
+        self._done = trio.Event() if has_ended is None else has_ended
         self._loss = ""
         self.rejected: Rejected | None = None
 
