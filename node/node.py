@@ -39,6 +39,7 @@ from node.machine.beat import await_beat
 from node.machine.clock import list_shifts
 from node.machine.disk_words import check_writable
 from node.machine.memory import keep_releasing
+from node.machine.write_ahead import reserve_log
 from node.opener import Opener
 from node.place import Means, Place
 from node.problem import Problem
@@ -258,6 +259,8 @@ async def open_node(
         async with Ledger.open(home.ledger_path, network, retention_ms=retention_ms) as ledger:
             vote_log = VoteLog(home.votes_path, network, key.public)
             try:
+                reserve_log(home.votes_path)
+                reserve_log(home.ledger_path)
                 node = Node(home, config, key, genesis, ledger, vote_log, grants, hooks)
                 await node.start()
                 async with trio.open_nursery() as nursery:
