@@ -1,9 +1,9 @@
 """Idempotency keys: a request that changes something, sent twice under one key, is carried out
 once, and its answer is given again (draft-ietf-httpapi-idempotency-key-header-07).
 
-The key is noted on disk before the request is carried out, the operation that it leads to before
-that is sent, and the answer before it is given: all outlive a crash. If an operation was pending at
-a crash, its outcome is read from the log when the request is repeated (node/agents/once.py).
+The operation that a key leads to is noted on disk before it is sent, and the answer before it is
+given: both outlive a crash. If an operation was pending at a crash, its outcome is read from the
+log when the request is repeated (node/agents/once.py).
 """
 
 import hashlib
@@ -84,8 +84,8 @@ class Idempotent:
             data = msgspec.msgpack.encode(begun)
             await self._store.write(key, KeptAnswer(request, media=BEGUN, body=data))
 
-        if earlier is None:
-            await self._store.write(key, KeptAnswer(request, media=NOTHING_BEGUN))
+        if earlier is None:  # if a crash loses this, the repetition begins anew, as it would anyway
+            await self._store.queue(key, KeptAnswer(request, media=NOTHING_BEGUN))
         asked = Asked(begun, note, key)
         token = ASKED.set(asked)
         try:

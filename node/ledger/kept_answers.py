@@ -12,7 +12,7 @@ _FORGET_UNKNOWN = "DELETE FROM answers WHERE rowid <= (SELECT max(rowid) FROM an
 
 
 class AnswerStore:
-    """Keys and their answers, durable when a call returns; the last ANSWERS_KEPT_MAX."""
+    """Keys and their answers; the last ANSWERS_KEPT_MAX."""
 
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
@@ -22,7 +22,12 @@ class AnswerStore:
         return None if found is None else KeptAnswer(*found)
 
     async def write(self, key: str, kept: KeptAnswer | None) -> None:
-        """None: forget the key."""
+        """Durable when it returns. None: forget the key."""
+        await self.queue(key, kept)
+        await self._ledger.flush()
+
+    async def queue(self, key: str, kept: KeptAnswer | None) -> None:
+        """`write`, with the ledger's next sync."""
         statements: Statements = [("DELETE FROM answers WHERE key = ?", [(key,)])]
         if kept is not None:
             row = (key, kept.request, kept.status, kept.media, kept.body)
@@ -30,4 +35,3 @@ class AnswerStore:
             statements.append((_FORGET_OLD, [(ANSWERS_KEPT_MAX,)]))
             statements.append((_FORGET_UNKNOWN, [(2 * ANSWERS_KEPT_MAX,)]))
         await self._ledger.change_small(statements)
-        await self._ledger.flush()

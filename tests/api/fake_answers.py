@@ -17,3 +17,5 @@ class FakeAnswers:
             del self.kept[key]
         else:
             self.kept[key] = kept
+
+    queue = write
