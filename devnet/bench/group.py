@@ -79,7 +79,8 @@ class MemberProcess:
         await self._process.stdin.aclose()
 
     def _make_problem(self) -> Problem:
-        said = (self.home.path / "stderr").read_text(errors="replace").strip().splitlines()
+        lines = (self.home.path / "stderr").read_text(errors="replace").splitlines()
+        said = [words for line in lines if (words := line.strip(" |+-"))]  # a group's frame
         detail = said[-1] if said else "it said nothing"
         return Problem("bench-member", f"a node of the benchmark failed: {detail}")
 
