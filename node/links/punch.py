@@ -32,6 +32,7 @@ from node.links.host import DIAL_SECONDS_MAX, DialError, Host, make_peer_id, rea
 from node.links.wire import find_tcp
 from node.links.yamux import shield_for
 from node.logger.lines import about
+from node.machine.beat import await_beat
 from node.text.causes import name_cause
 
 logger = logging.getLogger("econode.links")
@@ -83,7 +84,7 @@ class Puncher:
                     longer = min(rest.seconds * 2, PAUSE_SECONDS_MAX)
                     rest.seconds = PAUSE_SECONDS_MIN if is_met else longer
                     rest.until = trio.current_time() + rest.seconds
-            await trio.sleep(LOOK_SECONDS)
+            await await_beat(LOOK_SECONDS)
 
     async def answer(self, stream: Any) -> None:
         """Serve a member that asks for an attempt over a relayed link."""

@@ -25,6 +25,7 @@ from node.links.names import resolve
 from node.links.relayed import accept, reserve
 from node.links.yamux import shield_for
 from node.logger.lines import about
+from node.machine.beat import await_beat
 
 logger = logging.getLogger("econode.links")
 
@@ -97,7 +98,7 @@ class Reach:
             if before != (self.is_dialable, self.addresses):
                 self._log()
                 self.on_change()
-            await trio.sleep(LOOK_SECONDS)
+            await await_beat(LOOK_SECONDS)
 
     def _log(self) -> None:
         names = [compute_peer_id(relay) for relay in self.relays]

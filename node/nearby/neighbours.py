@@ -78,7 +78,8 @@ class Neighbours:
                 nursery.cancel_scope.cancel()
 
     def _find_own(self) -> dict[str, IPv4Interface]:
-        return list_own_addresses(self._list_listening(), list_places())
+        listening = [each for each in self._list_listening() if not each.startswith("/ip4/127.")]
+        return list_own_addresses(listening, list_places()) if listening else {}
 
     async def _speak(self) -> None:
         try:

@@ -15,6 +15,7 @@ from urllib.parse import urlsplit
 import trio
 
 from node.logger.lines import about
+from node.machine.beat import await_beat
 from node.machine.programs import find_flaw
 
 if TYPE_CHECKING:
@@ -119,7 +120,7 @@ class Health:
         while True:
             for id_ in list(self._specs):
                 await self._look(id_)
-            await trio.sleep(LOOK_SECONDS)
+            await await_beat(LOOK_SECONDS)
 
     async def _look(self, id_: bytes) -> None:
         spec, state = self._specs.get(id_), self._states.get(id_)
