@@ -29,7 +29,8 @@ from node.links.transport import ADDRESSES_PER_PEER_MAX, PEERS_MAX, PeerAddress,
 from node.logger.lines import about
 from node.machine.clock import read_timer_ms
 from node.nearby.neighbours import Neighbours
-from node.replication.blob_store import AsyncBlobStore, BlobStore
+from node.replication.async_blob_store import AsyncBlobStore
+from node.replication.blob_store import BlobStore
 from node.replication.blobs import Blobs
 from node.replication.peer_logs import Logs
 from node.replication.receipts import Receipts

@@ -220,6 +220,8 @@ NAMES = {
     "crdt.reputation.count_receipt": "crdt.reputation.count_rating",
     "crdt.reputation.make_receipt": "crdt.reputation.make_rating",
     "node.account.Refused": "node.answers.refusals.Rejection",
+    "node.blob_store.AsyncBlobStore": "node.replication.async_blob_store.AsyncBlobStore",
+    "node.blob_store.T": "node.replication.async_blob_store.T",
     "node.capabilities.CAPABILITY_ID_BYTES": "node.home.capability.CAPABILITY_ID_BYTES",
     "node.capabilities.VERIFICATIONS": "node.home.capability.VERIFICATIONS",
     "node.client.RECONNECT_S": "identity.legacy.gone.RECONNECT_S",

@@ -12,7 +12,8 @@ from node.links.host import NO_STREAM
 from node.links.transport import LinkInfo, PeerAddress, Transport
 from node.machine.clock import read_timer_ms
 from node.problem import Problem
-from node.replication.blob_store import AsyncBlobStore, BlobStore
+from node.replication.async_blob_store import AsyncBlobStore
+from node.replication.blob_store import BlobStore
 from node.replication.blobs import Blobs
 from protocols.blob_messages import BlobWant, Message
 from protocols.economy.operations.operation import BLOB_BYTES_MAX

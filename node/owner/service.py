@@ -1,5 +1,7 @@
 """The whole node behind the local API; `at` gives the service of one committee."""
 
+from collections.abc import Sequence
+
 import trio
 
 from crdt import facts
@@ -145,13 +147,21 @@ class NodeService:
     async def put_blob(self, data: bytes, sealed: bool = False) -> service.BlobStored:
         """Keep `data` (at most BLOB_BYTES_MAX) as the input of tasks to come; `sealed`, so that
         only the agents that work on them can read it."""
+        return (await self.put_blobs([data], sealed)).blobs[0]
+
+    async def put_blobs(self, blobs: Sequence[bytes], sealed: bool = False) -> service.BlobsStored:
+        """`put_blob` for several."""
         if sealed:
-            data = self._node.seals.seal(data)
+            blobs = [self._node.seals.seal(data) for data in blobs]
         try:
-            digest = await self._node.blobs.store.put(data)
+            digests = await self._node.blobs.store.put_all(blobs)
         except (BlobError, StoreFull) as error:
             raise Problem("blob-refused", str(error), status=413) from None
-        return service.BlobStored(digest=digest.hex(), size_bytes=len(data))
+        stored = (
+            service.BlobStored(digest=digest.hex(), size_bytes=len(data))
+            for digest, data in zip(digests, blobs, strict=True)
+        )
+        return service.BlobsStored(blobs=tuple(stored))
 
     # --- committees ---------------------------------------------------------------------------
 

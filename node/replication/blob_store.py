@@ -7,7 +7,7 @@ path comes from outside. The folder has one owner (the node's lock sees to it).
 A file that is gone, shorter or altered counts as absent from then on: whoever needs the blob
 fetches it again. No such thing ends the process.
 
-`BlobStore` blocks and may be called from several threads; `AsyncBlobStore` calls it in threads.
+`BlobStore` blocks and may be called from several threads; `async_blob_store.py` calls it from trio.
 """
 
 import contextlib
@@ -18,14 +18,11 @@ import os
 import re
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
-from functools import partial
 from pathlib import Path
 from secrets import token_hex
-from typing import Self, TypeVar
-
-import trio
+from typing import Self
 
 from identity.errors import EconodeError
 from node.logger.lines import about
@@ -39,12 +36,9 @@ logger = logging.getLogger("econode.blobs")
 
 DIGEST_BYTES = 32
 WRITERS_MAX = 128
-SMALL_BYTES = 16 * 1024
 _PARTIAL = "partial"
 _READ_BYTES = 1 << 20
 _FOLDER, _FILE = re.compile("[0-9a-f]{2}"), re.compile("[0-9a-f]{64}")
-
-T = TypeVar("T")
 
 
 class BlobError(EconodeError):
@@ -108,6 +102,10 @@ class Writer:
 
         After BlobError the writer can still be used; after the others it is aborted.
         """
+        for error in finish_all([self], pin=pin).values():
+            raise error
+
+    def _check(self) -> None:
         descriptor = self._open()
         missing = self.size - sum(self._chunks.values())
         if missing:
@@ -115,16 +113,20 @@ class Writer:
         if _hash_of(descriptor) != self.digest:
             self.abort()
             raise BlobCorrupt(f"these bytes are not blob {self.digest.hex()}")
-        with self._disk_errors():
-            has_new_folder = self._store._make_folder(self.digest)
-            began_s = time.perf_counter()
-            os.fsync(descriptor)
-            self._store.sync_time.note(began_s)
-            if has_new_folder:  # most file systems have written it with the file
-                _sync_folder(self._store._folder)
-                self._store._synced_folders.add(self.digest[0])
-            self._store._adopt(self, pin)
-        os.close(descriptor)
+        self._store._make_folder(self.digest)
+
+    def _start_sync(self) -> None:
+        if hasattr(os, "posix_fadvise"):  # Linux begins to write what it is told to forget
+            os.posix_fadvise(self._open(), 0, 0, os.POSIX_FADV_DONTNEED)
+
+    def _sync(self) -> None:
+        began_s = time.perf_counter()
+        os.fsync(self._open())
+        self._store.sync_time.note(began_s)
+
+    def _close(self) -> None:
+        _sync_folder(os.path.dirname(self._store._path(self.digest)))
+        os.close(self._open())
         self._descriptor = None
 
     def abort(self) -> None:
@@ -154,6 +156,35 @@ class Writer:
 
     def __exit__(self, *_: object) -> None:
         self.abort()
+
+
+def finish_all(writers: Sequence[Writer], *, pin: bool = False) -> dict[Writer, EconodeError]:
+    """`Writer.finish` for several of one store, each step for all before the next: the disk then
+    writes them together. Returns those that failed, with what `finish` would have raised."""
+    failed: dict[Writer, EconodeError] = {}
+
+    def do(step: Callable[[Writer], None]) -> None:
+        for writer in (each for each in writers if each not in failed):
+            try:
+                with writer._disk_errors():
+                    step(writer)
+            except (BlobError, BlobCorrupt, StoreFull) as error:
+                failed[writer] = error
+
+    def sync_new_folders(writer: Writer) -> None:
+        synced = writer._store._synced_folders
+        if writer.digest[0] not in synced:
+            _sync_folder(writer._store._folder)
+            synced.update(each.digest[0] for each in writers if each not in failed)
+
+    do(Writer._check)
+    if len(writers) > 1:
+        do(Writer._start_sync)
+    do(Writer._sync)
+    do(sync_new_folders)
+    do(lambda writer: writer._store._adopt(writer, pin))
+    do(Writer._close)
+    return failed
 
 
 class BlobStore:
@@ -262,17 +293,24 @@ class BlobStore:
 
         A blob that is here already counts as stored now. With `pin` nothing can evict it between.
         """
-        digest = hashlib.sha256(data).digest()
-        with self._lock:
-            is_held = self._touch(digest)
-            if is_held and pin:
-                self.pin(digest)
-        if not is_held:
-            with self.begin(digest, len(data)) as writer:
-                if data:
-                    writer.write(0, data)
-                writer.finish(pin=pin)
-        return digest
+        return self.put_all([data], pin=pin)[0]
+
+    def put_all(self, blobs: Sequence[bytes], *, pin: bool = False) -> list[bytes]:
+        """`put` for a few, which share their syncs. If one is refused, others may be stored."""
+        digests, writers = [hashlib.sha256(data).digest() for data in blobs], []
+        with contextlib.ExitStack() as stack:
+            for digest, data in dict(zip(digests, blobs, strict=True)).items():
+                with self._lock:
+                    is_held = self._touch(digest)
+                    if is_held and pin:
+                        self.pin(digest)
+                if not is_held:
+                    writers.append(stack.enter_context(self.begin(digest, len(data))))
+                    if data:
+                        writers[-1].write(0, data)
+            for error in finish_all(writers, pin=pin).values():
+                raise error
+        return digests
 
     def begin(self, digest: bytes, size: int) -> Writer:
         """A writer for a blob of `size` bytes, whose room is reserved.
@@ -308,15 +346,14 @@ class BlobStore:
             lacking -= self._entries[digest].size
             self._remove(digest)
 
-    def _make_folder(self, digest: bytes) -> bool:
-        """The one that this blob belongs into. False if it is known to be on the disk."""
+    def _make_folder(self, digest: bytes) -> None:
+        """The one that this blob belongs into."""
         if not os.path.isdir(folder := os.path.dirname(self._path(digest))):
             self._synced_folders.discard(digest[0])
             Path(folder).mkdir(mode=0o700, exist_ok=True)
-        return digest[0] not in self._synced_folders
 
     def _adopt(self, writer: Writer, pin: bool) -> None:
-        """Give a checked file its name. Durable on return; the lock is not held while syncing."""
+        """Give a checked file its name, which is durable once its folder is synced."""
         path, now_s = self._path(writer.digest), read_clock_ms() / 1_000
         os.utime(writer._path, (now_s, now_s))
         with self._lock:
@@ -325,7 +362,6 @@ class BlobStore:
             self._add(writer.digest, _Entry(writer.size, now_s))
             if pin:
                 self.pin(writer.digest)
-        _sync_folder(os.path.dirname(path))
 
     def _release(self, writer: Writer) -> None:
         with self._lock:
@@ -420,48 +456,6 @@ class BlobStore:
                     self._remove(digest)
                     count += 1
         return count
-
-
-class AsyncBlobStore:
-    """The calls of a BlobStore that touch the disk, in trio's threads unless quick. Same errors.
-
-    A cancelled call still ends in its thread: nothing stays half-done.
-    """
-
-    def __init__(self, store: BlobStore) -> None:
-        self.store = store
-
-    async def put(self, data: bytes, *, pin: bool = False) -> bytes:
-        return await self._sync(len(data), partial(self.store.put, data, pin=pin))
-
-    async def get(self, digest: bytes) -> bytes:
-        return await _call(self.store.size(digest), partial(self.store.get, digest))
-
-    async def read(self, digest: bytes, offset: int, size: int) -> bytes:
-        return await _call(size, partial(self.store.read, digest, offset, size))
-
-    async def begin(self, digest: bytes, size: int) -> Writer:
-        return await _call(size, partial(self.store.begin, digest, size))
-
-    async def write(self, writer: Writer, offset: int, data: bytes) -> None:
-        await _call(writer.size, partial(writer.write, offset, data))
-
-    async def finish(self, writer: Writer, *, pin: bool = False) -> None:
-        await self._sync(writer.size, partial(writer.finish, pin=pin))
-
-    async def expire(self, now_s: float, retention_s: float) -> int:
-        return await trio.to_thread.run_sync(self.store.expire, now_s, retention_s)
-
-    async def _sync(self, size: int, work: Callable[[], T]) -> T:
-        if not self.store.sync_time.is_quick():
-            return await trio.to_thread.run_sync(work)
-        await trio.lowlevel.checkpoint()
-        return await _call(size, work)
-
-
-async def _call(size: int, work: Callable[[], T]) -> T:
-    """For a few bytes, a thread would cost more than the work."""
-    return work() if size <= SMALL_BYTES else await trio.to_thread.run_sync(work)
 
 
 def _refuse(error: OSError) -> StoreFull:

@@ -14,8 +14,8 @@ from identity.errors import EconodeError
 from identity.keys import compute_peer_id
 from node.logger.lines import about
 from node.machine.beat import await_beat
+from node.replication.async_blob_store import AsyncBlobStore
 from node.replication.blob_store import (
-    AsyncBlobStore,
     BlobAbsent,
     BlobCorrupt,
     BlobError,
@@ -71,6 +71,8 @@ class Blobs:
         self._clock_ms = clock_ms
         self._transfers = BlobTransfers()
         self._writers: dict[bytes, Writer] = {}
+        self._whole: list[Writer] = []
+        """Blobs whose last chunk has come; they are finished together."""
         self._fetched: dict[bytes, trio.Event] = {}
         self._failed: dict[bytes, str] = {}
         self._offered: dict[tuple[bytes, bytes], tuple[trio.Event, list[bool]]] = {}
@@ -87,8 +89,10 @@ class Blobs:
                     waiting = self._work_out.statistics().current_buffer_used
                     for _ in range(min(waiting, WORK_AT_ONCE)):  # their answers share a write
                         await self._do_all(self._work_out.receive_nowait()())
+                    while self._whole:
+                        await self._do_all(await self._complete())
             finally:
-                for writer in self._writers.values():
+                for writer in (*self._writers.values(), *self._whole):
                     writer.abort()
 
     def handle(self, peer: bytes, message: Message) -> None:
@@ -199,7 +203,8 @@ class Blobs:
             case Write():
                 return await self._write(action)
             case Complete():
-                return await self._complete(action.digest)
+                if action.digest in self._writers:
+                    self._whole.append(self._writers.pop(action.digest))
             case Failed():
                 self._drop(action.digest, action.reason)
             case OfferEnded():
@@ -242,18 +247,21 @@ class Blobs:
             return self._give_up(action.digest, str(error))
         return []
 
-    async def _complete(self, digest: bytes) -> list[Action]:
-        writer = self._writers.pop(digest, None)
-        if writer is None:
-            return []
-        try:
-            await self.store.finish(writer)
-        except BlobCorrupt:
-            return self._transfers.corrupt(digest, self._clock_ms())
-        except (BlobError, StoreFull) as error:
-            return self._give_up(digest, str(error))
-        self._finish(digest)
-        return self._transfers.stored(digest)
+    async def _complete(self) -> list[Action]:
+        failed = await self.store.finish_all(self._whole)
+        whole, self._whole = self._whole, []
+        actions: list[Action] = []
+        for writer in whole:
+            error = failed.get(writer)
+            if error is None:
+                self._finish(writer.digest)
+                actions += self._transfers.stored(writer.digest)
+            elif isinstance(error, BlobCorrupt):
+                actions += self._transfers.corrupt(writer.digest, self._clock_ms())
+            else:
+                writer.abort()
+                actions += self._give_up(writer.digest, str(error))
+        return actions
 
     def _give_up(self, digest: bytes, reason: str) -> list[Action]:
         self._drop(digest, reason)

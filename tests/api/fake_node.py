@@ -236,6 +236,9 @@ class FakeNode(FakeViews):
         self._blobs[digest] = data
         return service.BlobStored(digest=digest, size_bytes=len(data))
 
+    async def put_blobs(self, blobs, sealed=False):
+        return service.BlobsStored(blobs=tuple([await self.put_blob(data) for data in blobs]))
+
     async def submit_tasks(self, wanted: service.TaskBatch) -> service.TasksSubmitted:
         for request in wanted.tasks:
             if request.capability != "upper":

@@ -29,7 +29,8 @@ from node.ledger.replay import replay
 from node.ledger.states import SNAPSHOTS_OWN_MAX
 from node.ledger.views import Views
 from node.problem import Problem
-from node.replication.blob_store import AsyncBlobStore, BlobStore
+from node.replication.async_blob_store import AsyncBlobStore
+from node.replication.blob_store import BlobStore
 from protocols.economy.operations.auctions import PlaceBid
 from protocols.economy.operations.operation import Transfer
 from tests.economy.village import ALICE, BOB, Place, form, make_main

@@ -12,14 +12,15 @@ import trio
 from hypothesis import given
 from hypothesis import strategies as st
 
+from node.replication.async_blob_store import AsyncBlobStore
 from node.replication.blob_store import (
     WRITERS_MAX,
-    AsyncBlobStore,
     BlobAbsent,
     BlobCorrupt,
     BlobError,
     BlobStore,
     StoreFull,
+    finish_all,
 )
 
 
@@ -223,6 +224,39 @@ def test_a_full_disk_leaves_nothing_half_written(small_disk: Path) -> None:
     store.put(os.urandom(64 << 10))
 
 
+def test_one_that_fails_does_not_hold_up_those_that_are_finished_with_it(tmp_path: Path) -> None:
+    store = store_at(tmp_path)
+    first, false, short, last = (store.begin(digest_of(b"%d." % n), 2) for n in range(4))
+    for writer, data in ((first, b"0."), (false, b"no"), (short, b"2"), (last, b"3.")):
+        writer.write(0, data)
+    failed = finish_all([first, false, short, last])
+    assert {writer: type(error) for writer, error in failed.items()} == {
+        false: BlobCorrupt,
+        short: BlobError,
+    }
+    short.abort()
+    assert (store.bytes_used, len(files(tmp_path))) == (4, 2)
+    assert [store_at(tmp_path).get(each.digest) for each in (first, last)] == [b"0.", b"3."]
+
+
+def test_blobs_that_are_put_together_are_synced_before_they_have_names(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    store, synced = store_at(tmp_path), []
+    monkeypatch.setattr(os, "fsync", lambda fd: synced.append(Path(f"/dev/fd/{fd}").resolve()))
+    digests = store.put_all([b"one", b"two", b"one"])
+    assert digests == [digest_of(b"one"), digest_of(b"two"), digest_of(b"one")]
+    assert [each.parent.name for each in synced[:2]] == ["partial", "partial"]
+    assert synced[2:] == [tmp_path, *(tmp_path / each.hex()[:2] for each in digests[:2])]
+
+
+def test_too_many_for_the_store_leave_nothing_half_written(tmp_path: Path) -> None:
+    store = store_at(tmp_path)
+    with pytest.raises(StoreFull):
+        store.put_all([bytes([number]) * 400 for number in range(3)])
+    assert (store.bytes_used, files(tmp_path)) == (0, [])
+
+
 async def test_from_trio(tmp_path: Path) -> None:
     blobs = AsyncBlobStore(store_at(tmp_path, bytes_max=1 << 20))
     data = [os.urandom(1000) for _ in range(20)]
@@ -231,6 +265,7 @@ async def test_from_trio(tmp_path: Path) -> None:
             nursery.start_soon(blobs.put, each)
     for each in data:
         assert await blobs.get(digest_of(each)) == each
+    assert await blobs.put_all(data) == list(map(digest_of, data))
     assert blobs.store.bytes_used == 20_000
     writer = await blobs.begin(digest_of(b"ab"), 2)
     await blobs.write(writer, 1, b"b")

@@ -54,8 +54,7 @@ class NodeRoutes:
     async def _put_blobs(self, request: Request, sealed: bool = False) -> Response:
         """Several small inputs, each as by `PUT /v1/blobs`."""
         wanted = parse(await request.body(), service.Blobs)
-        stored = [await self._node.put_blob(data, sealed) for data in wanted.blobs]
-        return answer(service.BlobsStored(blobs=tuple(stored)))
+        return answer(await self._node.put_blobs(wanted.blobs, sealed))
 
     async def _capabilities(
         self,

@@ -1,0 +1,68 @@
+"""The blob store for trio's tasks: what may take long is done in a thread."""
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import TypeVar
+
+import trio
+
+from identity.errors import EconodeError
+from node.replication.blob_store import BlobStore, Writer, finish_all
+
+SMALL_BYTES = 16 * 1024
+TOGETHER_MAX = 16
+"""Blobs that are put with the same syncs; each is an open file meanwhile."""
+
+T = TypeVar("T")
+
+
+class AsyncBlobStore:
+    """The calls of a BlobStore that touch the disk, in trio's threads unless quick. Same errors.
+
+    A cancelled call still ends in its thread: nothing stays half-done.
+    """
+
+    def __init__(self, store: BlobStore) -> None:
+        self.store = store
+
+    async def put(self, data: bytes, *, pin: bool = False) -> bytes:
+        return await self._sync(len(data), partial(self.store.put, data, pin=pin))
+
+    async def put_all(self, blobs: Sequence[bytes]) -> list[bytes]:
+        digests: list[bytes] = []
+        for first in range(0, len(blobs), TOGETHER_MAX):
+            part = blobs[first : first + TOGETHER_MAX]
+            digests += await self._sync(max(map(len, part)), partial(self.store.put_all, part))
+        return digests
+
+    async def get(self, digest: bytes) -> bytes:
+        return await _call(self.store.size(digest), partial(self.store.get, digest))
+
+    async def read(self, digest: bytes, offset: int, size: int) -> bytes:
+        return await _call(size, partial(self.store.read, digest, offset, size))
+
+    async def begin(self, digest: bytes, size: int) -> Writer:
+        return await _call(size, partial(self.store.begin, digest, size))
+
+    async def write(self, writer: Writer, offset: int, data: bytes) -> None:
+        await _call(writer.size, partial(writer.write, offset, data))
+
+    async def finish(self, writer: Writer, *, pin: bool = False) -> None:
+        await self._sync(writer.size, partial(writer.finish, pin=pin))
+
+    async def finish_all(self, writers: Sequence[Writer]) -> dict[Writer, EconodeError]:
+        return await self._sync(max(each.size for each in writers), partial(finish_all, writers))
+
+    async def expire(self, now_s: float, retention_s: float) -> int:
+        return await trio.to_thread.run_sync(self.store.expire, now_s, retention_s)
+
+    async def _sync(self, size: int, work: Callable[[], T]) -> T:
+        if not self.store.sync_time.is_quick():
+            return await trio.to_thread.run_sync(work)
+        await trio.lowlevel.checkpoint()
+        return await _call(size, work)
+
+
+async def _call(size: int, work: Callable[[], T]) -> T:
+    """For a few bytes, a thread would cost more than the work."""
+    return work() if size <= SMALL_BYTES else await trio.to_thread.run_sync(work)
