@@ -20,6 +20,7 @@ from node.agents.findings import Finder, refuse_unreadable
 from node.agents.offers import LEASE_SECONDS, Offers
 from node.agents.offers import list_capabilities as list_capabilities
 from node.agents.offers import make_cost as make_cost
+from node.agents.outputs import Outputs
 from node.consensus.listeners import Woken
 from node.logger.lines import about
 from node.place import Place
@@ -67,6 +68,7 @@ class Agent(Woken):
             agree=partial(agree, node.key),
         )
         self._outcomes: dict[bytes, Output | Failure] = {}
+        self._outputs = Outputs(node.blobs.store)
         self._running: set[bytes] = set()
         self._run_ended = trio.Event()
         self._began_at = self._offered_at = float("-inf")
@@ -171,7 +173,9 @@ class Agent(Woken):
             blob = await node.blobs.fetch(duty.input, duty.input_bytes, holders)
             key, data = node.seals.open_given(duty.key, blob)
             began_s = trio.current_time()
-            outcome = await node.executor.execute(duty.capability, data, duty.task, duty.lease_ms)
+            with self._outputs.expect():
+                run = (duty.capability, data, duty.task, duty.lease_ms)
+                outcome = await node.executor.execute(*run)
             if not isinstance(outcome, Completed):
                 logger.warning(
                     "task %s: %s: %s",
@@ -185,7 +189,7 @@ class Agent(Woken):
             ended = about("capability_ended", task=duty.task, round=duty.round, wall_ms=wall_ms)
             logger.info("", extra=ended)
             output = outcome.output if key is None else seal_result(key, blob, outcome.output)
-            await node.blobs.store.put(output)
+            await self._outputs.keep(output)
         except InvalidSeal as error:
             return refuse_unreadable(duty, error), False
         except (BlobUnavailable, StoreFull) as error:
