@@ -16,6 +16,7 @@ from msgspec.structs import astuple
 
 from node.machine.database import open_private
 from node.machine.sync_time import SyncTime
+from node.machine.write_ahead import reserve_log
 from protocols.actors.messages import GroupRow
 from protocols.actors.records import dump, load
 from protocols.actors.step import Standing
@@ -59,6 +60,7 @@ class ActorStore:
     def _db(self) -> sqlite3.Connection:
         db = open_private(self._path, _TABLES, VERSION, "newer-actors")
         try:
+            reserve_log(self._path)
             db.execute(f"PRAGMA cache_size = -{CACHE_KIB}")
             db.execute("PRAGMA locking_mode = EXCLUSIVE")  # saves six system calls a sync
             db.execute("BEGIN")
