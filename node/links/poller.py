@@ -5,9 +5,14 @@ answers a frame.
 """
 
 import selectors
+import time
 from collections.abc import Callable
 
 import trio
+
+BUSY_SECONDS, STALL_SECONDS = 0.0005, 0.005
+"""While it was busy for a time between these, more has come as a rule: it reads again at once."""
+ROUNDS_MAX = 4
 
 
 class Polled:
@@ -57,7 +62,11 @@ async def _poll(selector: selectors.DefaultSelector) -> None:
     with selector:
         while True:
             await trio.lowlevel.wait_readable(fd)
-            _read_all([key.data for key, _ in selector.select(0)])
+            for _ in range(ROUNDS_MAX):
+                began = time.perf_counter()
+                _read_all([key.data for key, _ in selector.select(0)])
+                if not BUSY_SECONDS < time.perf_counter() - began < STALL_SECONDS:
+                    break
 
 
 def _read_all(ready: list[Polled]) -> None:
