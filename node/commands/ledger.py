@@ -1,7 +1,10 @@
 """econode ledger log, prove, verify: read this node's own ledger file, running or not."""
 
+import time
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
 
@@ -22,13 +25,17 @@ from node.commands.common import (
 )
 from node.commands.reading import read_id
 from node.commands.trust import read_trusted
+from node.problem import Problem
 
 if TYPE_CHECKING:
     from node.answers.log import Gap, LogPage
 
 ENTRIES_MAX = 256
 POSITION_MAX = (1 << 63) - 1
+CERTIFIED_S_MAX, CERTIFIED_POLL_S = 3.0, 0.05
 _DETAIL_CHARS_MAX = 160
+
+T = TypeVar("T")
 
 app = make_app("Read and check this node's ledger.")
 
@@ -136,9 +143,9 @@ def prove(
     node_home.check_initialised()
     network = node_home.load_genesis().compute_network_id()
     committee = compute_committee_id(network, MAIN_COMMITTEE)
-    bundle = make_proof(
-        node_home.ledger_path, network, committee, task=task or "", position=position or 0
-    )
+    path = node_home.ledger_path
+    make = partial(make_proof, path, network, committee, task=task or "", position=position or 0)
+    bundle = wait_certified(make, CERTIFIED_S_MAX if node_home.load_info() else 0)
     data = encode_bundle(bundle)
     write_output(out, data)
     found = {
@@ -151,6 +158,18 @@ def prove(
     }
     show(found, json, lambda: render_pairs(list(found.items())))
     hint_check("ledger verify --light", out, home, json)
+
+
+def wait_certified(make: Callable[[], T], seconds_max: float) -> T:
+    """A running node writes a certificate a moment after its batch."""
+    deadline = time.monotonic() + seconds_max
+    while True:
+        try:
+            return make()
+        except Problem as problem:
+            if problem.type != "not-certified" or time.monotonic() >= deadline:
+                raise
+        time.sleep(CERTIFIED_POLL_S)
 
 
 LightOption = Annotated[

@@ -121,6 +121,7 @@ def test_all_are_killed_in_a_change_and_come_back(five):
 def test_a_proof_of_one_node_is_checked_elsewhere(five, tmp_path):
     joiner, other = five.nodes[-1], five.nodes[0]
     (task,) = (task.id for task in other.client.tasks().tasks)
+    wait_until(lambda: joiner.client.task(task).ended_ms, "the task's end in the joiner's ledger")
     proof, anchor = tmp_path / "task.proof", tmp_path / "anchor.json"
     made = do(joiner, "ledger", "prove", task[:12], "--out", proof)
     assert made["facts"] > 0
