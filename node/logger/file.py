@@ -51,12 +51,19 @@ class _Log(logging.handlers.RotatingFileHandler):
         """One place that takes nothing, such as a full disk, does not keep the lines from the
         other."""
         records, self._held = self._held, []
-        lines = "".join(self.format(record) + self.terminator for record in records)
+        lines = "".join(map(self._make_line, records))
         for write in (self._write_file, self._write_error) if lines else ():
             try:
                 write(lines)
             except Exception:  # as `logging` does: what cannot be logged ends nothing
                 self.handleError(records[-1])
+
+    def _make_line(self, record: logging.LogRecord) -> str:
+        try:
+            return self.format(record) + self.terminator
+        except Exception:  # one record that cannot be written must not take the others with it
+            self.handleError(record)
+            return ""
 
     def _write_file(self, line: str) -> None:
         if self.stream is None:
