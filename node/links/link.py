@@ -19,6 +19,7 @@ from node.links.relayed import dial
 from node.links.stream import BoundedStream
 from node.links.yamux import shield_for
 from node.logger.lines import about
+from node.text.causes import name_cause
 
 logger = logging.getLogger("econode.links")
 
@@ -178,17 +179,18 @@ class Link:
             self._streams += 1
             self._on_change(True)
             await self._write(host, stream.muxed_stream)
-        except DialError as error:
-            self.last_error = str(error)
+        except* DialError as errors:
+            self.last_error = str(errors.exceptions[0])
             logger.debug(
                 "no link to %s: %s",
                 compute_peer_id(self.peer),
-                error,
+                self.last_error,
                 extra=about("link_failed", peer=compute_peer_id(self.peer)),
             )
-        # libp2p may wrap a closed connection in any of its types; all mean: try again.
-        except Exception as error:
-            self.last_error = f"{type(error).__name__}: {error}"
+        # libp2p may wrap a closed connection in any of its types; all mean: try again. One may
+        # come in a group with the cancellation of this link.
+        except* Exception as errors:
+            self.last_error = name_cause(errors)
             logger.debug(
                 "link to %s failed",
                 compute_peer_id(self.peer),

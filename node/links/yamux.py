@@ -134,7 +134,7 @@ class BoundedYamux(Yamux):
     async def _pump(self) -> None:
         buffer = bytearray()
         try:
-            while not self.event_shutting_down.is_set():
+            while not (self._broken or self.event_shutting_down.is_set()):
                 buffer += await self._wire.read(self.find_pace())
                 if (pace := self.find_pace()) is None:
                     self._parse(buffer)

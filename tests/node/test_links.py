@@ -361,3 +361,32 @@ async def test_frames_that_are_written_at_once_keep_their_place():
         assert set(was_written) == {True, False}
         with trio.fail_after(60):
             assert [(await other.inbound.receive()).frame for _ in frames] == frames
+
+
+async def test_a_write_that_fails_while_its_link_is_given_up_ends_nothing_else(monkeypatch):
+    one, other, third = make(1), make(2), make(3)
+    async with running(one, other, third):
+        one.set_peers([address_of(other), address_of(third)])
+        await exchange(one, other)
+
+        def fail(_data):
+            one.set_peers([address_of(third)])
+            raise BrokenPipeError
+
+        monkeypatch.setattr(
+            one._links[other.public_key]._connection.muxed_conn._wire, "_send", fail
+        )
+        one.send(other.public_key, b"last")
+        await until(lambda: not (link := find_link(one, other.public_key)) or not link.connected)
+        await exchange(one, third)
+
+
+async def test_a_connection_that_is_cut_here_gives_no_reason_of_the_event_loop():
+    one, other = make(1), make(2)
+    async with running(one, other):
+        one.set_peers([address_of(other)])
+        await exchange(one, other)
+        muxed = one._links[other.public_key]._connection.muxed_conn
+        muxed.abort()
+        await muxed.event_closed.wait()
+        assert muxed.ended_because == ""
