@@ -59,15 +59,20 @@ class Certificate:
 
     def check(self, members: Collection[bytes], quorum: int) -> None:
         """Raise unless at least `quorum` distinct `members` signed, and every signature holds."""
+        self.check_signers(members, quorum)
+        for statement in self.rebuild_statements():
+            statement.check(self.context.network)
+
+    def check_signers(self, members: Collection[bytes], quorum: int) -> None:
+        """`check` without the signatures."""
         signers = [signer for signer, _ in self.signatures]
         if len(signers) > SIGNERS_MAX or signers != sorted(set(signers)):
             raise InvalidCertificate("signers are not distinct and in order")
         if len(signers) < quorum:
             raise InvalidCertificate(f"{len(signers)} signers, {quorum} are needed")
-        for statement in self.rebuild_statements():
-            if statement.signer not in members:
-                raise InvalidCertificate(f"{keys.compute_peer_id(statement.signer)} is no member")
-            statement.check(self.context.network)
+        for signer in signers:
+            if signer not in members:
+                raise InvalidCertificate(f"{keys.compute_peer_id(signer)} is no member")
 
     def rebuild_statements(self) -> list[envelope.Statement]:
         """The signers' statements, whole again. Not checked."""

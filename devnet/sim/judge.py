@@ -38,6 +38,7 @@ from protocols.messages import (
     VOTE_BYTES_MAX,
     Checkpoint,
     Commit,
+    FetchBody,
     Hop,
     ViewChange,
     compute_batch_digest,
@@ -104,6 +105,9 @@ class Judge:
 
     def on_sent(self, member: "Member", message: Hop) -> None:
         """S4 and S2, for every statement that an honest member sends."""
+        if type(message) is FetchBody and message.seq <= member.stable_at_start:
+            detail = f"asks for the batch at {message.seq} to propose it again"
+            self._report("S5 checkpoints agree", member, detail)
         for data in statements.list_statements(message):
             if data in self._seen:
                 continue

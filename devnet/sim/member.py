@@ -80,7 +80,7 @@ class Member:
         self._writing: Step | None = None
         self._wake_ms: int | None = None
         self._timer_at_ms: int | None = None
-        self._confirmed = 0
+        self._confirmed = self.stable_at_start = 0
 
     @property
     def core(self) -> Core:
@@ -122,7 +122,9 @@ class Member:
         if coming is not None:
             target = (coming.certificate, coming.size, coming.root)
             self.seat.catch_up.transfer.resume(*target, self.disk.chunks)
-        self.drive(self.seat.restore(rows, self.read_timer_ms()))
+        step = self.seat.restore(rows, self.read_timer_ms())
+        self.stable_at_start = self.core.checkpoints.low
+        self.drive(step)
 
     def _load_state(self) -> list[Persist]:
         """Load the newest snapshot, if there is one; returns the row of its checkpoint."""

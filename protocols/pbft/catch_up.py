@@ -24,6 +24,7 @@ from protocols.messages import (
 )
 from protocols.pbft.core import Core, Load
 from protocols.pbft.proof import check_commit_proof
+from protocols.pbft.repeats import Turns, stretch
 from protocols.pbft.state_server import StateServer
 from protocols.pbft.state_transfer import StateTransfer
 from protocols.step import Fault, Send, ServeBatches, Step
@@ -50,6 +51,7 @@ class CatchUp:
         self._stuck_after_ms = 0
         self._complained: int | None = None
         self._resend_after_ms: dict[bytes, int] = {}
+        self._turns = Turns(core.committee, core.me)
         self._shunned_until_ms: dict[bytes, int] = {}
         self._fetch: tuple[bytes, int] | None = None
         self._late: set[bytes] = set()
@@ -100,7 +102,7 @@ class CatchUp:
             self._is_waiting() and progress == self._progress and now_ms >= self._stuck_after_ms
         )
         if is_stuck or progress != self._progress:
-            self._stuck_after_ms = now_ms + STATUS_STUCK_MS
+            self._stuck_after_ms = now_ms + stretch(STATUS_STUCK_MS, core.committee)
         complained = core.view if core.suspicion.has_reason(now_ms) else None
         if is_stuck or now_ms >= self._next_status_ms or complained != self._complained:
             step.sends.append(Send(None, self._get_status(is_stuck, now_ms)))
@@ -148,7 +150,6 @@ class CatchUp:
             # unasked.
             step.sends.append(Send(peer, self._get_status(False, now_ms)))
         if core.committee.is_member(peer) and status.epoch == epoch and status.waiting:
-            core.views.resend(peer, status.view, status.active, step)
             self._resend(peer, status, step)
         return step
 
@@ -333,13 +334,16 @@ class CatchUp:
         )
 
     def _resend(self, peer: bytes, status: Status, step: Step) -> None:
-        core = self._core
+        core, is_turn = self._core, self._turns.take(peer)
+        if is_turn or not core.views.is_active:
+            core.views.resend(peer, status.view, status.active, step)
         votes: list[bytes] = []
         wanted = range(status.executed + 1, status.executed + 1 + RESEND_SLOTS_MAX)
         for slot in [core.slots[position] for position in sorted(core.slots) if position in wanted]:
             if slot.proposal is None:
                 continue
-            step.sends.append(Send(peer, slot.proposal.hop))
+            if is_turn:
+                step.sends.append(Send(peer, slot.proposal.hop))
             votes += [s.data for s in (slot.own_prepare, slot.own_commit) if s is not None]
         newest = core.heads.get_newest()
         if newest is not None and status.certified < core.executed:

@@ -27,6 +27,7 @@ from protocols.messages import (
     PrePrepare,
     ViewChange,
 )
+from protocols.pbft.repeats import stretch
 from protocols.step import Persist, Send, Step
 
 if TYPE_CHECKING:
@@ -88,11 +89,12 @@ class Memory:
             committee = self._core.committee
             step.persist.append(Persist(committee.id, "passed", 0, 0, b"", committee.epoch))
             self._core.speak(now_ms, step)
-        if self.is_settled or (self._asked_ms is not None and now_ms < self._asked_ms + ASK_MS):
+        pause_ms = stretch(ASK_MS, self._core.committee)
+        if self.is_settled or (self._asked_ms is not None and now_ms < self._asked_ms + pause_ms):
             return
         self._asked_ms = now_ms
         step.sends.append(Send(None, self._ask()))
-        step.wake(now_ms + ASK_MS)
+        step.wake(now_ms + pause_ms)
 
     def on_ask(self, peer: bytes) -> Step:
         """Show a member its own newest statements that are here. One that has entered the epoch

@@ -34,7 +34,7 @@ NULL_DIGEST = compute_batch_digest(0, ())
 
 def check_view_change(committee: Committee, message: ViewChange, window: int, check: Check) -> None:
     """Raise InvalidBytes unless every proof in `message` holds."""
-    _check_base(committee, message)
+    _check_base(committee, message, check)
     previous = message.base
     for proof in message.prepared:
         if not previous < proof.seq <= message.base + 2 * window:
@@ -87,7 +87,7 @@ def compute_proposals(view_changes: Iterable[ViewChange]) -> tuple[int, tuple[As
     )
 
 
-def _check_base(committee: Committee, message: ViewChange) -> None:
+def _check_base(committee: Committee, message: ViewChange, check: Check) -> None:
     if message.base == committee.start:
         return
     if message.base < committee.start:
@@ -107,7 +107,9 @@ def _check_base(committee: Committee, message: ViewChange) -> None:
         raise InvalidSchema("a base is proven by a head or a checkpoint")
     if position != message.base:
         raise InvalidSchema("the certificate proves another base")
-    certificate.check(committee.members, committee.q)
+    certificate.check_signers(committee.members, committee.q)
+    for statement in certificate.rebuild_statements():
+        check(statement)
 
 
 def _parse(committee: Committee, data: bytes, kind: str) -> envelope.Statement:

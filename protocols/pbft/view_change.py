@@ -13,6 +13,7 @@ only lock itself out. `suspicion.py` says when a view is left before its timer e
 
 import hashlib
 from collections import deque
+from functools import lru_cache
 from itertools import chain
 from typing import TYPE_CHECKING
 
@@ -34,6 +35,7 @@ from protocols.messages import (
     ViewChange,
 )
 from protocols.pbft.new_view import check_view_change, compute_proposals
+from protocols.pbft.repeats import stretch
 from protocols.pbft.suspicion import RELAY_AFTER_MS
 from protocols.step import Equivocation, Persist, Send, Step
 
@@ -46,6 +48,7 @@ TIMEOUT_MS_MAX = 64_000
 VIEWS_KEPT_PER_SIGNER = 4
 EARLY_VOTES_MAX = 512
 """Votes of one member for views that have not begun here; more than its open slots need."""
+VERIFIED_MAX = 2_048
 RESEND_MS = 300
 RELAYED_MAX = 64
 RELAYED_BYTES_MAX = 256 * 1024
@@ -87,6 +90,8 @@ class ViewChanger:
         self._resend_after_ms = 0
         self._relay_after_ms = 0
         self._heard_ms: dict[bytes, int] = {}
+        self._check = lru_cache(VERIFIED_MAX)(lambda statement: core.check(statement))
+        """The members' VIEW-CHANGEs hold much the same votes: each is verified once."""
 
     # --- time ---------------------------------------------------------------------------------
 
@@ -111,7 +116,7 @@ class ViewChanger:
         self._join(now_ms, step)
         self._try_begin(now_ms, step)
         if not self.is_active and now_ms >= self._resend_after_ms:
-            self._resend_after_ms = now_ms + RESEND_MS
+            self._resend_after_ms = now_ms + stretch(RESEND_MS, core.committee)
             self._broadcast_own(step)
         is_waiting = self._is_waiting(now_ms)
         may_leave = self._timeout_ms == TIMEOUT_MS and core.suspicion.may_leave(now_ms)
@@ -157,7 +162,7 @@ class ViewChanger:
             return
         if now_ms < self._relay_after_ms:
             return
-        self._relay_after_ms = now_ms + RELAY_AFTER_MS
+        self._relay_after_ms = now_ms + stretch(RELAY_AFTER_MS, core.committee)
         oldest = core.pool.list_oldest(RELAYED_MAX, RELAYED_BYTES_MAX)
         if oldest:
             operations = tuple(request.data for request in oldest)
@@ -208,7 +213,7 @@ class ViewChanger:
                 self._take_named(statement, message)
             return step
         core.check(statement)
-        check_view_change(core.committee, message, core.checkpoints.window, core.check)
+        check_view_change(core.committee, message, core.checkpoints.window, self._check)
         self._add(statement, message)
         self._join(now_ms, step)
         self._try_begin(now_ms, step)
@@ -220,7 +225,7 @@ class ViewChanger:
         view, digests = self._wanted
         if message.view == view and hashlib.sha256(statement.data).digest() in digests:
             core = self._core
-            check_view_change(core.committee, message, core.checkpoints.window, core.check)
+            check_view_change(core.committee, message, core.checkpoints.window, self._check)
             self._named[statement.signer] = (statement, message)
 
     def _add(self, statement: Statement, message: ViewChange) -> None:
@@ -324,6 +329,7 @@ class ViewChanger:
         core.suspicion.pace.begin_view(now_ms)
         self._deadline_ms = None
         self._wanted, self._named = (-1, frozenset()), {}
+        self._check.cache_clear()
         self._persist(step)
         for view in [v for v in self._known if v < core.view]:
             del self._known[view]

@@ -85,8 +85,8 @@ DEFECTS = (
         "a base needs no q signatures",
         (
             f"{_NEW_VIEW}:_check_base",
-            "certificate.check(committee.members, committee.q)",
-            "pass",
+            "certificate.check_signers(committee.members, committee.q)",
+            "return",
         ),
         shows=both(habit("false_base"), changes_views),
     ),

@@ -1,0 +1,32 @@
+"""How much a committee repeats while its members wait.
+
+A member cannot tell a lost message from a slow one. If all repeat everything to all, a large
+committee that is merely slow spends its time on repeats, and stays slow
+(docs/adr/0046-repeats-in-large-committees.md).
+"""
+
+from collections import Counter
+
+from protocols.committee import Committee
+
+
+def stretch(pause_ms: int, committee: Committee) -> int:
+    """The pause between two repeats. From ten members on it grows with their number, so that
+    each of them handles about as many repeats a second as one of seven does."""
+    return max(pause_ms, pause_ms * committee.f // 2)
+
+
+class Turns:
+    """Which of a waiting peer's requests this member answers with what any member could send: a
+    proposal, or the beginning of a view. It is every f-th, so about three members answer each."""
+
+    def __init__(self, committee: Committee, me: bytes) -> None:
+        self._members, self._me = committee.members, me
+        self._period = max(1, committee.f)
+        self._asked: Counter[bytes] = Counter()
+
+    def take(self, peer: bytes) -> bool:
+        """Count a request of the member `peer`. True when it is this member's turn."""
+        self._asked[peer] += 1
+        place = sum(member < self._me for member in self._members)
+        return (place + self._members.index(peer) + self._asked[peer]) % self._period == 0
