@@ -75,10 +75,12 @@ class Persist:
 
 @dataclass(frozen=True, slots=True)
 class Send:
-    """A hop message to one peer, or to every other member (`to` is None)."""
+    """A hop message to one peer, or to every other member (`to` is None). One that `is_repeat`
+    may be left out while the line is full: it comes again if it is still needed."""
 
     to: bytes | None
     message: Hop
+    is_repeat: bool = False
 
 
 @dataclass(frozen=True, slots=True)

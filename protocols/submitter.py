@@ -141,11 +141,13 @@ def join_submits(sends: list[Send]) -> list[Send]:
     for send in sends[1:]:
         first, second = joined[-1].message, send.message
         is_for_all = joined[-1].to is None and send.to is None
-        if is_for_all and type(first) is Submit and type(second) is Submit:
+        is_alike = is_for_all and joined[-1].is_repeat == send.is_repeat
+        if is_alike and type(first) is Submit and type(second) is Submit:
             both = first.operations + second.operations
             fits = len(both) <= BATCH_OPERATIONS_MAX and sum(map(len, both)) <= JOINED_BYTES_MAX
             if fits and first.committee == second.committee:
-                joined[-1] = Send(None, Submit(committee=first.committee, operations=both))
+                submit = Submit(committee=first.committee, operations=both)
+                joined[-1] = Send(None, submit, send.is_repeat)
                 continue
         joined.append(send)
     return joined

@@ -211,21 +211,22 @@ class Account:
         requests, self._unsent = self._unsent, []
         return self._send(requests, now_ms)
 
-    def _send(self, requests: Iterable[Request], now_ms: int) -> Step:
+    def _send(self, requests: Iterable[Request], now_ms: int, *, is_repeat: bool = False) -> Step:
         committee = self._seat.core.committee.id
         if self._seat.is_halted:
             return Step()
         requests = list(requests)
         step = self._seat.on_own_requests(requests, now_ms)
-        step.sends += [Send(None, submit) for submit in pack_submits(committee, requests)]
+        step.sends += [Send(None, each, is_repeat) for each in pack_submits(committee, requests)]
         return step
 
     def _resend(self, now_ms: int) -> Step:
         requests = self._submitter.get_overdue(now_ms)
         if not requests:
             return Step()
+        is_repeat = not self._unsent
         self._unsent.clear()  # they are among the overdue, which are all that were released
-        return self._send(requests, now_ms)
+        return self._send(requests, now_ms, is_repeat=is_repeat)
 
 
 def find_rejected(facts: Iterable[Fact]) -> dict[bytes, Rejected]:

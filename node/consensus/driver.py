@@ -394,13 +394,14 @@ class Driver:
         """Hand a hop message to the links; a full queue drops it, and the cores repeat."""
         frame = encode_frame(send.message)
         committee = getattr(send.message, "committee", None)
+        hand_over = self._transport.repeat if send.is_repeat else self._transport.send
         if send.to is not None:
-            self._transport.send(send.to, frame)
+            hand_over(send.to, frame)
         elif committee in self.router.seats:
             core = self.router.seats[committee].core
             for member in core.committee.members:
                 if member != core.me:
-                    self._transport.send(member, frame)
+                    hand_over(member, frame)
 
     def _on_durable(self, committee: bytes, position: int) -> None:
         self._insist(partial(self.router.seats[committee].on_durable, position))

@@ -12,6 +12,7 @@ import trio
 from libp2p.stream_muxer.exceptions import MuxedStreamError
 
 from identity.keys import compute_peer_id
+from node.links.backlog import Backlog
 from node.links.circuit import is_circuit
 from node.links.framing import OutQueue
 from node.links.host import DialError, Host
@@ -78,6 +79,7 @@ class Link:
         self._scope: trio.CancelScope | None = None
         self._connection: Any = None  # the one our stream runs on
         self._idle: BoundedStream | None = None  # the stream, while its task has nothing to write
+        self._backlog: Backlog | None = None
 
     def send(self, frame: bytes, *, until_flush: bool = False) -> bool:
         """Queue `frame`; False and a counted drop when the queue is full."""
@@ -95,10 +97,20 @@ class Link:
         if self._idle is None or not self._idle.can_write_now(self.queue.count_wire_bytes()):
             self._queued.set()
             return
-        data, count = self.queue.take()
+        data, count = self._take()
         self._idle.write_now(data)
         self.frames_out += count
         self.bytes_out += len(data)
+
+    def has_room(self) -> bool:
+        """Whether the stream is there, and rid of its long frames (`node/links/backlog.py`)."""
+        return self._idle is not None and self._backlog is not None and self._backlog.is_gone()
+
+    def _take(self) -> tuple[bytes, int]:
+        assert self._backlog is not None
+        data, count = self.queue.take()
+        self._backlog.note(len(data))
+        return data, count
 
     def poke(self) -> None:
         """End a wait before the next attempt."""
@@ -174,7 +186,7 @@ class Link:
                 compute_peer_id(self.peer),
                 extra=about("link_up", peer=compute_peer_id(self.peer)),
             )
-            self._connection = connection
+            self._connection, self._backlog = connection, Backlog(connection.muxed_conn)
             self.last_error = ""
             self._streams += 1
             self._on_change(True)
@@ -246,7 +258,7 @@ class Link:
                         await self._queued.wait()
                     finally:
                         self._idle = None
-                data, count = self.queue.take()
+                data, count = self._take()
                 try:
                     await stream.write(data)
                 except BaseException:  # also when cancelled: these frames are lost

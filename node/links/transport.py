@@ -17,6 +17,7 @@ from libp2p.stream_muxer.exceptions import MuxedStreamEOF, MuxedStreamError
 
 from identity.keys import PrivateKey, check_public_key, compute_peer_id
 from node.links import libp2p_shims
+from node.links.backlog import LONG_BYTES
 from node.links.bans import FAULT, KEPT_OUT_SECONDS, VIOLATION, Bans
 from node.links.circuit import HOP_PROTOCOL, STOP_PROTOCOL, is_circuit
 from node.links.faults import Faults
@@ -242,6 +243,13 @@ class Transport:
         if self._unflushed is not None:
             self._unflushed[peer] = link
         return link.send(frame, until_flush=self._unflushed is not None)
+
+    def repeat(self, peer: bytes, frame: bytes) -> bool:
+        """`send` for what the peer may have already. A long frame is left out while earlier ones
+        are on their way."""
+        link = self._links.get(peer)
+        is_held = link is not None and len(frame) >= LONG_BYTES and not link.has_room()
+        return not is_held and self.send(peer, frame)
 
     @contextmanager
     def at_once(self) -> Iterator[None]:

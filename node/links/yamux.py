@@ -116,6 +116,8 @@ class BoundedYamux(Yamux):
         self._broken = False
         self._awaited_ping = 0
         self._ping_sent_at = 0.0
+        self.answered_at = 0.0
+        """When the answer to the then newest ping came."""
 
     async def start(self) -> None:
         try:
@@ -218,7 +220,8 @@ class BoundedYamux(Yamux):
             if flags & FLAG_SYN:
                 self.reply(TYPE_PING, FLAG_ACK, 0, length)
             elif length == self._awaited_ping:
-                self._rtt = trio.current_time() - self._ping_sent_at
+                self.answered_at = trio.current_time()
+                self._rtt = self.answered_at - self._ping_sent_at
             return
         if kind == TYPE_GO_AWAY:
             raise ConnectionClosedError("the peer said goodbye")
@@ -350,11 +353,14 @@ class BoundedYamux(Yamux):
             if self._polled is not None and self.find_pace() is not None:
                 self._polled.end()
             is_heard = now - self.last_heard < PING_INTERVAL_SECONDS
-            if is_heard and now - self._ping_sent_at < RTT_INTERVAL_SECONDS:
-                continue
-            self._awaited_ping = (self._awaited_ping + 1) & 0xFFFFFFFF
-            self._ping_sent_at = now
-            self.reply(TYPE_PING, FLAG_SYN, 0, self._awaited_ping)
+            if not is_heard or now - self._ping_sent_at >= RTT_INTERVAL_SECONDS:
+                self.ping(now)
+
+    def ping(self, now: float) -> None:
+        """Measure the round trip, behind all that is written so far."""
+        self._awaited_ping = (self._awaited_ping + 1) & 0xFFFFFFFF
+        self._ping_sent_at = now
+        self.reply(TYPE_PING, FLAG_SYN, 0, self._awaited_ping)
 
     async def open_stream(self) -> YamuxStream:
         if self.event_shutting_down.is_set():

@@ -343,7 +343,7 @@ class CatchUp:
             if slot.proposal is None:
                 continue
             if is_turn:
-                step.sends.append(Send(peer, slot.proposal.hop))
+                step.sends.append(Send(peer, slot.proposal.hop, is_repeat=True))
             votes += [s.data for s in (slot.own_prepare, slot.own_commit) if s is not None]
         newest = core.heads.get_newest()
         if newest is not None and status.certified < core.executed:

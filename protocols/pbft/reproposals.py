@@ -70,7 +70,7 @@ class Reproposals:
                 time_ms=hop.time_ms,
                 operations=hop.operations,
             )
-            step.sends.append(Send(peer, answer))
+            step.sends.append(Send(peer, answer, is_repeat=True))
         return step
 
     def on_give_body(self, answer: GiveBody, load: "Load", now_ms: int) -> Step:

@@ -117,7 +117,7 @@ class ViewChanger:
         self._try_begin(now_ms, step)
         if not self.is_active and now_ms >= self._resend_after_ms:
             self._resend_after_ms = now_ms + stretch(RESEND_MS, core.committee)
-            self._broadcast_own(step)
+            self._broadcast_own(step, is_repeat=True)
         is_waiting = self._is_waiting(now_ms)
         may_leave = self._timeout_ms == TIMEOUT_MS and core.suspicion.may_leave(now_ms)
         if may_leave and (is_waiting or core.suspicion.has_resigned()):
@@ -167,7 +167,7 @@ class ViewChanger:
         if oldest:
             operations = tuple(request.data for request in oldest)
             submit = Submit(committee=core.committee.id, operations=operations)
-            step.sends.append(Send(core.committee.get_primary(core.view), submit))
+            step.sends.append(Send(core.committee.get_primary(core.view), submit, is_repeat=True))
 
     # --- leaving a view -----------------------------------------------------------------------
 
@@ -192,9 +192,9 @@ class ViewChanger:
         self._deadline_ms = None
         self._try_begin(now_ms, step)
 
-    def _broadcast_own(self, step: Step) -> None:
+    def _broadcast_own(self, step: Step, *, is_repeat: bool = False) -> None:
         if self._own is not None:
-            step.sends.append(Send(None, self._carry(self._own)))
+            step.sends.append(Send(None, self._carry(self._own), is_repeat))
 
     def on_view_change(self, statement: Statement, now_ms: int) -> Step:
         """A member's VIEW-CHANGE. Raises InvalidBytes."""
@@ -364,9 +364,9 @@ class ViewChanger:
         if view > self._core.view or (view == self._core.view and active):
             return
         if self.is_active:
-            step.sends += [Send(peer, hop) for hop in self._get_bundle()]
+            step.sends += [Send(peer, hop, is_repeat=True) for hop in self._get_bundle()]
         elif self._own is not None:
-            step.sends.append(Send(peer, self._carry(self._own)))
+            step.sends.append(Send(peer, self._carry(self._own), is_repeat=True))
 
     def restore(self, row: ViewRow) -> None:
         """Continue in the view that the vote log holds."""

@@ -115,6 +115,19 @@ async def test_what_is_prepared_is_sent_when_it_is_released():
     assert list_sent(bench.queue.run()) == [1]
 
 
+async def test_only_what_went_out_before_counts_as_a_repeat():
+    bench = Bench()
+
+    def resend(round_):
+        return [s.is_repeat for s in bench.account._resend(round_ * RESEND_MS).sends]
+
+    bench.submit()
+    assert [send.is_repeat for step in bench.queue.run() for send in step.sends] == [False]
+    assert [resend(1), resend(2)] == [[], [True]]
+    bench.submit()
+    assert [resend(3), resend(4)] == [[False], [True]]
+
+
 async def test_a_prepared_operation_goes_on_after_a_restart():
     """Two that were signed before it are lost, and with them their nonces."""
     before = Bench()

@@ -52,6 +52,16 @@ class Rig:
     def send(self, peer, frame):
         self.effects.append(frame[frame.index(b"#") :][:2])
 
+    def repeat(self, peer, frame):
+        self.effects.append("repeat")
+
+
+async def test_the_links_are_told_what_is_a_repeat():
+    rig, message = Rig(is_quick=True), Submit(committee=COMMITTEE, operations=(b"#1",))
+    rig.driver.send(Send(b"peer", message))
+    rig.driver.send(Send(b"peer", message, is_repeat=True))
+    assert rig.effects == [b"#1", "repeat"]
+
 
 async def test_with_a_quick_disk_the_reader_syncs_and_answers(nursery):
     rig = Rig(is_quick=True)

@@ -33,7 +33,9 @@ def count_answers(world, asker, kind):
         for node in world.nodes:
             if node is not asker:
                 step = node.seat.handle(asker.key.public, status, world.now_ms)
-                answers[-1].update(node for send in step.sends if type(send.message) is kind)
+                sends = [send for send in step.sends if type(send.message) is kind]
+                assert all(send.is_repeat for send in sends)
+                answers[-1][node] += len(sends)
     return answers
 
 
