@@ -2,7 +2,7 @@
 
 A member cannot tell a lost message from a slow one. If all repeat everything to all, a large
 committee that is merely slow spends its time on repeats, and stays slow
-(docs/adr/0046-repeats-in-large-committees.md).
+(docs/adr/0046-fewer-repeats.md).
 """
 
 from collections import Counter
