@@ -43,6 +43,8 @@ class TaskTerms(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only
     - `sealed`: the input can only be read with a key that the requester gives to each agent that
       must; see `KeyGiven`. Left out otherwise: older programs do not know it.
     - `votes`: who votes on what (`votes`); left out otherwise, too.
+    - `check_fee`: credits for each verifier or judge, from version 5 of the rules on; left out, the
+      network's share of the budget.
     """
 
     verification: Verification = "exact"
@@ -57,6 +59,7 @@ class TaskTerms(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only
     bonus_ppm: Ppm | None = None
     sealed: Literal[True] | msgspec.UnsetType = msgspec.UNSET
     votes: VoteTerms | msgspec.UnsetType = msgspec.UNSET
+    check_fee: Amount | msgspec.UnsetType = msgspec.UNSET
 
 
 class OfferedCapability(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

@@ -52,7 +52,8 @@ STATES = (
 )
 """delivered: the requester may say what the output is worth."""
 ENDED_STATES = ("settled", "failed", "cancelled")
-
+REJECTED = "the input was rejected: "
+"""Begins the reason of a task whose capability rejected its input; the code follows."""
 
 _PERCENT_PPM = 10_000
 

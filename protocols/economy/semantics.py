@@ -74,6 +74,8 @@ SEALED_SINCE = 3
 """The version since which the terms of a task may say `sealed`."""
 VOTES_SINCE = 3
 """The version since which results may be voted on."""
+WORK_SINCE = 5
+"""The version since which leases, prices, fees and fines fit real work; see `Task.semantics`."""
 SUPPORTED = VERSIONS[-1].number
 """The newest version that this program executes."""
 

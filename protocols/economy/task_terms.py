@@ -18,6 +18,13 @@ def compute_lease_ms(rules: Parameters, terms: TaskTerms) -> int:
     return (terms.lease_ms or rules.work_phase_ms) + compute_key_ms(rules, terms)
 
 
+def compute_chosen_lease_ms(rules: Parameters, terms: TaskTerms, duration_ms: int) -> int:
+    """The lease that a requester's node names by itself before version 5: half of the task's time.
+    The other half is for the queue, and for another executor."""
+    spare_ms = 2 * rules.bid_phase_ms + compute_key_ms(rules, terms) + terms.grace_ms
+    return min((duration_ms - spare_ms) // 2, rules.lease_ms_max)
+
+
 def compute_key_ms(rules: Parameters, terms: TaskTerms) -> int:
     """How long a requester has to give an agent the key to a sealed input."""
     return rules.delivery_phase_ms if terms.sealed else 0

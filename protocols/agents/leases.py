@@ -1,0 +1,37 @@
+"""The lease and the heartbeats of a task whose requester named only a deadline.
+
+From version 5 of the rules on such a task has an open lease, which lasts until the deadline. Older
+rules give it `work_phase_ms`, however far the deadline is, so there the requester's node names a
+lease itself.
+"""
+
+import msgspec
+
+from crdt.facts import TaskTerms
+from protocols.economy.semantics import WORK_SINCE
+from protocols.economy.task_terms import compute_chosen_lease_ms
+from protocols.genesis import Parameters
+
+DURATION_MS = 24 * 3_600_000
+"""From opening to deadline where the requester names none."""
+FORMER_DURATION_MS = 3_600_000
+"""The default before version 5, where a verifier that died holds a task for its whole lease."""
+
+
+def choose_duration_ms(semantics: int) -> int:
+    """The time until the deadline of a task whose requester named none."""
+    return DURATION_MS if semantics >= WORK_SINCE else FORMER_DURATION_MS
+
+
+def choose_terms(
+    rules: Parameters, semantics: int, terms: TaskTerms, duration_ms: int
+) -> TaskTerms:
+    """`terms` with the lease and the heartbeats that let a run use the time until the deadline.
+
+    Not for capabilities whose lease buys fuel: their runs are bounded by that fuel.
+    """
+    lease_ms = compute_chosen_lease_ms(rules, terms, duration_ms)
+    if semantics >= WORK_SINCE or terms.lease_ms or lease_ms <= rules.work_phase_ms:
+        return terms
+    heartbeat_ms = terms.heartbeat_ms or max(rules.work_phase_ms, rules.heartbeat_ms_min)
+    return msgspec.structs.replace(terms, lease_ms=lease_ms, heartbeat_ms=heartbeat_ms)
