@@ -58,15 +58,18 @@ from crdt.facts_solutions import SolutionAwaited as SolutionAwaited
 from crdt.facts_solutions import SolutionSubmitted as SolutionSubmitted
 from crdt.facts_tasks import AgreementCancelled as AgreementCancelled
 from crdt.facts_tasks import DeliveryBegan as DeliveryBegan
+from crdt.facts_tasks import InputRejected as InputRejected
 from crdt.facts_tasks import Judged as Judged
 from crdt.facts_tasks import KeyGiven as KeyGiven
 from crdt.facts_tasks import KeyWithheld as KeyWithheld
 from crdt.facts_tasks import OfferedCapability as OfferedCapability
 from crdt.facts_tasks import OutputHeld as OutputHeld
+from crdt.facts_tasks import Outvoted as Outvoted
 from crdt.facts_tasks import PoolOpened as PoolOpened
 from crdt.facts_tasks import PoolSplit as PoolSplit
 from crdt.facts_tasks import Progressed as Progressed
 from crdt.facts_tasks import ScoreRevealed as ScoreRevealed
+from crdt.facts_tasks import Slots as Slots
 from crdt.facts_tasks import TaskTerms as TaskTerms
 from crdt.facts_tasks import Verification as Verification
 from crdt.facts_tasks import WorkAnswered as WorkAnswered
@@ -165,10 +168,11 @@ class BiddingOpened(RoundFact, frozen=True, tag="auction_opened"):
 
 
 class BidCommitted(RoundFact, frozen=True, tag="bid_committed"):
-    """A sealed bid (`commitment`) with its deposit, or a pass (None)."""
+    """A sealed bid (`commitment`) with its deposit, or a pass (None); see `BidCommitment`."""
 
     bidder: Key
     commitment: Digest | None
+    slots: Slots | msgspec.UnsetType = msgspec.UNSET
 
 
 class BidsClosed(RoundFact, frozen=True, tag="bids_closed"):
@@ -194,7 +198,8 @@ class TaskBid(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
 
 class Awarded(RoundFact, frozen=True, tag="awarded"):
     """The round's auction ended with an agreement. `price`, which the winner is paid, follows from
-    `budget`, `seed` and `bids` in this fact alone (`protocols/auction/verify.py`)."""
+    `budget`, `seed` and `bids` in this fact alone (`protocols/auction/verify.py`). `at_bid`: the
+    price is the winner's own bid."""
 
     winner: Key
     bid: Amount
@@ -203,10 +208,14 @@ class Awarded(RoundFact, frozen=True, tag="awarded"):
     budget: Amount
     seed: Digest
     bids: tuple[TaskBid, ...]
+    at_bid: Literal[True] | msgspec.UnsetType = msgspec.UNSET
 
 
 class Unsold(RoundFact, frozen=True, tag="unsold"):
-    """The round ended without an agreement: there was no valid bid, or the winner was banned."""
+    """The round ended without an agreement: there was no valid bid, or the winner was banned.
+    `busy`: the task waits for an agent that has no room now, and the round does not count."""
+
+    busy: Literal[True] | msgspec.UnsetType = msgspec.UNSET
 
 
 class WorkCommitted(RoundFact, frozen=True, tag="work_committed"):
@@ -274,10 +283,12 @@ class Settled(RoundFact, frozen=True, tag="settled"):
 
 
 class TaskEnded(TaskFact, frozen=True, tag="task_ended"):
-    """The end of a task; the rest of its escrow is returned to the requester."""
+    """The end of a task; the rest of its escrow is returned to the requester. `deserted`: it
+    failed in the queue because no agent for it was there."""
 
     outcome: Literal["settled", "failed", "cancelled"]
     output: Digest | None
+    deserted: Literal[True] | msgspec.UnsetType = msgspec.UNSET
 
 
 class Slashed(Fact, frozen=True, tag="slashed"):
@@ -429,6 +440,8 @@ AnyFact = (
     | PaidAll
     | AnswersOpened
     | AnswersCounted
+    | InputRejected
+    | Outvoted
 )
 
 

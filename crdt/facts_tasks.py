@@ -14,10 +14,13 @@ from identity.schema import Amount, Digest, Key, Name, TimeMs
 
 PANEL_MAX = 15
 SCORE_MAX = 100
+SLOTS_MAX = 64
 PPM = 1_000_000
 
 Ppm = Annotated[int, msgspec.Meta(ge=0, le=PPM)]
 Score = Annotated[int, msgspec.Meta(ge=0, le=SCORE_MAX)]
+Slots = Annotated[int, msgspec.Meta(ge=1, le=SLOTS_MAX)]
+"""How many runs of one capability an agent holds at once, checks included."""
 Verification = Literal["exact", "judged", "accepted", "votes"]
 """exact: others compute it again and must get the same bytes. judged: a paid panel scores the
 output. accepted: the requester says what it is worth, and pays in full if it does not answer.
@@ -31,8 +34,10 @@ class TaskTerms(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only
     - `verification`: must be the one that agents offer the capability with. `or_judged`: if too few
       members could verify an `exact` task, it runs as `judged` instead of being refused.
     - `lease_ms`: time for the executor, and then for a verifier. `grace_ms`: how much later a
-      result still counts, as poor and for a part of the price.
-    - `heartbeat_ms`: the executor says at least this often that it is alive; 0: it need not.
+      result still counts, as poor and for a part of the price. From version 5 of the rules on,
+      a lease of 0 lasts until the task's deadline.
+    - `heartbeat_ms`: the executor says at least this often that it is alive; 0: it need not. From
+      version 5 on everybody who runs the task must, and 0 is the network's `work_phase_ms`.
     - `accept_ms`: time for the requester to answer (`accepted`).
     - `panel`: number of judges (`judged`). `audit_ppm`: how often a result is verified at all
       (`exact`); less than always needs executors whose bonds are large enough to make lying a bad
@@ -95,10 +100,11 @@ class PoolSplit(Fact, frozen=True, tag="pool_split"):
 
 class Progressed(RoundFact, frozen=True, tag="progressed"):
     """The executor is alive and reports its progress. Its next heartbeat, or its result, is due at
-    `deadline_ms`."""
+    `deadline_ms`. With `party`, that verifier, judge or voter is alive instead."""
 
     progress_ppm: Ppm
     deadline_ms: TimeMs
+    party: Key | msgspec.UnsetType = msgspec.UNSET
 
 
 class DeliveryBegan(RoundFact, frozen=True, tag="delivery_began"):
@@ -164,3 +170,25 @@ class KeyWithheld(RoundFact, frozen=True, tag="key_withheld"):
 
     executor: Key
     paid: Amount
+
+
+class InputRejected(RoundFact, frozen=True, tag="input_rejected"):
+    """The capability rejected the task's input with `code`, and the task ends. `checked`: enough
+    members, the `parties`, found the same, and the runs are paid. Otherwise only the executor says
+    so, and nobody is paid."""
+
+    code: Name
+    parties: tuple[Key, ...]
+    checked: bool
+
+
+class Outvoted(RoundFact, frozen=True, tag="outvoted"):
+    """`party` opened `output`, but enough members agree on `result`; `fine` credits burn. `strike`:
+    its offer of the capability is withdrawn by this fact."""
+
+    party: Key
+    capability: Digest
+    output: Digest
+    result: Digest
+    fine: Amount
+    strike: bool

@@ -55,6 +55,7 @@ ENDED_STATES = ("settled", "failed", "cancelled")
 REJECTED = "the input was rejected: "
 """Begins the reason of a task whose capability rejected its input; the code follows."""
 
+_DESERTED = "every agent that could do it has stopped or withdrawn its offer"
 _PERCENT_PPM = 10_000
 
 
@@ -94,6 +95,10 @@ def fold_task(row: TaskRow | None, fact: Fact, time_ms: int) -> TaskRow | None:
             return replace(row, state="bidding", round=number, **_NO_AGREEMENT)
         case facts.Awarded(winner=winner, price=price):
             return replace(row, state="working", winner=winner, price=price, reason="")
+        case facts.Unsold(busy=True):
+            return replace(row, state="opened")
+        case facts.InputRejected(code=code):
+            return replace(row, reason=REJECTED + code)
         case facts.Unsold():
             return replace(row, state="opened", reason="no bid that counts")
         case facts.Undecided():
@@ -127,14 +132,19 @@ def fold_task(row: TaskRow | None, fact: Fact, time_ms: int) -> TaskRow | None:
         case facts.Settled(grade=grade):
             return replace(row, grade=grade, reason=row.reason or _explain(row, fact))
         case facts.TaskEnded(outcome=outcome, output=output):
-            few = "too few agents gave answers"
-            none = few if row.verification == "votes" else "no agent was free before the deadline"
-            failed = row.reason or none
-            reason = failed if outcome == "failed" else ""
-            if outcome == "cancelled":
-                reason = "cancelled by its requester"
+            reason = _explain_end(row, fact)
             return replace(row, state=outcome, output=output, ended_ms=time_ms, reason=reason)
     return row
+
+
+def _explain_end(row: TaskRow, fact: facts.TaskEnded) -> str:
+    if fact.outcome != "failed":
+        return "cancelled by its requester" if fact.outcome == "cancelled" else ""
+    if fact.deserted:
+        return _DESERTED
+    if row.verification == "votes":
+        return row.reason or "too few agents gave answers"
+    return row.reason or "no agent was free before the deadline"
 
 
 def _explain(row: TaskRow, fact: facts.Settled) -> str:

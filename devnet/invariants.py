@@ -237,7 +237,7 @@ def check_debits(history: History) -> Iterator[Violation]:
 
 
 def check_slashes(history: History, liars: Collection[bytes]) -> Iterator[Violation]:
-    """C4 and C5: one slash per offence, and nobody honest is slashed or graded byzantine."""
+    """C4 and C5: one slash per offence; nobody honest is slashed, outvoted or byzantine."""
     offences: set[bytes] = set()
     for entry, fact in history.facts():
         if isinstance(fact, facts.Slashed):
@@ -248,6 +248,8 @@ def check_slashes(history: History, liars: Collection[bytes]) -> Iterator[Violat
             suspect = fact.offender
         elif isinstance(fact, facts.Settled) and fact.grade == "byzantine":
             suspect = fact.executor
+        elif isinstance(fact, facts.Outvoted):
+            suspect = fact.party
         else:
             continue
         if suspect not in liars:

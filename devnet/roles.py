@@ -1,7 +1,7 @@
 """The roles of a devnet's nodes: honest agents, and dishonest nodes that the others must withstand.
 
 docs/testing.md tells what each does, what holds it and what it costs. The files are in
-`devnet/byzantine/`; a liar and an agreeing judge are normal nodes with a capability of that kind.
+`devnet/byzantine/`; an agreeing judge is a normal node with a capability of that kind.
 """
 
 from collections.abc import Sequence
@@ -30,6 +30,7 @@ SLASHED = frozenset({"liar", "equivocator"})
 MAYBE_SLASHED = frozenset({"copier"})
 """Lose theirs if what they copied was wrong. For any other role it would be a fault."""
 PROGRAMS: dict[Role, str] = {
+    "liar": "devnet.byzantine.liar",
     "copier": "devnet.byzantine.copier",
     "shill": "devnet.byzantine.shill",
     "spammer": "devnet.byzantine.spammer",

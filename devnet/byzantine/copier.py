@@ -11,11 +11,11 @@ from dataclasses import dataclass
 
 from node.agents.agent import Agent
 from node.cli import main
-from protocols.agents.plan import Failure, Outcomes, Output, Planner
+from protocols.agents.plan import Failure, Outcome, Outcomes, Output, Planner
 from protocols.economy.model import Duty, Task
 from protocols.economy.operations.operation import WorkCommitment
 
-Run = Callable[[Agent, Duty], Awaitable[tuple[Output | Failure, bool]]]
+Run = Callable[[Agent, Duty], Awaitable[tuple[Outcome, bool]]]
 Seal = Callable[[Planner, Duty, Outcomes], WorkCommitment | None]
 
 
@@ -40,7 +40,7 @@ def look(task: Task) -> Output | Failure:
 def copy_results(honest: Run) -> Run:
     """Replaces what runs a capability for a duty."""
 
-    async def run_capability(agent: Agent, duty: Duty) -> tuple[Output | Failure, bool]:
+    async def run_capability(agent: Agent, duty: Duty) -> tuple[Outcome, bool]:
         task = agent._place.chain.state.books.tasks.get(duty.task)
         if task is None or task.executor == agent._place.node.key.public:
             return await honest(agent, duty)

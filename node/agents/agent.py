@@ -2,7 +2,8 @@
 
 Whenever a batch was executed it looks at its duties (`protocols/agents`), runs the capabilities
 that are asked for and submits the operations that the planner made. Nothing is remembered that a
-restart could lose: duties follow from the state, salts from the key, results from running again.
+restart could lose: duties follow from the state, salts from the key, results from the blob store
+or from running again.
 """
 
 import hashlib
@@ -21,19 +22,20 @@ from node.agents.offers import LEASE_SECONDS, Offers
 from node.agents.offers import list_capabilities as list_capabilities
 from node.agents.offers import make_cost as make_cost
 from node.agents.outputs import Outputs
+from node.agents.runs import Runs
 from node.consensus.listeners import Woken
 from node.logger.lines import about
 from node.place import Place
 from node.replication.blob_store import StoreFull
 from node.replication.blobs import BlobUnavailable
 from node.watch.spans import TellRun
-from node.work.executor import Completed, ExecutorClosed
-from node.work.patience import compute_left_s, repeat
+from node.work.executor import Completed
 from protocols.agents.answering import select_offerable
-from protocols.agents.plan import Failure, Output, Planner, list_work
+from protocols.agents.plan import Failure, Outcome, Output, Planner, Rejection, list_work
 from protocols.agents.strategies import STRATEGIES
 from protocols.economy.model import Duty
 from protocols.economy.operations.operation import Offer
+from protocols.economy.tasks.strikes import drop_struck
 from protocols.step import Executed
 
 logger = logging.getLogger("econode.agent")
@@ -42,6 +44,8 @@ PAYMENTS = frozenset({Paid, PaidAll, FeesShared})
 """Facts that give an agent nothing to do."""
 RUNS_MAX = 64
 """Runs that may wait for a worker or run at once; more wait in the committed state."""
+BLOBS_SEARCHED_MAX = 10_000
+"""Newest blobs among which a restarted agent looks for a result that it has sealed."""
 NEXT_RUN_SECONDS, QUICK_RUNS_SECONDS = 0.05, 0.15
 """See `Agent._await_quick_runs`."""
 OFFER_PAUSE_SECONDS = 5.0
@@ -57,7 +61,7 @@ class Agent(Woken):
         super().__init__()
         self._place = place
         self._node = node = place.node
-        self._offers, self._tell_run = offers, tell_run
+        self._offers = offers
         self._planner = Planner(
             committee=place.committee,
             me=node.key.public,
@@ -67,9 +71,11 @@ class Agent(Woken):
             strategies=offers.strategies,
             agree=partial(agree, node.key),
         )
-        self._outcomes: dict[bytes, Output | Failure] = {}
+        self._outcomes: dict[bytes, Outcome] = {}
+        self._rounds: dict[bytes, int] = {}
+        """The round of each outcome: in a later round, a run that failed is tried again."""
         self._outputs = Outputs(node.blobs.store)
-        self._running: set[bytes] = set()
+        self._runs = Runs(place, tell_run, self._note_run_ended, RUNS_MAX)
         self._run_ended = trio.Event()
         self._began_at = self._offered_at = float("-inf")
         self._was_behind = False
@@ -116,7 +122,7 @@ class Agent(Woken):
             return
         state, me = self._place.chain.state, self._node.key.public
         changes = self._offers.changes
-        wanted = select_offerable(state, self._offers.list_offered())
+        wanted = drop_struck(state.books, me, select_offerable(state, self._offers.list_offered()))
         offered = state.get_offer(me)
         if offered == (wanted or None) or state.is_banned(me):
             return
@@ -128,46 +134,52 @@ class Agent(Woken):
         if self._place.account.try_submit(Offer(wanted)) is not None:
             self._offered_at, self._changes = trio.current_time(), changes
 
-    def _start_work(self, nursery: trio.Nursery) -> set[bytes]:
-        """Returns the tasks whose runs begin now."""
+    def _start_work(self, nursery: trio.Nursery) -> list[tuple[bytes, int]]:
+        """Returns task and round of the runs that begin now."""
         state, me = self._place.chain.state, self._node.key.public
-        for task in [t for t in self._outcomes if state.get_task(t) is None]:
-            del self._outcomes[task]
-        before = set(self._running)
-        for duty in list_work(state, me, self._outcomes):
-            if duty.task not in self._running and len(self._running) < RUNS_MAX:
-                self._running.add(duty.task)
-                nursery.start_soon(self._work, duty)
-        return self._running - before
+        for task, round_ in list(self._rounds.items()):
+            found = state.books.tasks.get(task)
+            has_failed = isinstance(self._outcomes[task], Failure)
+            if found is None or (has_failed and found.round != round_):
+                del self._outcomes[task], self._rounds[task]
+        duties = [
+            duty
+            for duty in list_work(state, me, self._outcomes)
+            if duty.kind != "work" or not self._planner.find_refusal(state, duty)
+        ]
+        self._runs.drop_others(duties)
+        return [
+            (duty.task, duty.round)
+            for duty in duties
+            if self._runs.start(nursery, duty, self._run_capability, self._keep)
+        ]
 
-    async def _await_quick_runs(self, tasks: set[bytes]) -> None:
+    def _keep(self, duty: Duty, outcome: Outcome) -> None:
+        self._outcomes[duty.task], self._rounds[duty.task] = outcome, duty.round
+
+    def _note_run_ended(self) -> None:
+        self._run_ended.set()
+        self._news.set()
+
+    async def _await_quick_runs(self, runs: list[tuple[bytes, int]]) -> None:
         """Wait a moment while these runs end one after the other, so that one operation tells of
         all: ordering it costs the members more than a short run."""
         latest = trio.current_time() + QUICK_RUNS_SECONDS
-        while not self._running.isdisjoint(tasks):
+        while any(run in self._runs for run in runs):
             self._run_ended = trio.Event()
             with trio.move_on_at(min(latest, trio.current_time() + NEXT_RUN_SECONDS)):
                 await self._run_ended.wait()
                 continue
             return
 
-    async def _work(self, duty: Duty) -> None:
-        try:
-            self._outcomes[duty.task] = await repeat(
-                lambda: self._run_capability(duty),
-                lambda: compute_left_s(self._place.chain.state, duty),
-                partial(self._tell_run, self._place, duty),
-            )
-        except ExecutorClosed:
-            return
-        finally:
-            self._running.discard(duty.task)
-            self._run_ended.set()
-        self._news.set()
-
-    async def _run_capability(self, duty: Duty) -> tuple[Output | Failure, bool]:
+    async def _run_capability(self, duty: Duty) -> tuple[Outcome, bool]:
         """What one run gave, and whether it failed for a passing reason."""
         node = self._node
+        if duty.commitment is not None:  # after a restart: a long run would not end in time again
+            blobs = node.blobs.store.store.list_newest(BLOBS_SEARCHED_MAX)
+            found = await trio.to_thread.run_sync(self._planner.find_sealed, duty, blobs)
+            if found is not None:
+                return found, False
         holders = [key for key in self._place.committee.members if key != node.key.public]
         try:
             blob = await node.blobs.fetch(duty.input, duty.input_bytes, holders)
@@ -184,6 +196,8 @@ class Agent(Woken):
                     outcome.detail,
                     extra=about("capability_failed", task=duty.task, reason=outcome.reason.value),
                 )
+                if outcome.rejection is not None:
+                    return Rejection(outcome.rejection), False
                 return Failure(outcome.reason.value), outcome.is_passing
             wall_ms = round(1_000 * (trio.current_time() - began_s))
             ended = about("capability_ended", task=duty.task, round=duty.round, wall_ms=wall_ms)
@@ -207,12 +221,14 @@ class Agent(Woken):
         account, pool = place.account, place.seat.core.pool
         held = ((request.signer, request.operation) for request in pool.requests())
         away = self._offers.list_away()
+        asked = {task.capability for task in place.chain.state.books.bidding.values()}
+        loads = {id_: self._node.executor.get_load(id_) for id_ in asked}
         for body in self._planner.plan_operations(
             place.chain.state,
             self._outcomes,
             account.get_pending(),
             held,
-            replace(self._finder.get_findings(), away=away),
+            replace(self._finder.get_findings(), away=away, loads=loads),
         ):
             if account.try_submit(body) is None:
                 return

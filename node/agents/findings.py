@@ -5,23 +5,22 @@ Nothing is kept that a restart could lose: receipts are asked for again, judges 
 """
 
 import logging
-from collections.abc import Awaitable, Callable, Mapping
-from functools import partial
-from typing import TypeVar
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
 
 import trio
 
 from identity.errors import InvalidSeal
 from identity.sealing import unseal
+from node.agents.runs import Runs
 from node.logger.lines import about
 from node.place import Place
 from node.replication.blob_store import StoreFull
 from node.replication.blobs import BlobUnavailable
 from node.replication.receipts import NotHeld
 from node.watch.spans import TellRun
-from node.work.executor import ExecutorClosed, Failed
+from node.work.executor import Failed
 from node.work.judging import run_judge
-from node.work.patience import compute_left_s, repeat
 from protocols.agents.answering import list_answering
 from protocols.agents.plan import (
     Failure,
@@ -33,17 +32,33 @@ from protocols.agents.plan import (
 from protocols.economy.model import Duty
 from protocols.economy.operations.operation import AnyBody
 from protocols.economy.operations.tasks import Heartbeat
+from protocols.economy.state import EconomyState
 from protocols.economy.tasks.sealed import UNREADABLE
 from protocols.votes.answers import InvalidAnswers, read_output
 
 logger = logging.getLogger("econode.agent")
 
-T = TypeVar("T")
-
 JUDGING_MAX = 64
 """Results that are judged, or wait for a worker, at once."""
 DELIVERIES_MAX = 16
 """Results that are shown to members at once; each may be a large blob."""
+RETRY_SECONDS = 0.05
+"""Least wait for a heartbeat that is due: the last one may not have been executed yet."""
+
+
+@dataclass(slots=True)
+class _Beat:
+    """The next heartbeat of a run is due at `due_s`, by trio's clock, and then each `pause_s`."""
+
+    due_s: float
+    pause_s: float
+
+    @classmethod
+    def begin(cls, state: EconomyState, duty: Duty) -> "_Beat":
+        """After a restart, or when this node lags, a part of the interval is over already."""
+        pause_s = duty.beat_interval_ms / 2000
+        over_s = max(0, state.time_ms - duty.beat_ms) / 1000
+        return cls(trio.current_time() + pause_s - over_s, pause_s)
 
 
 class Finder:
@@ -63,16 +78,15 @@ class Finder:
     ) -> None:
         self._place = place
         self._judges = judges
-        self._wake, self._tell_run = wake, tell_run
+        self._wake = wake
         self._is_paid_enough = is_paid_enough
         self._answers: dict[tuple[bytes, int], bytes | Failure] = {}
         self._scores: dict[tuple[bytes, int], int | Failure] = {}
         self._receipts: dict[tuple[bytes, int], tuple[bytes, ...]] = {}
         """By task and epoch: who has left since does not count as a holder."""
-        self._judging: set[tuple[bytes, int]] = set()
+        self._runs = Runs(place, tell_run, wake, JUDGING_MAX)
         self._delivering: set[bytes] = set()
-        self._beaten: dict[tuple[bytes, int], float] = {}
-        """When a heartbeat went out last, or its agreement began, by this node's clock."""
+        self._beats: dict[tuple[bytes, int], _Beat] = {}
 
     def start(self, nursery: trio.Nursery, outcomes: Outcomes) -> None:
         """Begin what the duties ask for, and forget what is over."""
@@ -105,29 +119,27 @@ class Finder:
             ):
                 self._delivering.add(duty.task)
                 nursery.start_soon(self._gather, duty.task, outcome)
-        for duty in list_judging(state, me, Findings(scores=self._scores)):
-            judged = (duty.task, duty.round)
-            if judged not in self._judging and len(self._judging) < JUDGING_MAX:
-                self._judging.add(judged)
-                nursery.start_soon(self._judge, duty)
-        for duty in list_answering(state, me, self._answers):
-            asked = (duty.task, duty.round)
-            if asked in self._judging or not self._is_paid_enough(duty):
-                continue
-            if len(self._judging) < JUDGING_MAX:
-                self._judging.add(asked)
-                nursery.start_soon(self._answer, duty)
-        now = trio.current_time()
-        beating = [(duty.task, duty.round) for duty in duties if duty.kind == "beat"]
-        self._beaten = {round_: self._beaten.get(round_, now) for round_ in beating}
+        judging = list_judging(state, me, Findings(scores=self._scores))
+        answering = list(filter(self._is_paid_enough, list_answering(state, me, self._answers)))
+        self._runs.drop_others([*judging, *answering])
+        for duty in judging:
+            self._runs.start(nursery, duty, self._find_score, self._keep_score)
+        for duty in answering:
+            self._runs.start(nursery, duty, self._find_answers, self._keep_answers)
+        self._beats = {
+            (duty.task, duty.round): self._beats.get((duty.task, duty.round))
+            or _Beat.begin(state, duty)
+            for duty in duties
+            if duty.kind == "beat"
+        }
 
     def get_findings(self) -> Findings:
         """What is known now; heartbeats are due at half of their interval."""
         now = trio.current_time()
         beats = {
             task: self._read_progress(task)
-            for (task, round_), at in self._beaten.items()
-            if now >= at + self._get_pause_s(task)
+            for (task, _), beat in self._beats.items()
+            if now >= beat.due_s
         }
         epoch = self._place.committee.epoch
         receipts = {task: found for (task, of), found in self._receipts.items() if of == epoch}
@@ -135,18 +147,15 @@ class Finder:
 
     def mark_submitted(self, body: AnyBody) -> None:
         if isinstance(body, Heartbeat):
-            now = trio.current_time()
-            self._beaten.update({(beat.task, beat.round): now for beat in body.beats})
+            for sent in body.beats:
+                beat = self._beats[sent.task, sent.round]
+                beat.due_s = trio.current_time() + beat.pause_s
 
     def get_wait_s(self, longest_s: float) -> float:
         """Until the next heartbeat is due, at most `longest_s`."""
         now = trio.current_time()
-        dues = [at + self._get_pause_s(task) - now for (task, _), at in self._beaten.items()]
-        return max(0.0, min([longest_s, *dues]))
-
-    def _get_pause_s(self, task: bytes) -> float:
-        view = self._place.chain.state.get_task(task)
-        return view.terms.heartbeat_ms / 2000 if view is not None else float("inf")
+        dues = [beat.due_s - now for beat in self._beats.values()]
+        return max(RETRY_SECONDS, min([longest_s, *dues]))
 
     def _read_progress(self, task: bytes) -> int:
         """What the run says of itself; never less than what was said before."""
@@ -169,32 +178,11 @@ class Finder:
         finally:
             self._delivering.discard(task)
 
-    async def _judge(self, duty: Duty) -> None:
-        score = await self._find(duty, self._find_score)
-        if score is not None:
-            self._scores[duty.task, duty.round] = score
-            self._wake()
+    def _keep_score(self, duty: Duty, score: int | Failure) -> None:
+        self._scores[duty.task, duty.round] = score
 
-    async def _answer(self, duty: Duty) -> None:
-        answers = await self._find(duty, self._find_answers)
-        if answers is not None:
-            self._answers[duty.task, duty.round] = answers
-            self._wake()
-
-    async def _find(
-        self, duty: Duty, look: Callable[[Duty], Awaitable[tuple[T | Failure, bool]]]
-    ) -> T | Failure | None:
-        """What it gives once no failure is passing, or no time is left; None: the node ends."""
-        try:
-            return await repeat(
-                partial(look, duty),
-                lambda: compute_left_s(self._place.chain.state, duty),
-                partial(self._tell_run, self._place, duty),
-            )
-        except ExecutorClosed:
-            return None
-        finally:
-            self._judging.discard((duty.task, duty.round))
+    def _keep_answers(self, duty: Duty, answers: bytes | Failure) -> None:
+        self._answers[duty.task, duty.round] = answers
 
     async def _find_score(self, duty: Duty) -> tuple[int | Failure, bool]:
         """What one look gave, and whether it failed for a passing reason."""

@@ -18,6 +18,7 @@ from node.home.capability import CapabilitySpec, make_judge, make_spec, pair_jud
 from node.home.config import Config
 from node.logger.lines import about
 from node.machine.beat import await_beat
+from node.scripts.forms import FUELLED
 from node.work.executor import Executor
 from protocols.agents.strategies import STRATEGIES, Cost, Strategy
 from protocols.economy.model import Task
@@ -228,4 +229,5 @@ def make_cost(agent: config.Agent, item: config.Capability) -> Cost:
         choose(item.price_per_kib, agent.price_per_kib),
         choose(item.margin_ppm, agent.margin_ppm),
         item.price_per_second or 0,
+        sells_fuel=item.target in FUELLED,
     )

@@ -20,6 +20,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
+from itertools import islice
 from pathlib import Path
 from secrets import token_hex
 from typing import Self
@@ -407,6 +408,12 @@ class BlobStore:
         if entry is None:
             raise BlobAbsent(f"no blob {digest.hex()}")
         return entry.size
+
+    def list_newest(self, count_max: int) -> list[tuple[bytes, int]]:
+        """Digest and size of the blobs that were stored last, the newest first."""
+        with self._lock:
+            newest = islice(reversed(self._entries.items()), count_max)
+            return [(digest, entry.size) for digest, entry in newest]
 
     @property
     def bytes_used(self) -> int:

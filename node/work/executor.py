@@ -34,7 +34,9 @@ from node.text.causes import name_cause
 from node.text.json_text import can_be_seen
 from node.work import worker
 from node.work.health import Health
+from node.work.pace import Pace
 from node.work.worker_process import OutputFlood, WorkerEnded, WorkerProcess, remove_tree
+from protocols.agents.workload import Load
 
 PROGRESS_NAME = "progress"
 """A run may write how far it is into this file of its working folder: a number of percent."""
@@ -92,11 +94,12 @@ class Completed:
 @dataclass(frozen=True, slots=True)
 class Failed:
     """`is_passing`: the fault is the service's, not the input's, so that the same run may work a
-    moment later."""
+    moment later. `rejection`: the fault is the input's; the code is the same on every machine."""
 
     reason: Reason
     detail: str
     is_passing: bool = field(default=False, compare=False)
+    rejection: str | None = field(default=None, compare=False)
 
     def __post_init__(self) -> None:
         # It is user code's text, and somebody's terminal shows it.
@@ -149,6 +152,7 @@ class Executor:
         self._scratch = scratch.absolute()
         self._folder = (folder or Path.cwd()).absolute()
         self.health = Health(self._specs.values(), self._folder)
+        self._pace = Pace()
         self._idle: list[WorkerProcess] = []
         self._folders: dict[bytes, Path] = {}
         """Working folders of runs that go by a name."""
@@ -210,6 +214,12 @@ class Executor:
         if self._lent_slots.pop(capability_id, None) is not None:
             del self._specs[capability_id]
             self.health.remove(capability_id)
+            self._pace.forget(capability_id)
+
+    def get_load(self, capability_id: bytes) -> Load:
+        """What the workers of a capability hold, and how long its last runs took."""
+        pool = self._lent_slots.get(capability_id, self._slots)
+        return self._pace.get_load(capability_id, pool, self._limits.input_bytes_max)
 
     def read_progress(self, name: bytes) -> int:
         """How far the run by this name says it is, in ppm; 0 when it says nothing readable."""
@@ -257,10 +267,13 @@ class Executor:
         scope = trio.CancelScope()
         self._calls.add(scope)
         try:
-            with scope:
+            with scope, self._pace.hold(capability_id, slots) as run:
                 async with slots:
                     await open_files.wait_for_room()
+                    run.began_s = trio.current_time()
                     outcome = await self._execute_in_time(spec, data, self._client, name, wall_s)
+                    if isinstance(outcome, Completed):
+                        self._pace.note_result(run)
                     self.health.note(
                         capability_id, outcome if isinstance(outcome, Failed) else None
                     )

@@ -1,6 +1,8 @@
-"""Repeats runs that failed for a passing reason, while their task leaves time for it."""
+"""Repeats runs that failed for a passing reason, while their task leaves time for it, and ends runs
+whose time is up."""
 
 from collections.abc import Awaitable, Callable
+from math import inf
 from typing import TypeVar
 
 import trio
@@ -20,16 +22,19 @@ async def repeat(
     run: Callable[[], Awaitable[tuple[T, bool]]],
     get_left_s: Callable[[], float],
     tell: Callable[[float, T], None] = lambda began_s, result: None,
+    patience_s: float = inf,
 ) -> T:
     """The result of `run`, which also says whether it failed for a passing reason. `tell` hears of
-    each run: when it began, and what it gave."""
-    pause_s = PAUSE_SECONDS_MIN
+    each run: when it began, and what it gave. No run begins later than `patience_s` after the first
+    failure."""
+    pause_s, last_s = PAUSE_SECONDS_MIN, inf
     while True:
         began_s = trio.current_time()
         result, is_passing = await run()
         tell(began_s, result)
         needed_s = trio.current_time() - began_s + pause_s + REPORT_SECONDS
-        if not is_passing or needed_s > get_left_s():
+        last_s = min(last_s, trio.current_time() + patience_s)
+        if not is_passing or needed_s > get_left_s() or trio.current_time() + pause_s > last_s:
             return result
         await trio.sleep(pause_s)
         pause_s = min(2 * pause_s, PAUSE_SECONDS_MAX)
@@ -37,9 +42,14 @@ async def repeat(
 
 def compute_left_s(state: EconomyState, duty: Duty) -> float:
     """Seconds until the result is due; 0 once the task has continued without it."""
-    task = state.get_task(duty.task)
+    task = state.books.tasks.get(duty.task)
     if task is None or task.round != duty.round:
         return 0.0
-    # A lease with heartbeats has a deadline for each; the work is due at its end.
-    due_ms = task.lease_ms if task.stage == "lease" else duty.deadline_ms
-    return (due_ms - max(read_clock_ms(), state.time_ms)) / 1000
+    return (task.result_due_ms - max(read_clock_ms(), state.time_ms)) / 1000
+
+
+def compute_patience_s(state: EconomyState, duty: Duty) -> float:
+    """How long to wait for a service that is away. Unless the requester named the lease, that is
+    as long as a silent agent would be waited for: another agent may be able to do the task."""
+    is_named = duty.lease_ms and not duty.is_lease_chosen and duty.phase == "lease"
+    return inf if is_named else state.parameters.work_phase_ms / 1000

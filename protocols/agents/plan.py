@@ -5,16 +5,24 @@ restarted agent can open what it sealed before; a lost result is computed again.
 """
 
 import hmac
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
-from crdt.facts import AnyPhase, OfferedCapability, Phase
+from msgspec import UNSET
+
+from crdt.facts import AnyPhase, OfferedCapability
+from identity.schema import U63_MAX
 from protocols.agents import inventories
 from protocols.agents.answering import seal_answers, select_offerable
+from protocols.agents.said import ANSWERS, SAID_AS, list_executable, list_said, list_said_in
+from protocols.agents.said import Said as Said
 from protocols.agents.strategies import Costs, SeededChance, Strategy, get_price, view_duty
+from protocols.agents.workload import Load, assess
 from protocols.auction.commit_reveal import (
     compute_bid_commitment,
+    compute_rejection_digest,
     compute_score_commitment,
     compute_work_commitment,
 )
@@ -37,7 +45,6 @@ from protocols.economy.operations.operation import (
     WorkOpening,
 )
 from protocols.economy.operations.tasks import (
-    AcceptWork,
     Beat,
     Heartbeat,
     RevealScores,
@@ -45,16 +52,14 @@ from protocols.economy.operations.tasks import (
 )
 from protocols.economy.operations.votes import (
     AnswersOpening,
-    AskVoters,
     OpenAnswers,
     SealAnswers,
 )
 from protocols.economy.state import EconomyState
+from protocols.economy.tasks.strikes import drop_struck, is_struck
 from protocols.votes.sealing import derive_salt
 
 T = TypeVar("T")
-Said = tuple[str, bytes, int]
-"""Kind of duty, task, round: what a submitted item answers."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,7 +77,23 @@ class Failure:
     reason: str
 
 
-Outcomes = Mapping[bytes, Output | Failure]
+@dataclass(frozen=True, slots=True)
+class Rejection:
+    """The capability rejected its input; `code` is the same on every honest machine."""
+
+    code: str
+
+    @property
+    def digest(self) -> bytes:
+        return compute_rejection_digest(self.code)
+
+    @property
+    def size_bytes(self) -> int:
+        return 0
+
+
+Outcome = Output | Rejection | Failure
+Outcomes = Mapping[bytes, Outcome]
 """What the agent's runs gave, by task."""
 
 
@@ -84,7 +105,8 @@ class Findings:
     where it votes, as `protocols/votes/answers.py` packs it. `receipts`: statements
     of members that hold a result it delivers, by task. `beats`: agreements whose heartbeat is to
     be sent now, and how far the work is (ppm). `away`: capabilities that cannot run now, for which
-    no bid is sealed.
+    no bid is sealed. `loads`: what the workers of each capability hold; without an entry the agent
+    bids on everything.
     """
 
     scores: Mapping[tuple[bytes, int], int | Failure] = field(default_factory=dict)
@@ -92,6 +114,7 @@ class Findings:
     beats: Mapping[bytes, int] = field(default_factory=dict)
     away: frozenset[bytes] = frozenset()
     answers: Mapping[tuple[bytes, int], bytes | Failure] = field(default_factory=dict)
+    loads: Mapping[bytes, Load] = field(default_factory=dict)
 
 
 NOTHING_ELSE = Findings()
@@ -127,20 +150,25 @@ class Planner:
         executed yet: its inventories are taken from them. Work without an outcome is left out: the
         caller runs it (`list_work`) and plans again.
         """
-        said = set(_list_said(pending))
+        said = set(list_said(pending))
         duties = state.duties(self.me)
         open_ = [
             duty
             for duty in duties
-            if (_SAID_AS.get(duty.kind, duty.kind), duty.task, duty.round) not in said
+            if (SAID_AS.get(duty.kind, duty.kind), duty.task, duty.round) not in said
         ]
         reveals = _drop_none(self._open_bid(duty) for duty in open_)
         shows = _drop_none(self._open_work(duty, outcomes) for duty in open_)
-        works = _drop_none(self._seal_work(duty, outcomes) for duty in open_)
+        works = _drop_none(
+            self._refuse(state, duty) or self._seal_work(duty, outcomes) for duty in open_
+        )
         works += _drop_none(self._seal_score(duty, findings) for duty in open_)
         scores = _drop_none(self._open_score(duty, findings) for duty in open_)
-        beats = _drop_none(_plan_beat(duty, outcomes, findings) for duty in open_)
-        bids = self._seal_bids(state, duties, said, findings.away)
+        votes = self._plan_votes(open_, findings)
+        commits = [CommitWork(part) for part in _split(works)]
+        done = said.union(list_said_in((*votes, *commits)))
+        beats = _drop_none(_plan_beat(duty, done, findings) for duty in open_)
+        bids = self._seal_bids(state, duties, said, findings)
         held = list(held)
         items = self._take_inventory(state, open_, held)
         items += self._take_auction_inventory(state, pending, held)
@@ -152,8 +180,8 @@ class Planner:
                 for opening in _drop_none(self._deliver(duty, outcomes, findings) for duty in open_)
             ),
             *(RevealScores(part) for part in _split(scores)),
-            *self._plan_votes(open_, findings),
-            *(CommitWork(part) for part in _split(works)),
+            *votes,
+            *commits,
             *(Heartbeat(part) for part in _split(beats)),
             *(CommitBids(part) for part in _split(bids)),
             *(Inventory(part) for part in _split(items)),
@@ -173,26 +201,52 @@ class Planner:
         rng = SeededChance(self.derive_salt(duty.task, duty.round, "rng"))
         return get_price(strategy.decide(view_duty(duty, cost), rng))
 
+    def is_check_paid(self, duty: Duty) -> bool:
+        """Whether the task's check fee covers what this agent asks for a run. The agent refuses to
+        verify for less, so it does not execute such a task either: nobody might verify it."""
+        if duty.check_fee is None:
+            return True
+        ask = self._decide(replace(duty, budget=U63_MAX))
+        return ask is None or ask <= duty.check_fee
+
+    def find_refusal(self, state: EconomyState, duty: Duty) -> str | None:
+        """Why the agent does not run what a duty of the kind "work" asks for; None if it does."""
+        if is_struck(state.books, self.me, duty.capability):
+            return "withdrawn"  # each further wrong result would be fined
+        return "underpaid" if duty.is_check and not self.is_check_paid(duty) else None
+
+    def _refuse(self, state: EconomyState, duty: Duty) -> WorkCommitment | None:
+        reason = self.find_refusal(state, duty) if duty.kind == "work" else None
+        return None if reason is None else WorkCommitment(duty.task, duty.round, None, reason)
+
     def _seal_bids(
-        self, state: EconomyState, duties: list[Duty], said: set[Said], away: frozenset[bytes]
+        self, state: EconomyState, duties: list[Duty], said: set[Said], findings: Findings
     ) -> list[BidCommitment]:
-        """Seal what the free credits allow to deposit, and pass on the rest at once: silence
-        would hold up everybody until the deadline."""
+        """Seal what the agent can finish and its free credits allow to deposit, and pass on the
+        rest at once: silence would hold up everybody until the deadline."""
+        bids = [duty for duty in duties if duty.kind == "bid"]
+        if not bids:
+            return []
         fees = state.parameters.operation_fee * (len(duties) + 1)
         free = state.stake.get(self.me, "free") - fees
-        bids = [duty for duty in duties if duty.kind == "bid"]
-        free -= sum(duty.deposit for duty in bids if ("bid", duty.task, duty.round) in said)
+        sent = [duty for duty in bids if ("bid", duty.task, duty.round) in said]
+        free -= sum(duty.deposit for duty in sent)
+        open_bids = Counter(duty.capability for duty in sent) + _count_sealed(state, self.me)
         items = []
         for duty in bids:
             if ("bid", duty.task, duty.round) in said:
                 continue
-            can_bid = duty.deposit <= free and duty.capability not in away
-            price = self._decide(duty) if can_bid else None
+            load = findings.loads.get(duty.capability)
+            fit = "fits" if load is None else assess(load, duty, open_bids[duty.capability])
+            is_wanted = fit != "never" and duty.deposit <= free and self.is_check_paid(duty)
+            price = self._decide(duty) if is_wanted else None
             commitment = None
-            if price is not None:
+            if price is not None and fit == "fits" and duty.capability not in findings.away:
                 free -= duty.deposit
+                open_bids[duty.capability] += 1
                 commitment = self._compute_bid_seal(duty, price)
-            items.append(BidCommitment(duty.task, duty.round, commitment))
+            slots = load.slots if load and price is not None and duty.under_v5 else UNSET
+            items.append(BidCommitment(duty.task, duty.round, commitment, slots))
         return items
 
     def _open_bid(self, duty: Duty) -> BidOpening | None:
@@ -218,27 +272,34 @@ class Planner:
             return None
         if isinstance(outcome, Failure):
             return WorkCommitment(duty.task, duty.round, None, outcome.reason)
+        if isinstance(outcome, Rejection) and not duty.under_v5:
+            return WorkCommitment(duty.task, duty.round, None, "crashed")
         return WorkCommitment(duty.task, duty.round, self._compute_work_seal(duty, outcome), None)
 
     def _open_work(self, duty: Duty, outcomes: Outcomes) -> WorkOpening | None:
+        """Open a result that needs no receipts: one that others ran, too, or a rejection."""
         outcome = outcomes.get(duty.task)
-        if duty.kind != "reveal_work" or not isinstance(outcome, Output):
-            return None
-        if self._compute_work_seal(duty, outcome) != duty.commitment:
-            return None
-        salt = self.derive_salt(duty.task, duty.round, "work")
-        return WorkOpening(duty.task, duty.round, outcome.digest, outcome.size_bytes, salt)
+        is_shown = duty.kind == "deliver" and isinstance(outcome, Rejection)
+        return self._open(duty, outcome) if is_shown or duty.kind == "reveal_work" else None
 
     def _deliver(self, duty: Duty, outcomes: Outcomes, findings: Findings) -> WorkOpening | None:
         outcome = outcomes.get(duty.task)
-        if duty.kind != "deliver" or duty.task not in findings.receipts:
-            return None
-        if not isinstance(outcome, Output):
+        is_held = duty.kind == "deliver" and duty.task in findings.receipts
+        return self._open(duty, outcome) if is_held and isinstance(outcome, Output) else None
+
+    def find_sealed(self, duty: Duty, blobs: Iterable[tuple[bytes, int]]) -> Output | None:
+        """Among these digests and sizes, the result that the agent sealed for the duty."""
+        outputs = (Output(*blob) for blob in blobs)
+        return next((each for each in outputs if self._open(duty, each)), None)
+
+    def _open(self, duty: Duty, outcome: Outcome | None) -> WorkOpening | None:
+        if not isinstance(outcome, Output | Rejection):
             return None
         if self._compute_work_seal(duty, outcome) != duty.commitment:
             return None
         salt = self.derive_salt(duty.task, duty.round, "work")
-        return WorkOpening(duty.task, duty.round, outcome.digest, outcome.size_bytes, salt)
+        code = outcome.code if isinstance(outcome, Rejection) else UNSET
+        return WorkOpening(duty.task, duty.round, outcome.digest, outcome.size_bytes, salt, code)
 
     def _seal_score(self, duty: Duty, findings: Findings) -> WorkCommitment | None:
         score = findings.scores.get((duty.task, duty.round))
@@ -299,7 +360,7 @@ class Planner:
             committee.network, committee.id, duty.task, duty.round, self.me, score, salt
         )
 
-    def _compute_work_seal(self, duty: Duty, output: Output) -> bytes:
+    def _compute_work_seal(self, duty: Duty, output: Output | Rejection) -> bytes:
         salt = self.derive_salt(duty.task, duty.round, "work")
         committee = self.committee
         return compute_work_commitment(
@@ -320,22 +381,21 @@ class Planner:
         if not asked:
             return []
         speakers: dict[Said, list[bytes]] = {}
-        for signer, operation in _list_executable(state, held):
-            for said in _list_said((operation,)):
+        for signer, operation in list_executable(state, held):
+            for said in list_said((operation,)):
                 speakers.setdefault(said, []).append(signer)
         items = []
         for duty in asked:
-            task = state.get_task(duty.task)
-            waiting = task.waiting if task else ()
-            kinds = _ANSWERS[duty.phase]
-            if task is not None and state.time_ms >= task.lease_ms + task.terms.grace_ms:
+            task = state.books.tasks[duty.task]
+            kinds = ANSWERS[duty.phase]
+            if state.time_ms >= task.result_due_ms:
                 kinds = tuple(kind for kind in kinds if kind != "beat")  # the work itself is due
             spoke = {
                 signer
                 for kind in kinds
                 for signer in speakers.get((kind, duty.task, duty.round), ())
             }
-            parties = sorted(spoke.intersection(waiting))
+            parties = sorted(spoke.intersection(task.waiting))
             items.append(Held(duty.task, duty.round, duty.phase, tuple(parties)))
         return items
 
@@ -346,7 +406,7 @@ class Planner:
         held: Iterable[tuple[bytes, Operation]],
     ) -> list[Held]:
         said = _list_inventories(pending)
-        return inventories.list_held(state, self.me, said, _list_executable(state, held))
+        return inventories.list_held(state, self.me, said, list_executable(state, held))
 
 
 def _list_inventories(pending: Iterable[Operation]) -> Iterator[tuple[bytes, AnyPhase]]:
@@ -363,7 +423,7 @@ def plan_offer(
 ) -> Offer | None:
     """The offer that makes `me` take part with these capabilities, unless it does already or
     cannot: after a pause an agent has to offer again."""
-    capabilities = select_offerable(state, capabilities)
+    capabilities = drop_struck(state.books, me, select_offerable(state, capabilities))
     agent = state.get_agent(me)
     if agent is not None:
         current = agent.capabilities == capabilities and not agent.paused
@@ -398,74 +458,21 @@ def list_judging(state: EconomyState, me: bytes, findings: Findings) -> list[Dut
     ]
 
 
-def _plan_beat(duty: Duty, outcomes: Outcomes, findings: Findings) -> Beat | None:
-    """A heartbeat, unless the result is ready and submitted instead."""
-    if duty.kind != "beat" or duty.task not in findings.beats or duty.task in outcomes:
+def _count_sealed(state: EconomyState, me: bytes) -> Counter[bytes]:
+    """By capability, the auctions that hold a sealed bid of `me`."""
+    return Counter(
+        task.capability
+        for task in state.books.bidding.values()
+        if me in task.bids and task.bids[me].commitment is not None
+    )
+
+
+def _plan_beat(duty: Duty, done: set[Said], findings: Findings) -> Beat | None:
+    """A heartbeat, unless the result is submitted instead: one after it would be refused."""
+    is_due = duty.kind == "beat" and duty.task in findings.beats
+    if not is_due or ("work", duty.task, duty.round) in done:
         return None
     return Beat(duty.task, duty.round, findings.beats[duty.task])
-
-
-_SAID_AS: dict[str, str] = {
-    "judge": "work",
-    "answer": "work",
-    "deliver": "reveal_work",
-    "open_answer": "reveal_work",
-}
-"""Duties whose answer is an operation of another kind."""
-_ANSWERS: dict[Phase, tuple[str, ...]] = {
-    "bid_commit": ("bid",),
-    "bid_reveal": ("reveal_bid",),
-    "lease": ("work", "beat"),
-    "work_commit": ("work",),
-    "extra_commit": ("work",),
-    "work_reveal": ("reveal_work", "reveal_score"),
-    "extra_reveal": ("reveal_work", "reveal_score"),
-    "delivery": ("reveal_work",),
-    "acceptance": ("accept",),
-    "asking": ("ask",),
-}
-
-
-def _list_said(operations: Iterable[Operation]) -> Iterator[Said]:
-    for operation in operations:
-        match operation.body:
-            case CommitBids(bids):
-                yield from (("bid", item.task, item.round) for item in bids)
-            case RevealBids(openings):
-                yield from (("reveal_bid", item.task, item.round) for item in openings)
-            case CommitWork(works):
-                yield from (("work", item.task, item.round) for item in works)
-            case Heartbeat(beats):
-                yield from (("beat", item.task, item.round) for item in beats)
-            case RevealScores(scores):
-                yield from (("reveal_score", item.task, item.round) for item in scores)
-            case AcceptWork(task, round_):
-                yield "accept", task, round_
-            case RevealWork(shows):
-                yield from (("reveal_work", item.task, item.round) for item in shows)
-            case SealAnswers(votes):
-                yield from (("work", item.task, item.round) for item in votes)
-            case OpenAnswers(votes):
-                yield from (("reveal_work", item.task, item.round) for item in votes)
-            case AskVoters(asked):
-                yield from (("ask", item.task, item.round) for item in asked)
-            case Inventory(held):
-                yield from (("inventory", item.task, item.round) for item in held)
-
-
-def _list_executable(
-    state: EconomyState, held: Iterable[tuple[bytes, Operation]]
-) -> Iterator[tuple[bytes, Operation]]:
-    """Operations whose nonces follow without a gap: a client that leaves a gap cannot claim that
-    the leader left its operation out."""
-    by_signer: dict[bytes, dict[int, Operation]] = {}
-    for signer, operation in held:
-        by_signer.setdefault(signer, {})[operation.nonce] = operation
-    for signer, operations in sorted(by_signer.items()):
-        nonce = state.next_nonce(signer)
-        while nonce in operations:
-            yield signer, operations[nonce]
-            nonce += 1
 
 
 def _drop_none(items: Iterable[T | None]) -> list[T]:

@@ -37,6 +37,8 @@ class Cost:
     per_kib: int = 0
     margin_ppm: int = 0
     per_second: int = 0
+    sells_fuel: bool = False
+    """Any lease buys fuel here, so it is charged for whoever chose it."""
 
 
 Costs = Mapping[bytes, Cost]
@@ -147,7 +149,8 @@ STRATEGIES: dict[str, Strategy] = {
 def view_duty(duty: Duty, cost: Cost) -> View:
     """A task's round as an agent with this cost sees it."""
     spent = cost.base + cost.per_kib * -(-duty.input_bytes // KIB)
-    spent += cost.per_second * max(0, -(-duty.lease_ms // 1_000) - INCLUDED_S)
+    if cost.sells_fuel or not duty.is_lease_chosen:
+        spent += cost.per_second * max(0, -(-duty.lease_ms // 1_000) - INCLUDED_S)
     return View(
         kind="vickrey",
         direction="reverse",

@@ -54,6 +54,11 @@ def compute_work_commitment(
     return hashlib.sha256(cbor.encode(content)).digest()
 
 
+def compute_rejection_digest(code: str) -> bytes:
+    """What is sealed, with a size of 0, instead of a result when the input was rejected."""
+    return hashlib.sha256(cbor.encode(["econode/rejection", code])).digest()
+
+
 def compute_report_commitment(
     network: bytes,
     committee: bytes,

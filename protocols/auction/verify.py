@@ -71,7 +71,8 @@ def verify_award(fact: Awarded) -> mechanisms.Award:
         1 <= bid.weight_ppm <= PPM for bid in bids
     ):
         raise InvalidResult("a bid without a weight, or somebody bid twice")
-    result = mechanisms.award_reverse(bids, fact.budget, fact.seed, fact.task)
+    rule = mechanisms.award_first_price_reverse if fact.at_bid else mechanisms.award_reverse
+    result = rule(bids, fact.budget, fact.seed, fact.task)
     if result != [mechanisms.Award(fact.winner, fact.price)]:
         raise InvalidResult("another winner or payment follows from these bids")
     if fact.bid not in [bid.price for bid in fact.bids if bid.bidder == fact.winner]:

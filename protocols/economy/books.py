@@ -16,6 +16,7 @@ from protocols.committee import Committee
 from protocols.economy.cells.store import Cells
 from protocols.economy.market_model import Market, Variable
 from protocols.economy.model import (
+    COMMIT_STAGES,
     Agent,
     Announced,
     Border,
@@ -26,13 +27,20 @@ from protocols.economy.model import (
     Proposal,
     Refused,
     Stage,
+    Strike,
     Task,
     Vouched,
     compute_seat_price,
 )
 from protocols.economy.operations.operation import StorageReceipt
 from protocols.economy.stages import Stages
-from protocols.economy.task_terms import compute_lease_ms
+from protocols.economy.task_terms import (
+    compute_beat_ms,
+    compute_check_fee,
+    compute_chosen_lease_ms,
+    compute_lease_ms,
+    extend_lease_ms,
+)
 from protocols.economy.unbondings import Unbondings
 from protocols.genesis import Founding
 
@@ -41,6 +49,9 @@ CheckReceipt = Callable[[bytes], tuple[bytes, StorageReceipt]]
 EPOCHS_KEPT_MAX = 64
 """Epochs whose members the state remembers, so that an offence in one of them is still proven.
 Older ones are beyond the reach of evidence: at most 64 x 100 keys are part of each state."""
+
+LOOK_MS = 60_000
+"""How often a queued task looks whether an agent for it is there; see `room.py`."""
 
 _DUTIES: dict[Stage, DutyKind] = {
     "bid_commit": "bid",
@@ -103,12 +114,12 @@ class Books(Stages):
         self.reputation = ReputationView()
         self.time_ms = self.snapshot_ms = genesis.created_ms
         """Agreed time of the newest reputation snapshot; genesis' creation before the first."""
-        self.position = 0
+        self.position = self.opened_count = 0
         self.seed = bytes(32)
         """Digest of the batch under execution."""
-        self.opened_count = 0
         self.nonces: dict[bytes, int] = {}
         self.agents: dict[bytes, Agent] = {}
+        self.strikes: dict[tuple[bytes, bytes], Strike] = {}  # the oldest first; see `strikes.py`
         self.queue: dict[bytes, dict[int, Task]] = {}
         """Tasks waiting for bidding, by capability, in the order they came."""
         self.bidding: dict[int, Task] = {}
@@ -246,8 +257,13 @@ class Books(Stages):
             self.join_queue(task)
 
     def join_queue(self, task: Task) -> None:
-        self.queue.setdefault(task.capability, {})[task.number] = task
-        self.schedule(task, min(self.lone_bidding_ms(task), task.stage_deadline_ms))
+        waiting = self.queue.setdefault(task.capability, {})
+        if task.under_v5 and task.round:  # it has waited for its turn once
+            self.queue[task.capability] = {task.number: task, **waiting}
+        else:
+            waiting[task.number] = task
+        due_ms = self.time_ms + LOOK_MS if task.under_v5 else self.lone_bidding_ms(task)
+        self.schedule(task, min(due_ms, task.stage_deadline_ms))
 
     def is_pausing(self, task: Task) -> bool:
         """True for a queued task whose pause is not over."""
@@ -316,14 +332,13 @@ class Books(Stages):
     def list_duties(self, me: bytes) -> list[Duty]:
         """What `me` should submit, in the order the tasks were opened."""
         duties = [
-            _make_duty(task, kind, me)
+            _make_duty(self, task, kind, me)
             for task in self.list_waiting(me)
-            for kind in _list_kinds(task)
-            if not task.terms.sealed or me in task.keys or kind not in _READING
+            for kind in _list_kinds(task, me)
         ]
         if self.committee.is_member(me):
             duties += [
-                _make_duty(task, "inventory", me)
+                _make_duty(self, task, "inventory", me)
                 for task in self.list_overdue()
                 if isinstance(task, Task) and me not in task.inventories
             ]
@@ -349,15 +364,22 @@ class Books(Stages):
                 self.agents[task.executor].active += 1
 
 
-def _list_kinds(task: Task) -> list[DutyKind]:
-    """What the parties that a task waits for should do."""
+def _list_kinds(task: Task, me: bytes) -> list[DutyKind]:
+    """What a party that the task waits for should do."""
     kind = _DUTIES[task.stage]
-    if task.stage == "lease":
-        return ["work", "beat"] if task.terms.heartbeat_ms else ["work"]
-    return [_DUTIES_BY_MODE.get(task.verification, {}).get(kind, kind)]
+    if task.stage != "lease":
+        kind = _DUTIES_BY_MODE.get(task.verification, {}).get(kind, kind)
+    can_read = not task.terms.sealed or me in task.keys
+    kinds = [kind] if can_read or kind not in _READING else []
+    if task.under_v5:
+        is_beating = can_read and task.stage in COMMIT_STAGES
+    else:
+        is_beating = task.stage == "lease" and task.terms.heartbeat_ms > 0
+    return [*kinds, "beat"] if is_beating else kinds
 
 
-def _make_duty(task: Task, kind: DutyKind, me: bytes) -> Duty:
+def _make_duty(books: Books, task: Task, kind: DutyKind, me: bytes) -> Duty:
+    rules, terms = books.parameters, task.terms
     commitment = None
     if kind == "reveal_bid":
         commitment = task.bids[me].commitment
@@ -368,6 +390,8 @@ def _make_duty(task: Task, kind: DutyKind, me: bytes) -> Duty:
     assert task.stage != "queued"
     done = task.works.get(task.executor) if task.executor is not None else None
     is_shown = task.verification != "exact" and done is not None
+    chosen_ms = compute_chosen_lease_ms(rules, terms, task.deadline_ms - task.opened_ms)
+    may_refuse = task.under_v5 and task.verification == "exact"
     return Duty(
         kind=kind,
         task=task.id,
@@ -383,10 +407,16 @@ def _make_duty(task: Task, kind: DutyKind, me: bytes) -> Duty:
         output=(done.output or b"") if is_shown and done else b"",
         output_bytes=done.output_bytes if is_shown and done else 0,
         holders=task.holders,
-        beat_ms=task.beat_ms,
+        beat_ms=task.beats.get(me, task.beat_ms),
         key=task.keys.get(me, b""),
         requester=task.requester,
-        lease_ms=task.terms.lease_ms,
+        lease_ms=terms.lease_ms,
+        is_lease_chosen=not task.under_v5 and terms.lease_ms == chosen_ms,
+        run_ms=extend_lease_ms(task, terms.lease_ms or rules.work_phase_ms, books.time_ms),
+        beat_interval_ms=compute_beat_ms(rules, task),
+        check_fee=compute_check_fee(rules, terms, task.budget) if may_refuse else None,
+        is_check=me in task.verifiers,
+        under_v5=task.under_v5,
     )
 
 

@@ -13,13 +13,23 @@ from protocols.economy.auctions import phases as auctions
 from protocols.economy.auctions import results as auction_results
 from protocols.economy.auctions import variable_reports as reports
 from protocols.economy.auctions.terms import LOTS_KINDS
-from protocols.economy.books import Books
+from protocols.economy.books import LOOK_MS, Books
 from protocols.economy.cells import rules as cells
 from protocols.economy.members import bonds, committees, fees
 from protocols.economy.model import OrderedOperation, Refused, Task
 from protocols.economy.operations.operation import Held, Inventory
 from protocols.economy.stages import Staged
-from protocols.economy.tasks import bidding, outputs, panel, prices, verification, votes
+from protocols.economy.tasks import (
+    bidding,
+    checks,
+    outputs,
+    panel,
+    prices,
+    room,
+    strikes,
+    verification,
+    votes,
+)
 from protocols.economy.tasks.slashing import revoke_lease
 
 SETTLED_MAX = 10_000
@@ -34,6 +44,7 @@ def pass_time(books: Books) -> None:
     cells.end_due(books)
     prices.pass_time(books)
     floods.forget_idle(books)
+    strikes.forget_old(books)
     reports.pass_time(books)
     while (task := books.pop_due(books.time_ms)) is not None:
         if isinstance(task, Auction):
@@ -46,7 +57,7 @@ def pass_time(books: Books) -> None:
         elif task.stage == "queued" and books.is_pausing(task):
             books.join_queue(task)
         elif task.stage == "queued":
-            books.schedule(task, task.stage_deadline_ms)
+            _look_at_queued(books, task)
         elif task.overdue or not task.waiting:
             _close(books, task)
         else:
@@ -108,6 +119,19 @@ def take_snapshot(books: Books) -> None:
         books.snapshot_ms = books.time_ms
 
 
+def _look_at_queued(books: Books, task: Task) -> None:
+    """From version 5 on a queued task fails when two looks in a row find no agent for it: a restart
+    of the only agent takes less."""
+    if not task.under_v5:
+        books.schedule(task, task.stage_deadline_ms)
+        return
+    was_deserted, task.is_deserted = task.is_deserted, not room.is_anybody_there(books, task)
+    if was_deserted and task.is_deserted:
+        bidding.fail_task(books, task, deserted=True)
+    else:
+        books.schedule(task, min(books.time_ms + LOOK_MS, task.stage_deadline_ms))
+
+
 def _is_asked(task: Staged, held: Held) -> bool:
     return task.overdue and task.round == held.round and task.stage == held.phase
 
@@ -155,6 +179,8 @@ def _close_auction(books: Books, auction: Auction) -> None:
 
 
 def _close(books: Books, task: Task) -> None:
+    if checks.drop_silent(books, task):
+        return
     if task.verification == "votes":
         if votes.may_count(books, task):
             votes.close(books, task)

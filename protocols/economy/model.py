@@ -11,6 +11,7 @@ from crdt.facts import OfferedCapability, Phase, TaskTerms, Verification
 from identity import cbor
 from identity.errors import EconodeError
 from protocols.economy.operations.operation import Operation
+from protocols.economy.semantics import FIRST, WORK_SINCE
 from protocols.genesis import PPM
 
 Stage = Literal["queued"] | Phase
@@ -126,6 +127,19 @@ class Vouched(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
     time_ms: int
 
 
+class Strike(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """`account` was outvoted on a capability at `time_ms`: in `task` it opened `output`, and the
+    others `result`. `renewed_ms` is when it offered the capability again. See `strikes.py`."""
+
+    account: bytes
+    capability: bytes
+    task: bytes
+    output: bytes
+    result: bytes
+    time_ms: int
+    renewed_ms: int | None = None
+
+
 @dataclass(slots=True)
 class Agent:
     """An account that offers capabilities. `active` counts its agreements that are not graded
@@ -135,6 +149,10 @@ class Agent:
     paused: bool = False
     banned: bool = False
     active: int = 0
+    slots: dict[bytes, int] = field(default_factory=dict)
+    """By capability, as its newest bid said; see `room.py`."""
+    refused_ms: int | None = None
+    """When it last gave no result as a verifier."""
 
 
 @dataclass(slots=True)
@@ -143,6 +161,8 @@ class Bid:
 
     commitment: bytes | None
     price: int | None = None
+    is_busy: bool = False
+    """It passed for lack of room."""
 
 
 @dataclass(slots=True)
@@ -154,6 +174,8 @@ class Work:
     output: bytes | None = None
     output_bytes: int = 0
     score: int | None = None
+    rejection: str | None = None
+    """The code with which the input was rejected; `output` is then the digest of that code."""
 
 
 @dataclass(slots=True)
@@ -247,6 +269,33 @@ class Task:
     """Of a sealed input, by who may read it; see `sealed.py`."""
     answers: dict[bytes, Answered] = field(default_factory=dict)
     """Of agents that vote; see `votes.py`."""
+    semantics: int = FIRST
+    """From version 5 on, the version of the rules at its opening: the task keeps those rules."""
+    declined: tuple[bytes, ...] = ()
+    """Agents that are not invited again while others may still bid, ascending; see `room.py`."""
+    is_deserted: bool = False
+    """No agent for it was there when the queue last looked."""
+    checks_ms: int = 0
+    """When the results of those who were drawn last are due; see `checks.py`."""
+    beats: dict[bytes, int] = field(default_factory=dict)
+    """When each of them was heard last."""
+
+    @property
+    def under_v5(self) -> bool:
+        return self.semantics >= WORK_SINCE
+
+    @property
+    def has_open_lease(self) -> bool:
+        """Whether a run may last until the deadline."""
+        return self.under_v5 and not self.terms.lease_ms
+
+    @property
+    def result_due_ms(self) -> int:
+        """When the present stage's answers are due, however many heartbeats come before."""
+        if self.stage == "lease":
+            return self.lease_ms + self.terms.grace_ms
+        is_checking = self.under_v5 and self.stage in COMMIT_STAGES
+        return self.checks_ms if is_checking else self.stage_deadline_ms
 
 
 def get_result(task: Task) -> tuple[bytes, int] | None:
@@ -331,6 +380,17 @@ class Duty:
     requester: bytes = b""
     lease_ms: int = 0
     """As the task's terms name it; 0 is the network's."""
+    is_lease_chosen: bool = False
+    """The requester's node chose `lease_ms` from the deadline: it adds nothing to a price."""
+    run_ms: int = 0
+    """bid: how long the winner would have."""
+    beat_interval_ms: int = 0
+    """beat: the longest time between two heartbeats."""
+    check_fee: int | None = None
+    """What running it again pays, where an agent may refuse that; None elsewhere."""
+    is_check: bool = False
+    """work: the agent is a verifier."""
+    under_v5: bool = False
 
 
 def compute_share(amount: int, ppm: int) -> int:

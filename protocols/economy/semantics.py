@@ -13,7 +13,13 @@ from identity.errors import InvalidSchema
 from protocols.economy.operations.borders import ReopenBorder
 from protocols.economy.operations.cells import NameWriter, Prepay, WriteCell
 from protocols.economy.operations.members import TakePlace, VoteMember
-from protocols.economy.operations.operation import Offer, OpenTasks, Operation
+from protocols.economy.operations.operation import (
+    CommitBids,
+    Offer,
+    OpenTasks,
+    Operation,
+    RevealWork,
+)
 from protocols.economy.operations.payments import PayAll, Transfers
 from protocols.economy.operations.tasks import GiveKeys
 from protocols.economy.operations.votes import AskVoters, OpenAnswers, SealAnswers
@@ -55,6 +61,13 @@ VERSIONS = (
         "once",
     ),
     Version(4, "transfers of one account that wait together share a signature"),
+    Version(
+        5,
+        "leases last until the deadline, tasks wait for agents with room, a lone bidder gets its "
+        "bid, checks have a fee of their own, bad input is paid for, and a first wrong result "
+        "costs a fine instead of the bond. This version is a draft: later releases may change it "
+        "and may not open its ledgers",
+    ),
 )
 ADDED: tuple[Added, ...] = (
     Added(ReopenBorder, None, 2),
@@ -69,6 +82,7 @@ ADDED: tuple[Added, ...] = (
     Added(AskVoters, None, 3),
     Added(OpenAnswers, None, 3),
     Added(Transfers, None, 4),
+    Added(Offer, "again", 5),
 )
 SEALED_SINCE = 3
 """The version since which the terms of a task may say `sealed`."""
@@ -107,6 +121,8 @@ def check_operation(operation: Operation, semantics: int) -> None:
         or any(item.answers or item.verification == "votes" for item in offered)
     ):
         raise InvalidSchema(f"votes on results: since version {VOTES_SINCE} of the semantics only")
+    if semantics < WORK_SINCE and (name := _find_work_field(body)):
+        raise InvalidSchema(f"{name}: since version {WORK_SINCE} of the semantics only")
     for added in ADDED:
         if added.since <= semantics or not isinstance(body, added.body):
             continue
@@ -116,6 +132,18 @@ def check_operation(operation: Operation, semantics: int) -> None:
             raise InvalidSchema(
                 f"{_name(body)}.{added.field}: since version {added.since} of the semantics only"
             )
+
+
+def _find_work_field(body: msgspec.Struct) -> str | None:
+    """A field of version 5 that one of the operation's items uses."""
+    match body:
+        case OpenTasks(tasks) if any(task.terms.check_fee is not msgspec.UNSET for task in tasks):
+            return "check_fee"
+        case CommitBids(bids) if any(bid.slots for bid in bids):
+            return "slots"
+        case RevealWork(works) if any(work.rejection for work in works):
+            return "rejection"
+    return None
 
 
 def _name(body: msgspec.Struct) -> str:

@@ -9,7 +9,7 @@ import heapq
 from collections.abc import Iterable, Iterator
 
 from protocols.economy.auction_model import Auction
-from protocols.economy.model import Task
+from protocols.economy.model import COMMIT_STAGES, Task
 
 Staged = Task | Auction
 
@@ -99,6 +99,13 @@ class Stages:
     def list_todo(self, party: bytes) -> list[Staged]:
         """What waits for an answer of `party`, in the order it was opened."""
         return [staged for _, staged in sorted(self._todo.get(party, {}).items())]
+
+    def count_runs(self, party: bytes, capability: bytes) -> int:
+        """How many runs of the capability wait for `party`, checks included."""
+        return sum(
+            isinstance(each, Task) and each.capability == capability and each.stage in COMMIT_STAGES
+            for each in self._todo.get(party, {}).values()
+        )
 
     def list_overdue(self) -> list[Staged]:
         return [staged for _, staged in sorted(self._overdue.items())]

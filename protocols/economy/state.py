@@ -41,6 +41,7 @@ from protocols.economy.model import (
     OrderedOperation,
     Proposal,
     Refused,
+    Strike,
     TaskView,
     Vouched,
     describe_rejections,
@@ -165,6 +166,10 @@ class EconomyState:
     def is_banned(self, key: bytes) -> bool:
         """True for an agent that was slashed: no auction invites it any more."""
         return self.books.is_banned(key)
+
+    def list_strikes(self, account: bytes) -> list[Strike]:
+        """The capabilities on which the account was outvoted in the last 30 days, oldest first."""
+        return [strike for strike in self.books.strikes.values() if strike.account == account]
 
     def offers(self) -> Iterator[tuple[bytes, tuple[OfferedCapability, ...]]]:
         """Agents that can be invited now, ascending, with what they offer."""

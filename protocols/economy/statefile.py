@@ -26,6 +26,7 @@ from protocols.economy.model import (
     Pool,
     Proposal,
     Stage,
+    Strike,
     Task,
     Vouched,
     Work,
@@ -111,6 +112,19 @@ class TaskRecord(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fi
     works: tuple[WorkRecord, ...]
 
 
+class PacingRecord(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """What a task that was opened under version 5 or later has beside its `TaskRecord`."""
+
+    task: bytes
+    semantics: int
+    declined: tuple[bytes, ...]
+    is_deserted: bool
+    busy: tuple[bytes, ...]
+    checks_ms: int
+    beats: tuple[tuple[bytes, int], ...]
+    rejections: tuple[tuple[bytes, str], ...]
+
+
 class EpochRecord(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
     epoch: int
     start: int
@@ -155,6 +169,10 @@ class StateRecord(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_
     cell_revision: int = 0
     writers: tuple[tuple[bytes, bytes], ...] = ()
     answers: tuple[tuple[bytes, tuple[AnswersRecord, ...]], ...] = ()
+    pacings: tuple[PacingRecord, ...] = ()
+    slots: tuple[tuple[bytes, bytes, int], ...] = ()
+    refusals: tuple[tuple[bytes, int], ...] = ()
+    strikes: tuple[Strike, ...] = ()
 
 
 def dump(books: Books) -> bytes:
@@ -206,7 +224,19 @@ def dump(books: Books) -> bytes:
             (task.id, _dump_answers(task)) for task in books.tasks.values() if task.answers
         ),
     )
-    return schema.encode(record)
+    return schema.encode(_add_pacing(record, books))
+
+
+def _add_pacing(record: StateRecord, books: Books) -> StateRecord:
+    """`record` with what version 5 added to the state."""
+    agents = sorted(books.agents.items())
+    return msgspec.structs.replace(
+        record,
+        pacings=tuple(_dump_pacing(task) for task in books.tasks.values() if task.under_v5),
+        slots=tuple((key, *each) for key, agent in agents for each in sorted(agent.slots.items())),
+        refusals=tuple((key, a.refused_ms) for key, a in agents if a.refused_ms is not None),
+        strikes=tuple(books.strikes.values()),
+    )
 
 
 def load(data: bytes, books: Books) -> None:
@@ -256,9 +286,31 @@ def load(data: bytes, books: Books) -> None:
             books.tasks[id_].answers = {
                 each.party: Answered(each.seal, each.hidden, each.opened) for each in answers
             }
+        _load_pacing(record, books)
         books.restore_indexes(record.queued)
     except KeyError as error:
         raise InvalidSchema(f"the state names {error}, which it does not hold") from None
+
+
+def _load_pacing(record: StateRecord, books: Books) -> None:
+    """The inverse of `_add_pacing`. Raises KeyError."""
+    for each in record.pacings:
+        task = books.tasks[each.task]
+        task.semantics, task.checks_ms, task.beats = (
+            each.semantics,
+            each.checks_ms,
+            dict(each.beats),
+        )
+        task.declined, task.is_deserted = each.declined, each.is_deserted
+        for key in each.busy:
+            task.bids[key].is_busy = True
+        for key, code in each.rejections:
+            task.works[key].rejection = code
+    for key, capability, count in record.slots:
+        books.agents[key].slots[capability] = count
+    for key, refused_ms in record.refusals:
+        books.agents[key].refused_ms = refused_ms
+    books.strikes = {(strike.account, strike.capability): strike for strike in record.strikes}
 
 
 def _decode(data: bytes) -> Any:
@@ -347,6 +399,19 @@ def _dump_task(task: Task) -> TaskRecord:
             WorkRecord(k, w.commitment, w.output, w.output_bytes, w.score)
             for k, w in sorted(task.works.items())
         ),
+    )
+
+
+def _dump_pacing(task: Task) -> PacingRecord:
+    return PacingRecord(
+        task=task.id,
+        semantics=task.semantics,
+        declined=task.declined,
+        is_deserted=task.is_deserted,
+        busy=tuple(sorted(key for key, bid in task.bids.items() if bid.is_busy)),
+        checks_ms=task.checks_ms,
+        beats=tuple(sorted(task.beats.items())),
+        rejections=tuple(sorted((k, w.rejection) for k, w in task.works.items() if w.rejection)),
     )
 
 

@@ -1,5 +1,7 @@
 """What a task's terms mean under the rules of a network: times, escrow, bonds, refusals."""
 
+import msgspec
+
 from crdt.facts import TaskTerms, Verification
 from identity.schema import U63_MAX
 from protocols.economy.model import Refused, Task, compute_share
@@ -10,11 +12,14 @@ DURATION_MS_MAX = 30 * 24 * 3_600_000
 """Longest life of a task, and longest time for its requester to answer."""
 DRAWS_PER_ROUND = 2
 """Panels that may be drawn in one round: the first, and as many judges again."""
+BID_DEPOSITS_PER_BOND = 100
+"""From version 5 on, a sealed bid locks the least bond divided by this."""
 DEFAULT_TERMS = TaskTerms()
 
 
 def compute_lease_ms(rules: Parameters, terms: TaskTerms) -> int:
-    """How long an executor has, without its grace; a verifier of its result has as long."""
+    """How long an executor has, without its grace; a verifier of its result has as long. Of
+    an open lease, the least that it lasts."""
     return (terms.lease_ms or rules.work_phase_ms) + compute_key_ms(rules, terms)
 
 
@@ -35,6 +40,32 @@ def compute_check_ms(rules: Parameters, task: Task) -> int:
     if task.verification == "judged":
         return rules.work_phase_ms + compute_key_ms(rules, task.terms)
     return compute_lease_ms(rules, task.terms)
+
+
+def compute_beat_ms(rules: Parameters, task: Task) -> int:
+    """The longest time between two heartbeats; 0 where the task needs none."""
+    return task.terms.heartbeat_ms or (rules.work_phase_ms if task.under_v5 else 0)
+
+
+def extend_lease_ms(task: Task, lease_ms: int, time_ms: int) -> int:
+    """How long a lease that begins at `time_ms` lasts: an open one until the deadline."""
+    if not task.has_open_lease:
+        return lease_ms
+    return max(lease_ms, task.deadline_ms - task.terms.grace_ms - time_ms)
+
+
+def compute_check_fee(rules: Parameters, terms: TaskTerms, budget: int) -> int:
+    """What each verifier or judge is paid."""
+    if terms.check_fee is msgspec.UNSET:
+        return compute_share(budget, rules.verifier_fee_ppm)
+    return terms.check_fee
+
+
+def compute_bid_deposit(rules: Parameters, task: Task) -> int:
+    """What a sealed bid locks."""
+    if task.under_v5:
+        return rules.bond_min // BID_DEPOSITS_PER_BOND
+    return compute_share(task.budget, rules.deposit_ppm)
 
 
 def compute_accept_ms(rules: Parameters, terms: TaskTerms) -> int:
@@ -72,7 +103,7 @@ def compute_escrow(
     `verification` the most it can be by the terms. Votes cost no more than the budget."""
     if terms.verification == "votes":
         return budget
-    fee = compute_share(budget, rules.verifier_fee_ppm)
+    fee = compute_check_fee(rules, terms, budget)
     possible = {verification or terms.verification}
     if verification is None and terms.or_judged:
         possible.add("judged")
@@ -83,7 +114,7 @@ def compute_escrow(
 def count_draws(rules: Parameters, members: int, task: Task) -> int:
     """Verifiers or judges that the escrow of a new task pays; where none is paid, the most that
     may be drawn."""
-    fee = compute_share(task.budget, rules.verifier_fee_ppm)
+    fee = compute_check_fee(rules, task.terms, task.budget)
     draws = compute_draws_max(rules, members, task.verification, task.terms)
     return draws if fee or task.verification != "exact" else MEMBERS_MAX
 

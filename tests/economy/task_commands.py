@@ -55,6 +55,7 @@ from tests.economy.voting import answer, make_agree
 from tests.economy.world import digest, make_receipt
 
 PLAIN = [("verification", "exact"), ("terms", TaskTerms()), ("invited", UNSET)]
+PLAIN += [(name, UNSET) for name in ("slots", "at_bid", "busy", "deserted", "party")]
 
 
 class TaskCommands:

@@ -427,7 +427,7 @@ def check_sequence(data: st.DataObject) -> None:
         ["wrong", "wrong", "other", "fail", "fail unreachable", "fail unreadable"]
     )
     mode = data.draw(st.sampled_from(get_args(Verification)))
-    semantics = 3 if mode == "votes" else data.draw(st.sampled_from([1, 2, 3, 4]))
+    semantics = 3 if mode == "votes" else data.draw(st.sampled_from([1, 2, 3, 4, 5]))
     checker = Checker(n, data.draw(st.lists(lies, max_size=(n - 1) // 3)), mode, semantics)
     for _ in range(data.draw(st.integers(1, 25))):
         one_step(data, checker)

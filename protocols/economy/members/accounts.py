@@ -1,5 +1,7 @@
 """Genesis allotments, transfers and offers: what accounts do outside of tasks."""
 
+from dataclasses import replace
+
 from crdt.facts import (
     COMMON,
     Charged,
@@ -19,6 +21,7 @@ from protocols.economy.members.fees import begin_operation, find_purse
 from protocols.economy.model import Agent, OrderedOperation, Refused
 from protocols.economy.operations.operation import Offer, Operation, Transfer
 from protocols.economy.operations.payments import PayAll, Payment, Transfers
+from protocols.economy.tasks import strikes
 from protocols.genesis import Founding
 
 ACCOUNTS_MAX = 1_000_000
@@ -138,9 +141,13 @@ def offer(books: Books, ordered: OrderedOperation, body: Offer) -> None:
         raise Refused("bond_too_small")
     if len({capability.id for capability in body.capabilities}) < len(body.capabilities):
         raise Refused("duplicate_capability")
-    active = former.active if former else 0
-    books.set_offer(signer, Agent(body.capabilities, active=active))
-    books.emit(Offered(agent=signer, capabilities=body.capabilities))
+    named = {capability.id for capability in body.capabilities}
+    strikes.renew(books, signer, [id_ for id_ in body.again or () if id_ in named])
+    capabilities = strikes.drop_struck(books, signer, body.capabilities)
+    former = former or Agent()
+    slots = {id_: count for id_, count in former.slots.items() if id_ in named}
+    books.set_offer(signer, replace(former, capabilities=capabilities, paused=False, slots=slots))
+    books.emit(Offered(agent=signer, capabilities=capabilities))
 
 
 def charge(books: Books, ordered: OrderedOperation) -> None:

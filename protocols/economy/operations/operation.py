@@ -10,7 +10,7 @@ from typing import Annotated
 
 import msgspec
 
-from crdt.facts import AnyPhase, OfferedCapability, Round, Semantics, TaskTerms
+from crdt.facts import AnyPhase, OfferedCapability, Round, Semantics, Slots, TaskTerms
 from identity import schema
 from identity.schema import Amount, CommitteeId, Digest, Key, Name, Positive, Salt
 from protocols.economy.operations.auctions import (
@@ -91,11 +91,18 @@ class Unbond(Body, frozen=True, tag="unbond"):
 
 
 class Offer(Body, frozen=True, tag="offer"):
-    """The capabilities that this agent offers from now on; an empty list withdraws its offer."""
+    """The capabilities that this agent offers from now on; an empty list withdraws its offer.
+
+    A capability for which the agent has a strike is left out, unless `again` names its id.
+    """
 
     capabilities: Annotated[
         tuple[OfferedCapability, ...], msgspec.Meta(max_length=CAPABILITIES_MAX)
     ]
+    again: (
+        Annotated[tuple[Digest, ...], msgspec.Meta(min_length=1, max_length=CAPABILITIES_MAX)]
+        | msgspec.UnsetType
+    ) = msgspec.UNSET
 
 
 class TaskSpec(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -122,11 +129,16 @@ class OpenTasks(Body, frozen=True, tag="open_tasks"):
 
 
 class BidCommitment(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A sealed bid: compute_bid_commitment(...), or None to pass."""
+    """A sealed bid: compute_bid_commitment(...), or None to pass.
+
+    `slots` is how many runs of the capability the agent holds at once from now on. A pass with
+    `slots` says that the agent is busy; a pass without declines the task.
+    """
 
     task: Digest
     round: Round
     commitment: Digest | None
+    slots: Slots | msgspec.UnsetType = msgspec.UNSET
 
 
 class CommitBids(Body, frozen=True, tag="commit_bids"):
@@ -159,13 +171,18 @@ class CommitWork(Body, frozen=True, tag="commit_work"):
 
 
 class WorkOpening(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A revealed result's digest. Signing it says: I hold these bytes."""
+    """A revealed result's digest. Signing it says: I hold these bytes.
+
+    With `rejection` the capability rejected the input with that code, and there are no bytes:
+    `output` is `compute_rejection_digest(rejection)` and `output_bytes` is 0.
+    """
 
     task: Digest
     round: Round
     output: Digest
     output_bytes: BlobBytes
     salt: Salt
+    rejection: Name | msgspec.UnsetType = msgspec.UNSET
 
 
 class RevealWork(Body, frozen=True, tag="reveal_work"):

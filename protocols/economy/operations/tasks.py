@@ -14,7 +14,8 @@ BEATS_MAX = 64
 
 
 class Beat(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The executor of this agreement is alive, and says that `progress_ppm` of the work is done."""
+    """The executor of this agreement is alive, and says that `progress_ppm` of the work is done.
+    From version 5 of the rules on, also a verifier, judge or voter; its progress is ignored."""
 
     task: Digest
     round: Round

@@ -7,6 +7,8 @@ have room: an agent never holds more than `awards_active_max` agreements that ar
 from collections.abc import Iterable
 from typing import Literal
 
+from msgspec import UNSET
+
 from crdt.facts import (
     COMMON,
     ROUND_MAX,
@@ -34,14 +36,19 @@ from protocols.economy.model import (
     compute_task_id,
 )
 from protocols.economy.operations.operation import BidCommitment, BidOpening, OpenTasks, TaskSpec
+from protocols.economy.semantics import FIRST, WORK_SINCE
 from protocols.economy.task_terms import (
     check_terms,
+    compute_beat_ms,
+    compute_bid_deposit,
     compute_bond_min,
     compute_escrow,
+    compute_key_ms,
     compute_lease_ms,
     count_draws,
+    extend_lease_ms,
 )
-from protocols.economy.tasks import prices
+from protocols.economy.tasks import prices, room
 from protocols.economy.tasks.endings import end_task, open_pool
 from protocols.economy.tasks.retries import end_round, list_askable
 from protocols.economy.tasks.slashing import pause
@@ -148,11 +155,13 @@ def _open_task(
         opened_ms=books.time_ms,
         deadline_ms=books.time_ms + spec.duration_ms,
         escrow=escrow,
-        deposit=compute_share(spec.budget, rules.deposit_ppm),
+        deposit=0,
         verification=verification,
         terms=terms,
         bond_min=compute_bond_min(rules, terms, spec.budget) if is_sampled else rules.bond_min,
+        semantics=books.semantics if books.semantics >= WORK_SINCE else FIRST,
     )
+    task.deposit = compute_bid_deposit(rules, task)
     task.draws_max = count_draws(rules, books.committee.n, task)
     books.emit(
         TaskOpened(
@@ -171,11 +180,11 @@ def _open_task(
     books.add_task(task)
 
 
-def fail_task(books: Books, task: Task) -> None:
+def fail_task(books: Books, task: Task, *, deserted: bool = False) -> None:
     """End a task without a result: the escrow and open deposits go back."""
     refund: Part = (task.requester, "escrow", task.requester, "free", task.escrow)
     moves = compute_moves(refund) + return_deposits(task, task.bids)
-    end_task(books, task, "failed", moves)
+    end_task(books, task, "failed", moves, deserted=deserted)
 
 
 # --- the queue ---------------------------------------------------------------------------------
@@ -189,7 +198,7 @@ def open_bidding(books: Books) -> None:
         blocked = 0
         while blocked < BLOCKED_MAX and (tasks := books.queue.get(capability)):
             task = next(iter(tasks.values()))
-            outcome = _open_round(books, task)
+            outcome = (_open_round_by_room if task.under_v5 else _open_round)(books, task)
             if outcome == "full":
                 break
             if outcome == "blocked":
@@ -220,12 +229,31 @@ def _open_round(books: Books, task: Task) -> Literal["left", "blocked", "full"]:
         return "blocked"
     # Two bidders have room for every task that takes bids, so that none ends with a single bid only
     # because the other bidder won its share meanwhile.
-    room = sorted(rooms)[-2:][0]
+    shared = sorted(rooms)[-2:][0]
     active = sum(not books.agents[key].paused for key in eligible)
     is_lone = len(invited) < min(2, active) and books.time_ms < books.lone_bidding_ms(task)
-    if is_lone or len(books.bidding) >= room:
+    if is_lone or len(books.bidding) >= shared:
         return "full"
     task.round += 1
+    _invite(books, task, invited)
+    return "left"
+
+
+def _open_round_by_room(books: Books, task: Task) -> Literal["left", "blocked", "full"]:
+    """`_open_round` from version 5 on, where a task also waits for agents that withdrew."""
+    if books.list_workers(task) and not list_askable(books, task):
+        fail_task(books, task)
+        return "left"
+    bidders = room.choose_bidders(books, task)
+    if isinstance(bidders, str):
+        return bidders
+    task.round += 1
+    task.is_deserted = False
+    _invite(books, task, {key: room.draw_weight(books, task, key) for key in bidders})
+    return "left"
+
+
+def _invite(books: Books, task: Task, invited: dict[bytes, int]) -> None:
     task.invited, task.bids = invited, {}
     phase_ms = books.parameters.bid_phase_ms
     books.enter_stage(task, "bid_commit", invited, phase_ms)
@@ -238,13 +266,13 @@ def _open_round(books: Books, task: Task) -> Literal["left", "blocked", "full"]:
             deadline_ms=task.stage_deadline_ms,
         )
     )
-    return "left"
 
 
 def retry_task(books: Books, task: Task, failed: bytes | None = None) -> None:
     """A round ended in no result: queue the task again without the agent that failed it, or end
     it when its rounds or its time are used up."""
     task.failures += 1
+    task.declined = ()
     if failed is not None:
         task.excluded = tuple(sorted({*task.excluded, failed}))
     requeue_task(books, task, end_round(books, task, failed))
@@ -257,6 +285,8 @@ def requeue_task(books: Books, task: Task, pause_ms: int = 0) -> None:
     task.awarded_ms, task.lease_ms, task.committed_ms = 0, 0, None
     task.beat_ms, task.progress_ppm, task.answer_ppm = 0, 0, None
     task.verifiers, task.holders, task.works, task.keys = (), (), {}, {}
+    task.checks_ms, task.beats = 0, {}
+    task.deposit = compute_bid_deposit(books.parameters, task)
     if (
         task.failures >= books.parameters.rounds_max
         or task.round >= ROUND_MAX
@@ -280,12 +310,16 @@ def commit_bid(books: Books, signer: bytes, item: BidCommitment) -> None:
     deposit = task.deposit if item.commitment is not None else 0
     books.require_free(signer, deposit)
     task.bids[signer] = Bid(item.commitment)
+    if item.slots and task.under_v5:
+        task.bids[signer].is_busy = item.commitment is None
+        books.agents[signer].slots[task.capability] = item.slots
     books.emit(
         BidCommitted(
             task=task.id,
             round=task.round,
             bidder=signer,
             commitment=item.commitment,
+            slots=item.slots,
             moves=compute_moves((signer, "free", signer, "locked", deposit)),
         )
     )
@@ -316,8 +350,7 @@ def close_bids(books: Books, task: Task) -> None:
         pause(books, agent)
     sealed = [key for key, bid in task.bids.items() if bid.commitment is not None]
     if not sealed:
-        books.emit(Unsold(task=task.id, round=task.round))
-        retry_task(books, task)
+        _end_unsold(books, task, (), ())
         return
     books.enter_stage(task, "bid_reveal", sealed, books.parameters.bid_phase_ms)
     task.seed = books.seed
@@ -335,32 +368,51 @@ def award(books: Books, task: Task) -> None:
     silent = tuple(task.waiting)
     for key in silent:
         pause(books, key)
-    room_max = books.parameters.awards_active_max
-    bids, skipped = [], False
+    bids, skipped = [], []
     for key, bid in sorted(task.bids.items()):
         if bid.price is None or bid.price > task.budget:
             continue
-        agent = books.agents[key]
-        if agent.paused or agent.active >= room_max:
-            skipped = True
-        else:
+        if _has_room(books, task, key):
             bids.append(mechanisms.Bid(key, bid.price, task.invited[key]))
+        else:
+            skipped.append(key)
     result = mechanisms.award_reverse(bids, task.budget, task.seed, task.id)
     moves = compute_moves(*((key, "locked", COMMON, "burned", task.deposit) for key in silent))
     if not result:
         moves += return_deposits(task, (key for key in task.bids if key not in silent))
-        books.emit(Unsold(task=task.id, round=task.round, moves=moves))
-        task.bids = {}
-        if skipped:
-            requeue_task(books, task)
-        else:
-            retry_task(books, task)
+        _end_unsold(books, task, tuple(skipped), moves)
         return
     winner = result[0]
     spared = (key for key in task.bids if key not in silent and key != winner.bidder)
     moves += return_deposits(task, spared)
     counted = tuple(TaskBid(bid.bidder, bid.price, bid.weight_ppm) for bid in bids)
     _start_lease(books, task, winner, counted, moves)
+
+
+def _has_room(books: Books, task: Task, key: bytes) -> bool:
+    agent = books.agents[key]
+    if not task.under_v5:
+        return not agent.paused and agent.active < books.parameters.awards_active_max
+    is_offered = any(each.id == task.capability for each in agent.capabilities)
+    return is_offered and room.count_room(books, key, task.capability) > 0
+
+
+def _end_unsold(
+    books: Books, task: Task, skipped: tuple[bytes, ...], moves: tuple[Move, ...]
+) -> None:
+    """Nobody won. The round counts as failed unless an agent that is busy may still take the task;
+    `skipped` are bidders that had no room left."""
+    is_waiting, pause_ms = bool(skipped), 0
+    if task.under_v5:
+        room.note_declined(task, (*skipped, *(k for k, bid in task.bids.items() if bid.is_busy)))
+        is_waiting = is_waiting or bool(room.list_undeclined(books, task))
+        pause_ms = 0 if skipped else room.compute_busy_pause_ms(task)
+    is_busy = is_waiting and task.under_v5
+    books.emit(Unsold(task=task.id, round=task.round, busy=is_busy or UNSET, moves=moves))
+    if is_waiting:
+        requeue_task(books, task, pause_ms)
+    else:
+        retry_task(books, task)
 
 
 def _start_lease(
@@ -372,9 +424,12 @@ def _start_lease(
 ) -> None:
     bid = task.bids[winner.bidder].price
     assert bid is not None
-    price = bid if task.terms.mechanism == "first_price" else winner.price
+    at_bid = task.terms.mechanism == "first_price" or (task.under_v5 and len(bids) == 1)
+    price = bid if at_bid else winner.price
     task.executor, task.price = winner.bidder, price
     task.bids = {}
+    if task.under_v5:
+        moves += _adjust_deposit(books, task, winner.bidder)
     books.agents[winner.bidder].active += 1
     begin_lease(books, task, winner.bidder, compute_lease_ms(books.parameters, task.terms))
     books.emit(
@@ -388,19 +443,31 @@ def _start_lease(
             budget=task.budget,
             seed=task.seed,
             bids=bids,
+            at_bid=(at_bid and task.under_v5) or UNSET,
             moves=moves,
         )
     )
     prices.note_award(books, task.capability, task.price)
 
 
+def _adjust_deposit(books: Books, task: Task, winner: bytes) -> tuple[Move, ...]:
+    """Turn the winner's bid deposit into a share of the price, as far as its free credits go."""
+    locked, free = task.deposit, books.stake.get(winner, "free")
+    task.deposit = min(compute_share(task.price, books.parameters.deposit_ppm), locked + free)
+    if task.deposit < locked:
+        return compute_moves((winner, "locked", winner, "free", locked - task.deposit))
+    return compute_moves((winner, "free", winner, "locked", task.deposit - locked))
+
+
 def begin_lease(books: Books, task: Task, executor: bytes, lease_ms: int) -> None:
-    """The executor has so much time from now on."""
+    """The executor has so much time from now on; with an open lease, until the deadline."""
+    rules, lease_ms = books.parameters, extend_lease_ms(task, lease_ms, books.time_ms)
     task.awarded_ms = task.beat_ms = books.time_ms
     task.lease_ms = books.time_ms + lease_ms
     first_ms = lease_ms + task.terms.grace_ms
-    if task.terms.heartbeat_ms:
-        first_ms = min(first_ms, task.terms.heartbeat_ms)
+    if beat_ms := compute_beat_ms(rules, task):
+        awaits_key = task.under_v5 and executor not in task.keys
+        first_ms = min(first_ms, beat_ms + (compute_key_ms(rules, task.terms) if awaits_key else 0))
     books.enter_stage(task, "lease", (executor,), first_ms)
 
 

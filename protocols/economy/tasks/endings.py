@@ -2,6 +2,8 @@
 
 from collections.abc import Sequence
 
+from msgspec import UNSET
+
 from crdt.facts import Move, PoolOpened, PoolSplit, TaskEnded
 from protocols.economy.books import Books, Part, compute_moves
 from protocols.economy.model import Pool, Task, TaskOutcome
@@ -32,9 +34,14 @@ def end_task(
     *,
     output: bytes | None = None,
     winner: bytes | None = None,
+    deserted: bool = False,
 ) -> None:
     """The task is over. `winner` is who did it excellently, for the pool."""
-    books.emit(TaskEnded(task=task.id, outcome=outcome, output=output, moves=moves))
+    books.emit(
+        TaskEnded(
+            task=task.id, outcome=outcome, output=output, deserted=deserted or UNSET, moves=moves
+        )
+    )
     books.remove_task(task)
     if task.pool is None:
         return

@@ -4,19 +4,22 @@ from crdt.facts import AgreementCancelled, Progressed
 from protocols.economy.books import Books, Part, compute_moves
 from protocols.economy.model import OrderedOperation, Refused, Task, compute_share
 from protocols.economy.operations.tasks import Beat, CancelTask
-from protocols.economy.task_terms import compute_lease_ms
+from protocols.economy.task_terms import compute_beat_ms, compute_lease_ms
+from protocols.economy.tasks import checks
 from protocols.economy.tasks.bidding import find_round, return_deposits
+from protocols.economy.tasks.checks import BEATS_PER_INTERVAL_MAX
 from protocols.economy.tasks.endings import end_task
 from protocols.genesis import PPM
-
-BEATS_PER_INTERVAL_MAX = 4
-"""Heartbeats that are heard in one interval: each is a fact in the log."""
 
 
 def hear_beat(books: Books, signer: bytes, item: Beat) -> None:
     """The executor is alive: its next heartbeat is due one interval from now. Raises Refused."""
     task = find_round(books, item.task, item.round)
-    interval_ms, end_ms = task.terms.heartbeat_ms, task.lease_ms + task.terms.grace_ms
+    if task.under_v5 and signer in task.verifiers:
+        checks.hear_beat(books, task, signer)
+        return
+    interval_ms = compute_beat_ms(books.parameters, task)
+    end_ms = task.lease_ms + task.terms.grace_ms
     if signer != task.executor:
         raise Refused("not_executor")
     if task.stage != "lease" or books.time_ms >= end_ms:
@@ -62,6 +65,8 @@ def _cancel_agreement(books: Books, task: Task) -> None:
     executor = task.executor
     assert executor is not None
     lease_ms = compute_lease_ms(books.parameters, task.terms)
+    if task.has_open_lease:
+        lease_ms = task.lease_ms - task.awarded_ms
     spent_ppm = (books.time_ms - task.awarded_ms) * PPM // lease_ms
     paid_ppm = min(PPM, max(books.parameters.cancel_pay_ppm_min, spent_ppm))
     paid = compute_share(task.price, paid_ppm)

@@ -12,7 +12,12 @@ from protocols.economy.operations.tasks import AcceptWork
 from protocols.economy.task_terms import compute_accept_ms
 from protocols.economy.tasks import panel
 from protocols.economy.tasks.bidding import find_round, retry_task
-from protocols.economy.tasks.settlement import compute_verdict, fail_round, settle_undisputed
+from protocols.economy.tasks.settlement import (
+    compute_verdict,
+    end_rejected,
+    fail_round,
+    settle_undisputed,
+)
 from protocols.economy.tasks.slashing import pause, revoke_lease
 from protocols.genesis import PPM
 
@@ -44,6 +49,9 @@ def close_delivery(books: Books, task: Task) -> None:
         else:
             pause(books, executor)
             fail_round(books, task, books.parameters.timeout_slash_ppm)
+        return
+    if work.rejection:
+        end_rejected(books, task, work.rejection)
         return
     is_asked = task.verification == "accepted"
     if is_asked:

@@ -11,6 +11,7 @@ from protocols.economy.model import REVEAL_STAGES, Refused, Task
 from protocols.economy.operations.tasks import ScoreOpening
 from protocols.economy.task_terms import DRAWS_PER_ROUND, compute_check_ms
 from protocols.economy.tasks.bidding import find_round
+from protocols.economy.tasks.checks import begin_checks
 from protocols.economy.tasks.settlement import (
     compute_verdict,
     end_undecided,
@@ -27,7 +28,7 @@ def draw(books: Books, task: Task, *, escalated: bool) -> None:
     drawn = tuple(sorted(_list_candidates(books, task)[:count]))
     task.verifiers += drawn
     stage: Phase = "extra_commit" if escalated else "work_commit"
-    books.enter_stage(task, stage, drawn, compute_check_ms(books.parameters, task))
+    begin_checks(books, task, stage, drawn, compute_check_ms(books.parameters, task))
     books.emit(
         VerifiersDrawn(
             task=task.id,
@@ -35,7 +36,7 @@ def draw(books: Books, task: Task, *, escalated: bool) -> None:
             seed=books.seed,
             verifiers=drawn,
             escalated=escalated,
-            deadline_ms=task.stage_deadline_ms,
+            deadline_ms=task.result_due_ms,
         )
     )
 

@@ -13,15 +13,17 @@ opens nothing, the executor must lose nothing by that, and the requester gain no
 
 from crdt.facts import COMMON, KeyGiven, KeyWithheld
 from protocols.economy.books import Books, Part, compute_moves
-from protocols.economy.model import COMMIT_STAGES, Refused, Task, compute_share
+from protocols.economy.model import COMMIT_STAGES, Refused, Task
 from protocols.economy.operations.tasks import TaskKey
 from protocols.economy.task_terms import (
     compute_bonus,
+    compute_check_fee,
     compute_check_ms,
     compute_key_ms,
     compute_lease_ms,
 )
 from protocols.economy.tasks.bidding import begin_lease, find_round
+from protocols.economy.tasks.checks import reschedule
 from protocols.economy.tasks.endings import end_task
 
 UNREADABLE = "unreadable"
@@ -43,19 +45,24 @@ def give_key(books: Books, signer: bytes, item: TaskKey) -> None:
         raise Refused("key_given")
     rules, terms = books.parameters, task.terms
     key_ms, begun_ms = compute_key_ms(rules, terms), task.awarded_ms
-    if task.stage != "lease":
+    if task.stage != "lease" and task.under_v5:
+        begun_ms = task.beats[item.reader] - key_ms
+    elif task.stage != "lease":
         begun_ms = task.stage_deadline_ms - compute_check_ms(rules, task)
     if books.time_ms > begun_ms + key_ms:
         raise Refused("too_late")  # its reader would not have all of its time
     task.keys[item.reader] = item.box
     if task.stage == "lease":
         begin_lease(books, task, item.reader, compute_lease_ms(rules, terms) - key_ms)
+    elif task.under_v5:
+        task.beats[item.reader] = books.time_ms
+        reschedule(books, task)
     books.emit(
         KeyGiven(
             task=task.id,
             round=task.round,
             reader=item.reader,
-            deadline_ms=task.lease_ms if task.stage == "lease" else task.stage_deadline_ms,
+            deadline_ms=task.lease_ms if task.stage == "lease" else task.result_due_ms,
         )
     )
 
@@ -80,7 +87,7 @@ def end_withheld(books: Books, task: Task) -> bool:
     executor = task.executor
     assert executor is not None
     rules = books.parameters
-    fee = compute_share(task.budget, rules.verifier_fee_ppm)
+    fee = compute_check_fee(rules, task.terms, task.budget)
     sealed = [key for key in task.verifiers if (work := task.works.get(key)) and work.commitment]
     parts: list[Part] = [(task.requester, "escrow", executor, "free", task.price)]
     parts += [(task.requester, "escrow", key, "free", fee) for key in sealed]

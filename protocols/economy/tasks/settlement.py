@@ -3,16 +3,18 @@
 Excellent: right and within half of the lease, paid with a bonus. Satisfactory: right, paid. Poor:
 late, or worth a part only, paid in part; failed, or missed its lease or its reveal, not paid. A
 share of the task deposit burns. Byzantine: opened a result that is proven wrong, not paid; deposit
-and bond burn.
+and bond burn. From version 5 on a first wrong result is poor and fined instead (`strikes.py`), and
+neither lateness nor a reported failure burns anything.
 """
 
 from dataclasses import dataclass, replace
 
-from crdt.facts import COMMON, Accepted, Grade, Move, Settled, Undecided
+from crdt.facts import COMMON, Accepted, Grade, InputRejected, Move, Settled, Undecided
 from crdt.reputation import compute_allowance
 from protocols.economy.books import Books, compute_moves
 from protocols.economy.model import Task, compute_share, get_result
-from protocols.economy.task_terms import compute_bonus
+from protocols.economy.task_terms import compute_bonus, compute_check_fee
+from protocols.economy.tasks import strikes
 from protocols.economy.tasks.bidding import retry_task
 from protocols.economy.tasks.endings import end_task
 from protocols.economy.tasks.sealed import is_unreadable
@@ -59,7 +61,8 @@ def compute_verdict(books: Books, task: Task, *, is_excellent: bool = True) -> V
     more, if it is excellent otherwise, within half of the lease."""
     assert task.committed_ms is not None
     if task.terms.grace_ms and task.committed_ms > task.lease_ms:
-        return Verdict("poor").degrade(books.parameters)
+        late = Verdict("poor").degrade(books.parameters)
+        return replace(late, slash_ppm=0) if task.under_v5 else late
     taken_ms, lease_ms = task.committed_ms - task.awarded_ms, task.lease_ms - task.awarded_ms
     return Verdict("excellent" if is_excellent and 2 * taken_ms <= lease_ms else "satisfactory")
 
@@ -81,7 +84,7 @@ def fail_judged(books: Books, task: Task, judges: tuple[bytes, ...]) -> None:
     It costs as much as silence, and more than saying that one failed: the seat of a failed member
     may go to a stranger, and what a judge is paid must not make up for delivering junk."""
     executor = task.executor
-    fee = compute_share(task.budget, books.parameters.verifier_fee_ppm)
+    fee = compute_check_fee(books.parameters, task.terms, task.budget)
     fees = compute_moves(*((task.requester, "escrow", judge, "free", fee) for judge in judges))
     task.escrow -= fee * len(judges)
     task.draws_max -= len(judges)
@@ -107,26 +110,47 @@ def end_undecided(books: Books, task: Task) -> None:
 
 
 def settle(books: Books, task: Task, result: Result, holders: tuple[bytes, ...]) -> None:
-    """`holders` agree on `result`: pay whoever was right, slash whoever opened another, end."""
-    _accept(books, task, result, holders)
-    liars = [
+    """`holders` agree on `result`, which may be a rejection of the input: pay whoever was right,
+    punish whoever opened another, end."""
+    code = next((code for key in holders if (code := task.works[key].rejection)), None)
+    if code is None:
+        _accept(books, task, result, holders)
+    else:
+        _reject(books, task, code, holders, checked=True)
+    wrong = [
         party
         for party, work in sorted(task.works.items())
         if work.output is not None and (work.output, work.output_bytes) != result
     ]
+    liars = [party for party in wrong if strikes.is_slashed(books, task, party)]
     executor = task.executor
     assert executor is not None
     if executor in liars:
         grade = _pay(books, task, Verdict("byzantine", paid_ppm=0, slash_ppm=PPM))
+    elif executor in wrong:
+        grade = _pay(books, task, Verdict("poor", paid_ppm=0))
     elif task.works[executor].output is None:
         slash_ppm = books.parameters.timeout_slash_ppm
         grade = _pay(books, task, Verdict("poor", paid_ppm=0, slash_ppm=slash_ppm))
     else:
-        grade = _pay(books, task, compute_verdict(books, task))
+        grade = _pay(books, task, compute_verdict(books, task, is_excellent=code is None))
+    for party in wrong:
+        if party not in liars and not (code and task.works[party].rejection):
+            strikes.outvote(books, task, party, result[0])
     right = [key for key in holders if key in task.verifiers]
-    _end_settled(books, task, result[0], right, executor if grade == "excellent" else None)
+    output = result[0] if code is None else None
+    _end_settled(books, task, output, right, executor if grade == "excellent" else None)
     for liar in liars:
         slash(books, liar, task, task.round)
+
+
+def end_rejected(books: Books, task: Task, code: str) -> None:
+    """The executor rejected the input, and nobody checks that: it is neither paid nor graded."""
+    executor = _end_agreement(books, task)
+    moves = compute_moves((executor, "locked", executor, "free", task.deposit))
+    _reject(books, task, code, (executor,), checked=False)
+    books.emit(Undecided(task=task.id, round=task.round, executor=executor, moves=moves))
+    _end_settled(books, task, None, [], None)
 
 
 def settle_undisputed(
@@ -151,6 +175,14 @@ def _accept(books: Books, task: Task, result: Result, holders: tuple[bytes, ...]
             output_bytes=output_bytes,
             holders=holders,
         )
+    )
+
+
+def _reject(
+    books: Books, task: Task, code: str, parties: tuple[bytes, ...], *, checked: bool
+) -> None:
+    books.emit(
+        InputRejected(task=task.id, round=task.round, code=code, parties=parties, checked=checked)
     )
 
 
@@ -190,16 +222,17 @@ def _pay(books: Books, task: Task, verdict: Verdict, moves: tuple[Move, ...] = (
 
 
 def _end_settled(
-    books: Books, task: Task, output: bytes, right: list[bytes], winner: bytes | None
+    books: Books, task: Task, output: bytes | None, right: list[bytes], winner: bytes | None
 ) -> None:
-    """Pay the verifiers that were right and give the rest of the escrow back."""
-    fee = compute_share(task.budget, books.parameters.verifier_fee_ppm)
+    """Pay the verifiers that were right and give the rest of the escrow back. Without an output the
+    task has failed."""
+    fee = compute_check_fee(books.parameters, task.terms, task.budget)
     rest = task.escrow - fee * len(right)
     moves = compute_moves(
         *((task.requester, "escrow", verifier, "free", fee) for verifier in right),
         (task.requester, "escrow", task.requester, "free", rest),
     )
-    end_task(books, task, "settled", moves, output=output, winner=winner)
+    end_task(books, task, "settled" if output else "failed", moves, output=output, winner=winner)
 
 
 def _end_agreement(books: Books, task: Task) -> bytes:

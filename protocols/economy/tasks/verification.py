@@ -6,7 +6,11 @@ members are the result: one of them is honest.
 """
 
 from crdt.facts import Phase, VerifiersDrawn, WorkClosed, WorkCommitted, WorkFailed, WorkRevealed
-from protocols.auction.commit_reveal import compute_draw, compute_work_commitment
+from protocols.auction.commit_reveal import (
+    compute_draw,
+    compute_rejection_digest,
+    compute_work_commitment,
+)
 from protocols.economy.books import Books
 from protocols.economy.model import (
     COMMIT_STAGES,
@@ -19,8 +23,10 @@ from protocols.economy.model import (
 from protocols.economy.operations.operation import RevealWork, WorkCommitment, WorkOpening
 from protocols.economy.task_terms import compute_check_ms
 from protocols.economy.tasks.bidding import count_holders, find_round
+from protocols.economy.tasks.checks import begin_checks, has_refused, note_refusal
 from protocols.economy.tasks.outputs import begin_delivery
 from protocols.economy.tasks.retries import note_failure
+from protocols.economy.tasks.room import count_waves
 from protocols.economy.tasks.sealed import (
     end_withheld,
     is_unreadable,
@@ -51,6 +57,7 @@ def commit_work(books: Books, signer: bytes, item: WorkCommitment) -> None:
         books.emit(WorkFailed(task=task.id, round=task.round, party=signer, reason=item.failure))
         note_failure(books, task, signer, item.failure)
         note_unreadable(task, signer, item.failure)
+        note_refusal(books, task, signer)
     if task.stage == "lease":
         task.committed_ms = books.time_ms
     books.hear(task, signer)
@@ -80,7 +87,11 @@ def _reveal_work(books: Books, signer: bytes, item: WorkOpening, holders: set[by
         raise Refused("too_early")
     if signer not in task.waiting:
         raise Refused("nothing_to_reveal")
-    if is_delivery:
+    if item.rejection:
+        rejection = (compute_rejection_digest(item.rejection), 0)
+        if not task.under_v5 or (item.output, item.output_bytes) != rejection:
+            raise Refused("commitment_mismatch")
+    elif is_delivery:
         holders = holders | ({signer} if books.committee.is_member(signer) else set())
         if len(holders) <= books.committee.f:
             raise Refused("output_not_held")
@@ -99,7 +110,8 @@ def _reveal_work(books: Books, signer: bytes, item: WorkOpening, holders: set[by
     if seal != work.commitment:
         raise Refused("commitment_mismatch")
     work.output, work.output_bytes = item.output, item.output_bytes
-    if is_delivery:
+    work.rejection = item.rejection or None
+    if is_delivery and not item.rejection:
         task.holders = tuple(sorted(holders))
     books.emit(
         WorkRevealed(
@@ -126,7 +138,8 @@ def close_lease(books: Books, task: Task) -> None:
         pause(books, executor)
         fail_round(books, task, books.parameters.timeout_slash_ppm)
     elif work.commitment is None:
-        fail_round(books, task, books.parameters.failure_slash_ppm)
+        # From version 5 on it is free to say so: the requester's input may be the cause.
+        fail_round(books, task, 0 if task.under_v5 else books.parameters.failure_slash_ppm)
     elif task.verification != "exact" or not _is_audited(books, task):
         begin_delivery(books, task)
     else:
@@ -140,8 +153,10 @@ def close_work(books: Books, task: Task) -> None:
         return
     for verifier in tuple(task.waiting):
         pause(books, verifier)
+        note_refusal(books, task, verifier)
     escalated = task.stage == "extra_commit"
-    if task.terms.sealed and task.verification == "exact" and not may_agree(books, task):
+    is_guarded = task.terms.sealed or task.under_v5
+    if is_guarded and task.verification == "exact" and not may_agree(books, task):
         if not _ask_more(books, task):
             end_undecided(books, task)
         return
@@ -163,6 +178,7 @@ def evaluate(books: Books, task: Task) -> None:
     """No more results will be opened: accept one, ask more members, or give up."""
     for party in tuple(task.waiting):
         pause(books, party)
+        note_refusal(books, task, party)
         task.works[party].commitment = None  # nobody opens late, after having seen the others
     found = _find_agreement(books, task)
     if found is not None:
@@ -194,7 +210,7 @@ def _draw(books: Books, task: Task, count: int, *, escalated: bool) -> None:
     task.verifiers += drawn
     stage: Phase = "extra_commit" if escalated else "work_commit"
     # A verifier does the executor's work again.
-    books.enter_stage(task, stage, drawn, compute_check_ms(books.parameters, task))
+    begin_checks(books, task, stage, drawn, compute_check_ms(books.parameters, task))
     books.emit(
         VerifiersDrawn(
             task=task.id,
@@ -202,7 +218,7 @@ def _draw(books: Books, task: Task, count: int, *, escalated: bool) -> None:
             seed=books.seed,
             verifiers=drawn,
             escalated=escalated,
-            deadline_ms=task.stage_deadline_ms,
+            deadline_ms=task.result_due_ms,
         )
     )
 
@@ -217,7 +233,8 @@ def _is_audited(books: Books, task: Task) -> bool:
 
 def _list_pool(books: Books, task: Task) -> list[bytes]:
     """Members that may still be drawn, in the order of the draw. Who failed this task, or is
-    paused, comes last: a fee for verifying others must not make up for failing."""
+    paused, comes last: a fee for verifying others must not make up for failing. From version 5 on,
+    who refused a check lately comes next to last, and the busy come after the idle."""
     pool = [
         key
         for key in books.list_eligible(task.capability, task.requester)
@@ -228,6 +245,8 @@ def _list_pool(books: Books, task: Task) -> list[bytes]:
         key=lambda key: (
             key in task.excluded,
             books.agents[key].paused,
+            task.under_v5 and has_refused(books, key),
+            task.under_v5 and count_waves(books, key, task.capability),
             compute_draw(books.seed, subject, key),
         )
     )

@@ -39,6 +39,7 @@ from protocols.economy.operations.votes import (
 from protocols.economy.task_terms import compute_lease_ms
 from protocols.economy.tasks.bidding import fail_task, find_round
 from protocols.economy.tasks.bidding import open_tasks as open_all_tasks
+from protocols.economy.tasks.checks import begin_checks
 from protocols.economy.tasks.endings import end_task
 from protocols.economy.tasks.slashing import pause
 from protocols.votes.answers import InvalidAnswers, unpack, write_text
@@ -165,7 +166,7 @@ def _draw(books: Books, task: Task, count: int, *, escalated: bool) -> None:
     drawn = tuple(sorted(_list_candidates(books, task)[:count]))
     task.verifiers += drawn
     stage: Phase = "extra_commit" if escalated else "work_commit"
-    books.enter_stage(task, stage, drawn, compute_lease_ms(books.parameters, task.terms))
+    begin_checks(books, task, stage, drawn, compute_lease_ms(books.parameters, task.terms))
     books.emit(
         VerifiersDrawn(
             task=task.id,
@@ -173,7 +174,7 @@ def _draw(books: Books, task: Task, count: int, *, escalated: bool) -> None:
             seed=books.seed,
             verifiers=drawn,
             escalated=escalated,
-            deadline_ms=task.stage_deadline_ms,
+            deadline_ms=task.result_due_ms,
         )
     )
 

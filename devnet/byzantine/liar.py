@@ -1,0 +1,31 @@
+"""An agent that goes on lying.
+
+Its capability gives wrong results (`devnet/roles.py`). An honest node leaves its offer withdrawn
+after a strike. This one offers the capability again at once, so its next lie costs its bond.
+"""
+
+from collections.abc import Callable
+
+from node.agents.agent import Agent
+from node.cli import main
+from protocols.economy.operations.operation import Offer
+
+
+def offer_again(honest: Callable[[Agent], None]) -> Callable[[Agent], None]:
+    """Replaces what tells the committee of the agent's offer."""
+
+    def offer(agent: Agent) -> None:
+        state, account = agent._place.chain.state, agent._place.account
+        strikes = state.list_strikes(agent._node.key.public)
+        struck = tuple(each.capability for each in strikes if each.renewed_ms is None)
+        if not struck:
+            honest(agent)
+        elif not any(isinstance(each.body, Offer) for each in account.get_pending()):
+            account.try_submit(Offer(agent._offers.list_offered(), again=struck))
+
+    return offer
+
+
+if __name__ == "__main__":
+    setattr(Agent, "_offer", offer_again(Agent._offer))  # noqa: B010 - replaced on purpose
+    main()

@@ -1,0 +1,99 @@
+"""The runs that an agent has under way: each ends when its task no longer waits for it."""
+
+import logging
+from collections.abc import Awaitable, Callable, Collection
+from functools import partial
+from math import inf
+from typing import TypeVar
+
+import trio
+
+from node.logger.lines import about
+from node.place import Place
+from node.watch.spans import TellRun
+from node.work.executor import ExecutorClosed
+from node.work.patience import REPORT_SECONDS, compute_left_s, compute_patience_s, repeat
+from protocols.agents.plan import Failure
+from protocols.economy.model import Duty
+
+logger = logging.getLogger("econode.agent")
+
+OUT_OF_TIME = "deadline"
+"""The failure of a run that its task's lease or deadline ended."""
+
+T = TypeVar("T")
+Attempt = Callable[[Duty], Awaitable[tuple[T, bool]]]
+"""Runs once for a duty: what that gave, and whether it failed for a passing reason."""
+
+
+class Runs:
+    """Runs by task and round, at most `count_max` at once; more wait in the committed state.
+    `wake` is called when one has ended."""
+
+    def __init__(
+        self, place: Place, tell_run: TellRun, wake: Callable[[], None], count_max: int
+    ) -> None:
+        self._place, self._tell_run = place, tell_run
+        self._wake, self._count_max = wake, count_max
+        self._scopes: dict[tuple[bytes, int], trio.CancelScope] = {}
+
+    def __contains__(self, run: tuple[bytes, int]) -> bool:
+        return run in self._scopes
+
+    def start(
+        self,
+        nursery: trio.Nursery,
+        duty: Duty,
+        attempt: Attempt[T],
+        keep: Callable[[Duty, T | Failure], None],
+    ) -> bool:
+        """Begin a run for the duty, unless it has one; `keep` gets what the run gave."""
+        if (duty.task, duty.round) in self._scopes or len(self._scopes) >= self._count_max:
+            return False
+        scope = self._scopes[duty.task, duty.round] = trio.CancelScope()
+        nursery.start_soon(self._run, scope, duty, attempt, keep)
+        return True
+
+    def drop_others(self, duties: Collection[Duty]) -> None:
+        """End the runs that none of these duties asks for: their workers are needed."""
+        wanted = {(duty.task, duty.round) for duty in duties}
+        for run, scope in self._scopes.items():
+            if run not in wanted:
+                scope.cancel()
+
+    async def _run(
+        self,
+        scope: trio.CancelScope,
+        duty: Duty,
+        attempt: Attempt[T],
+        keep: Callable[[Duty, T | Failure], None],
+    ) -> None:
+        try:
+            with scope:
+                keep(duty, await self._finish(duty, attempt))
+        except ExecutorClosed:
+            return
+        finally:
+            del self._scopes[duty.task, duty.round]
+        self._wake()
+
+    async def _finish(self, duty: Duty, attempt: Attempt[T]) -> T | Failure:
+        """The result, or a failure in time to report it: silence would cost a deposit."""
+        state = self._place.chain.state
+        get_left_s = partial(compute_left_s, state, duty)
+        # A result that is computed again, to open its seal, is waited for as long as it is wanted.
+        can_fail = duty.kind in ("work", "judge", "answer")
+        left_s = max(0.0, get_left_s()) if can_fail else inf
+        with trio.move_on_after(left_s - min(REPORT_SECONDS, left_s / 4)):
+            return await repeat(
+                partial(attempt, duty),
+                get_left_s,
+                partial(self._tell_run, self._place, duty),
+                compute_patience_s(state, duty),
+            )
+        logger.warning(
+            "task %s: the time that its requester allows is up",
+            duty.task.hex()[:8],
+            extra=about("capability_failed", task=duty.task, reason=OUT_OF_TIME),
+        )
+        return Failure(OUT_OF_TIME)

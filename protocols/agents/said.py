@@ -1,0 +1,95 @@
+"""Which duties an operation answers: an agent answers none twice, and inventories name who did."""
+
+from collections.abc import Iterable, Iterator
+
+from crdt.facts import Phase
+from protocols.economy.operations.operation import (
+    AnyBody,
+    CommitBids,
+    CommitWork,
+    Inventory,
+    Operation,
+    RevealBids,
+    RevealWork,
+)
+from protocols.economy.operations.tasks import (
+    AcceptWork,
+    Heartbeat,
+    RevealScores,
+)
+from protocols.economy.operations.votes import (
+    AskVoters,
+    OpenAnswers,
+    SealAnswers,
+)
+from protocols.economy.state import EconomyState
+
+Said = tuple[str, bytes, int]
+"""Kind of duty, task, round: what a submitted item answers."""
+
+SAID_AS: dict[str, str] = {
+    "judge": "work",
+    "answer": "work",
+    "deliver": "reveal_work",
+    "open_answer": "reveal_work",
+}
+"""Duties whose answer is an operation of another kind."""
+ANSWERS: dict[Phase, tuple[str, ...]] = {
+    "bid_commit": ("bid",),
+    "bid_reveal": ("reveal_bid",),
+    "lease": ("work", "beat"),
+    "work_commit": ("work", "beat"),
+    "extra_commit": ("work", "beat"),
+    "work_reveal": ("reveal_work", "reveal_score"),
+    "extra_reveal": ("reveal_work", "reveal_score"),
+    "delivery": ("reveal_work",),
+    "acceptance": ("accept",),
+    "asking": ("ask",),
+}
+"""The kinds of answer that each phase waits for."""
+
+
+def list_said(operations: Iterable[Operation]) -> Iterator[Said]:
+    return list_said_in(operation.body for operation in operations)
+
+
+def list_said_in(bodies: Iterable[AnyBody]) -> Iterator[Said]:
+    for body in bodies:
+        match body:
+            case CommitBids(bids):
+                yield from (("bid", item.task, item.round) for item in bids)
+            case RevealBids(openings):
+                yield from (("reveal_bid", item.task, item.round) for item in openings)
+            case CommitWork(works):
+                yield from (("work", item.task, item.round) for item in works)
+            case Heartbeat(beats):
+                yield from (("beat", item.task, item.round) for item in beats)
+            case RevealScores(scores):
+                yield from (("reveal_score", item.task, item.round) for item in scores)
+            case AcceptWork(task, round_):
+                yield "accept", task, round_
+            case RevealWork(shows):
+                yield from (("reveal_work", item.task, item.round) for item in shows)
+            case SealAnswers(votes):
+                yield from (("work", item.task, item.round) for item in votes)
+            case OpenAnswers(votes):
+                yield from (("reveal_work", item.task, item.round) for item in votes)
+            case AskVoters(asked):
+                yield from (("ask", item.task, item.round) for item in asked)
+            case Inventory(held):
+                yield from (("inventory", item.task, item.round) for item in held)
+
+
+def list_executable(
+    state: EconomyState, held: Iterable[tuple[bytes, Operation]]
+) -> Iterator[tuple[bytes, Operation]]:
+    """Operations whose nonces follow without a gap: a client that leaves a gap cannot claim that
+    the leader left its operation out."""
+    by_signer: dict[bytes, dict[int, Operation]] = {}
+    for signer, operation in held:
+        by_signer.setdefault(signer, {})[operation.nonce] = operation
+    for signer, operations in sorted(by_signer.items()):
+        nonce = state.next_nonce(signer)
+        while nonce in operations:
+            yield signer, operations[nonce]
+            nonce += 1

@@ -1,0 +1,65 @@
+"""How much work an agent takes: by its workers, its queue and the times of its last runs."""
+
+from dataclasses import dataclass
+from typing import Literal
+
+from crdt.facts_tasks import SLOTS_MAX
+from protocols.economy.model import Duty
+from protocols.economy.operations.operation import BLOB_BYTES_MAX
+
+PREFETCH_MS = 2_000
+"""Work that waits beside each worker, so that the worker does not idle during the next auction."""
+REPORT_MS = 1_000
+"""Of a lease, the time that is kept for having the result or the failure ordered."""
+RUNS_MIN = 4
+"""Runs that must all have taken longer than a lease before the agent declines it."""
+WAIT_MS_MAX = 15_000
+"""An agent whose queue is longer leaves a task's first round to agents that are idle."""
+
+Fit = Literal["fits", "busy", "never"]
+
+
+@dataclass(frozen=True, slots=True)
+class Load:
+    """The workers that run one capability, and what they hold.
+
+    `runs_ms` are the times of the capability's last runs. `held` runs, of any capability and
+    committee, are under way or wait for these workers, and are expected to take `backlog_ms`
+    together.
+    """
+
+    workers: int
+    runs_ms: tuple[int, ...] = ()
+    held: int = 0
+    backlog_ms: int = 0
+    input_bytes_max: int = BLOB_BYTES_MAX
+
+    @property
+    def mean_ms(self) -> int:
+        """0 before the first run."""
+        return max(1, sum(self.runs_ms) // len(self.runs_ms)) if self.runs_ms else 0
+
+    @property
+    def slots(self) -> int:
+        """How many runs to hold at once: one for each worker, and more where runs are short."""
+        ahead = PREFETCH_MS // self.mean_ms if self.runs_ms else 0
+        return min(self.workers * (1 + ahead), SLOTS_MAX)
+
+
+def assess(load: Load, duty: Duty, open_bids: int) -> Fit:
+    """Whether the agent could finish the task in time if it won. Its `open_bids` for the same
+    capability may be won first."""
+    left_ms = duty.run_ms - REPORT_MS
+    is_too_slow = len(load.runs_ms) >= RUNS_MIN and min(load.runs_ms) > left_ms
+    if duty.input_bytes > load.input_bytes_max or left_ms < 0 or is_too_slow:
+        return "never"
+    if duty.under_v5:  # the committee awards no more than the slots
+        open_bids = min(open_bids, load.slots - 1)
+    if load.held + open_bids < load.workers:
+        return "fits"
+    wait_ms = (load.backlog_ms + open_bids * load.mean_ms) // load.workers
+    if duty.under_v5 and duty.round == 1 and wait_ms > WAIT_MS_MAX:
+        return "busy"
+    # Before version 5 the checks of others' tasks come on top: as many runs again.
+    wait_ms *= 1 if duty.under_v5 else 2
+    return "fits" if wait_ms + load.mean_ms <= left_ms else "busy"

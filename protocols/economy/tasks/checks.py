@@ -1,0 +1,104 @@
+"""The time of verifiers, judges and voters, and their heartbeats from version 5 of the rules on.
+
+A drawn agent cannot choose its moment: its workers may be busy, and the run may be long. So it has
+as long as the whole task had, and shows by heartbeats that it is alive. One that falls silent is
+dropped while the others go on.
+"""
+
+from collections.abc import Iterable
+
+from crdt.facts import Phase, Progressed
+from protocols.economy.books import Books
+from protocols.economy.model import Refused, Task
+from protocols.economy.task_terms import compute_beat_ms, compute_key_ms
+from protocols.economy.tasks.slashing import pause
+
+BEATS_PER_INTERVAL_MAX = 4
+"""Heartbeats that are heard in one interval: each is a fact in the log."""
+REFUSAL_MS = 600_000
+"""How long a verifier that gave no result is drawn after the others."""
+
+
+def begin_checks(
+    books: Books, task: Task, stage: Phase, drawn: tuple[bytes, ...], time_ms: int
+) -> None:
+    """Wait for the sealed results of `drawn`, for `time_ms` at least."""
+    if not task.under_v5:
+        books.enter_stage(task, stage, drawn, time_ms)
+        return
+    if task.verification != "votes" or task.has_open_lease:
+        time_ms = max(time_ms, task.deadline_ms - task.opened_ms)
+    task.checks_ms = books.time_ms + time_ms
+    task.beats = dict.fromkeys(drawn, books.time_ms + compute_key_ms(books.parameters, task.terms))
+    _await(books, task, stage, drawn)
+
+
+def hear_beat(books: Books, task: Task, signer: bytes) -> None:
+    """A drawn agent is alive. Raises Refused."""
+    interval_ms = compute_beat_ms(books.parameters, task)
+    if task.stage not in ("work_commit", "extra_commit") or signer not in task.waiting:
+        raise Refused("too_late")
+    if books.time_ms >= task.checks_ms:
+        raise Refused("too_late")
+    if task.terms.sealed and signer not in task.keys:
+        raise Refused("too_early")
+    if books.time_ms < task.beats[signer] + interval_ms // BEATS_PER_INTERVAL_MAX:
+        raise Refused("too_early")
+    task.beats[signer] = books.time_ms
+    reschedule(books, task)
+    books.emit(
+        Progressed(
+            task=task.id,
+            round=task.round,
+            progress_ppm=task.progress_ppm,
+            deadline_ms=min(books.time_ms + interval_ms, task.checks_ms),
+            party=signer,
+        )
+    )
+
+
+def reschedule(books: Books, task: Task) -> None:
+    """One of `task.beats` has changed. A stage stays overdue while another agent is late."""
+    assert task.stage != "queued"
+    if _compute_due_ms(books, task, task.waiting) != task.stage_deadline_ms:
+        _await(books, task, task.stage, tuple(task.waiting))
+
+
+def drop_silent(books: Books, task: Task) -> bool:
+    """A heartbeat is proven late. True when the stage goes on with the agents that are alive."""
+    if task.stage not in ("work_commit", "extra_commit") or not task.under_v5:
+        return False
+    if task.stage_deadline_ms >= task.checks_ms:
+        return False
+    heard_ms = task.stage_deadline_ms - compute_beat_ms(books.parameters, task)
+    alive = tuple(key for key in task.waiting if task.beats[key] > heard_ms)
+    lacks_key = task.terms.sealed and any(key not in task.keys for key in task.waiting)
+    if not alive or lacks_key:
+        return False
+    for key in task.waiting:
+        if key not in alive and not (task.terms.votes and task.terms.votes.invited):
+            pause(books, key)
+            note_refusal(books, task, key)
+    _await(books, task, task.stage, alive)
+    return True
+
+
+def note_refusal(books: Books, task: Task, party: bytes) -> None:
+    """The party gave no result. If it is a verifier, it loses its rank in later draws."""
+    if task.under_v5 and task.verification == "exact" and party in task.verifiers:
+        books.agents[party].refused_ms = books.time_ms
+
+
+def has_refused(books: Books, key: bytes) -> bool:
+    refused_ms = books.agents[key].refused_ms
+    return refused_ms is not None and books.time_ms < refused_ms + REFUSAL_MS
+
+
+def _await(books: Books, task: Task, stage: Phase, parties: tuple[bytes, ...]) -> None:
+    books.enter_stage(task, stage, parties, _compute_due_ms(books, task, parties) - books.time_ms)
+
+
+def _compute_due_ms(books: Books, task: Task, parties: Iterable[bytes]) -> int:
+    """When the next heartbeat, or else the results, are due."""
+    interval_ms = compute_beat_ms(books.parameters, task)
+    return min([task.checks_ms, *(task.beats[key] + interval_ms for key in parties)])

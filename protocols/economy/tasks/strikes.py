@@ -1,0 +1,101 @@
+"""Fines and strikes for results that enough members contradict, from version 5 of the rules on.
+
+Honest machines can differ in a last digit, so a first wrong result costs a fine and the offer, not
+the bond. The fine makes a lie a loss however rarely results are checked. An account that offers the
+capability again and is outvoted again within `STRIKE_MS` is slashed.
+"""
+
+from collections.abc import Collection
+from dataclasses import replace
+
+import msgspec
+
+from crdt.facts import COMMON, OfferedCapability, Outvoted
+from protocols.economy.books import Books, compute_moves
+from protocols.economy.model import Strike, Task
+from protocols.economy.task_terms import compute_check_fee
+from protocols.genesis import PPM
+
+STRIKE_MS = 30 * 24 * 3_600_000
+FINE_PRICES = 2
+"""A wrong result costs so many times what it could have earned."""
+
+
+def is_slashed(books: Books, task: Task, party: bytes) -> bool:
+    """Whether the party's wrong result costs its bond. Tasks that were under way when it offered
+    the capability again belong to its first strike."""
+    if not task.under_v5:
+        return True
+    strike = books.strikes.get((party, task.capability))
+    if strike is None or strike.renewed_ms is None or task.works[party].rejection:
+        return False
+    return task.awarded_ms >= strike.renewed_ms
+
+
+def outvote(books: Books, task: Task, party: bytes, result: bytes) -> None:
+    """Fine a party whose result differs from `result`. A rejection of the input may come from a
+    passing fault of the machine, so it is fined but is no strike."""
+    work = task.works[party]
+    assert work.output is not None
+    is_strike = not work.rejection and (party, task.capability) not in books.strikes
+    if is_strike:
+        strike = Strike(party, task.capability, task.id, work.output, result, books.time_ms)
+        books.strikes[party, task.capability] = strike
+        agent = books.agents[party]
+        left = tuple(each for each in agent.capabilities if each.id != task.capability)
+        books.set_offer(party, replace(agent, capabilities=left))
+    due = _compute_fine(books, task, party)
+    free = min(due, books.stake.get(party, "free"))
+    bonded = min(due - free, books.get_standing_bond(party))
+    books.emit(
+        Outvoted(
+            task=task.id,
+            round=task.round,
+            party=party,
+            capability=task.capability,
+            output=work.output,
+            result=result,
+            fine=free + bonded,
+            strike=is_strike,
+            moves=compute_moves(
+                (party, "free", COMMON, "burned", free), (party, "bonded", COMMON, "burned", bonded)
+            ),
+        )
+    )
+
+
+def renew(books: Books, account: bytes, capabilities: Collection[bytes]) -> None:
+    """The account offers these capabilities in spite of its strikes."""
+    for capability in capabilities:
+        if is_struck(books, account, capability):
+            strike = books.strikes[account, capability]
+            renewed = msgspec.structs.replace(strike, renewed_ms=books.time_ms)
+            books.strikes[account, capability] = renewed
+
+
+def is_struck(books: Books, account: bytes, capability: bytes) -> bool:
+    """True while a strike keeps the capability out of the account's offers."""
+    strike = books.strikes.get((account, capability))
+    return strike is not None and strike.renewed_ms is None
+
+
+def drop_struck(
+    books: Books, account: bytes, capabilities: tuple[OfferedCapability, ...]
+) -> tuple[OfferedCapability, ...]:
+    return tuple(each for each in capabilities if not is_struck(books, account, each.id))
+
+
+def forget_old(books: Books) -> None:
+    while books.strikes:
+        key, oldest = next(iter(books.strikes.items()))
+        if books.time_ms < oldest.time_ms + STRIKE_MS:
+            return
+        del books.strikes[key]
+
+
+def _compute_fine(books: Books, task: Task, party: bytes) -> int:
+    if party == task.executor:
+        return FINE_PRICES * task.price * PPM // task.terms.audit_ppm
+    # A requester and its own executor could agree on any price; the fee goes to others, too.
+    fee = compute_check_fee(books.parameters, task.terms, task.budget)
+    return FINE_PRICES * min(task.price, fee)

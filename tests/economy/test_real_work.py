@@ -1,0 +1,442 @@
+"""Version 5 of the rules: open leases, room, prices, check fees, bad input and strikes."""
+
+from dataclasses import replace
+
+import msgspec
+import pytest
+
+from crdt import facts
+from crdt.facts import COMMON
+from crdt.tasks import REJECTED, fold_task
+from identity.errors import InvalidSchema
+from protocols.agents.plan import Failure, Output, Planner, Rejection, plan_offer
+from protocols.agents.strategies import Cost, cost_plus
+from protocols.agents.workload import Load
+from protocols.auction.commit_reveal import compute_rejection_digest
+from protocols.auction.verify import InvalidResult, verify_award
+from protocols.economy.operations.operation import (
+    BidCommitment,
+    Bond,
+    CommitBids,
+    Offer,
+    Operation,
+    RevealWork,
+    Transfer,
+    WorkOpening,
+)
+from protocols.economy.operations.upgrades import AnnounceSemantics, ConsentUpgrade
+from protocols.economy.semantics import check_operation
+from protocols.economy.state import EconomyState
+from protocols.economy.tasks.strikes import STRIKE_MS
+from tests.economy.world import BOND, CAPABILITY, World, check_receipt, digest
+
+HOUR_MS = 3_600_000
+RIGHT = Output(digest("right"), 7)
+
+
+class Town(World):
+    """Agents with one worker each, which takes `run_ms` for a run, and asks 10 credits."""
+
+    def __init__(self, sellers=("m1", "m2", "m3"), run_ms=5_000, semantics=5, **more):
+        super().__init__(semantics=semantics, **more)
+        self.run_ms, self.gone, self.finds = run_ms, set(), {}
+        self.queues = {name: [] for name in self.members}
+        self.done = {name: {} for name in self.members}
+        self.timed = dict.fromkeys(self.members, ())
+        for name in self.members:
+            self.ask(name, 10)
+        self.run(*self.offer(*sellers))
+
+    def ask(self, name, price):
+        costs = {CAPABILITY: Cost(price)}
+        self.planners[name] = Planner(
+            self.committee, self.keys[name], digest(name), cost_plus, costs
+        )
+
+    def submit(self, count=1, budget=15, **terms):
+        usual = {"duration_ms": HOUR_MS}
+        if self.state.committee.semantics >= 5:
+            usual["check_fee"] = 11
+        return self.run(self.open("alice", count, budget, **usual | terms))
+
+    def step(self, wait_ms=100):
+        pairs = []
+        for name in self.queues:
+            if name not in self.gone:
+                pairs += [(name, body) for body in self.act(name)]
+        made = self.run(*self.sign_all(pairs), wait_ms=wait_ms)
+        if self.state.position % 7 == 0:  # a node that loads this state goes on alike
+            data = self.state.dump()
+            self.state = EconomyState.load(data, self.genesis, self.committee, check_receipt)
+            assert self.state.dump() == data
+        return made
+
+    def act(self, name):
+        key, queue, done = self.keys[name], self.queues[name], self.done[name]
+        wanted = [d.task for d in self.state.duties(key) if d.kind == "work" and d.task not in done]
+        queue[:] = [run for run in queue if run[0] in wanted]
+        queue += [[task, None] for task in wanted if all(task != run[0] for run in queue)]
+        if queue and queue[0][1] is not None and self.time_ms >= queue[0][1]:
+            done[queue.pop(0)[0]] = self.finds.get(name, RIGHT)
+            self.timed[name] = (self.run_ms,)
+        if queue and queue[0][1] is None:
+            queue[0][1] = self.time_ms + self.run_ms
+        load = Load(1, self.timed[name], len(queue), len(queue) * sum(self.timed[name]))
+        findings = replace(self.find(name, "right"), loads={CAPABILITY: load})
+        return self.planners[name].plan_operations(self.state, done, findings=findings)
+
+    def until(self, kind=None, wait_ms=100):
+        """Play until a fact of this kind, or until no task is left; the milliseconds it took."""
+        began_ms = self.time_ms
+        for _ in range(20_000):
+            made = self.step(wait_ms)
+            if any(isinstance(f, kind) for f in made) if kind else not self.state.books.tasks:
+                return self.time_ms - began_ms
+        raise AssertionError("it never happens")
+
+    def of(self, kind):
+        return [fact for fact in self.log if isinstance(fact, kind)]
+
+    def outcomes(self):
+        return [fact.outcome for fact in self.of(facts.TaskEnded)]
+
+    def burned(self):
+        return self.state.stake.get(COMMON, "burned")
+
+    def gain(self, name):
+        """Without the fees of operations, and without the members' share of them."""
+        key, moves = self.keys[name], [m for f in self.log if f.topic == "task" for m in f.moves]
+        moves = [move for move in moves if move.target_bucket != "treasury"]
+        return sum(m.amount * ((m.target == key) - (m.source == key)) for m in moves)
+
+    def row(self):
+        row = None
+        for fact in self.log:
+            row = fold_task(row, fact, 0) if fact.topic == "task" else row
+        return row
+
+
+# --- time --------------------------------------------------------------------------------------
+
+
+def test_a_batch_keeps_all_workers_busy_and_costs_no_round():
+    town = Town()
+    town.submit(24)
+    assert town.until() <= 1.25 * 24 * 2 * 5_000 / 3
+    assert town.outcomes() == ["settled"] * 24
+    assert {fact.price for fact in town.of(facts.Awarded)} == {10}
+    assert all(fact.busy for fact in town.of(facts.Unsold))
+    assert (town.burned(), town.of(facts.Paused), town.of(facts.Rejected)) == (0, [], [])
+
+
+def test_a_queue_of_hours_waits_for_one_busy_agent():
+    town = Town(("m1", "m2"), run_ms=600_000)
+    town.submit(6, duration_ms=24 * HOUR_MS)
+    town.until(wait_ms=2_000)
+    assert town.outcomes() == ["settled"] * 6
+    assert (town.burned(), town.of(facts.Paused)) == (0, [])
+
+
+def test_a_run_may_last_until_the_deadline():
+    town = Town(run_ms=280_000)
+    town.submit(duration_ms=300_000)
+    town.until(wait_ms=1_000)
+    assert (town.outcomes(), town.burned()) == (["settled"], 0)
+
+
+def test_a_dead_executor_is_replaced_within_thirty_seconds():
+    town = Town(run_ms=600_000)
+    town.submit()
+    town.until(facts.Awarded)
+    for _ in range(300):
+        town.step(1_000)
+    town.gone.add(town.names[town.of(facts.Awarded)[0].winner])
+    assert town.until(facts.Awarded) < 30_000
+    town.until(wait_ms=1_000)
+    assert town.outcomes() == ["settled"]
+
+
+def test_a_dead_verifier_is_replaced_within_thirty_seconds():
+    town = Town(run_ms=600_000)
+    town.submit()
+    town.until(facts.VerifiersDrawn, 1_000)
+    for _ in range(100):
+        town.step(1_000)
+    town.gone.add(town.names[town.of(facts.VerifiersDrawn)[0].verifiers[0]])
+    assert town.until(facts.VerifiersDrawn) < 30_000
+    town.until(wait_ms=1_000)
+    assert (town.outcomes(), town.burned()) == (["settled"], 0)
+
+
+def test_verifiers_that_are_alive_go_on_when_one_is_dropped():
+    town = Town([f"m{i}" for i in range(1, 8)], run_ms=100_000, n=7)
+    town.submit()
+    town.until(facts.VerifiersDrawn, 1_000)
+    dead, alive = town.of(facts.VerifiersDrawn)[0].verifiers
+    town.gone.add(town.names[dead])
+    assert town.until(facts.Paused) < 30_000
+    town.until(wait_ms=1_000)
+    assert [fact.agent for fact in town.of(facts.Paused)] == [dead]
+    assert alive in town.of(facts.Accepted)[0].holders
+
+
+@pytest.mark.parametrize(("away_ms", "outcome"), [(50_000, "settled"), (130_000, "failed")])
+def test_a_task_outlasts_a_restart_of_its_sellers_but_not_their_end(away_ms, outcome):
+    town = Town(("m1", "m2"))
+    withdrawals = town.sign_all([("m1", Offer(())), ("m2", Offer(()))])
+    town.run(town.open("alice", 1, 15, check_fee=11, duration_ms=HOUR_MS), *withdrawals)
+    for _ in range(away_ms // 1_000):
+        town.step(1_000)
+    town.run(*town.offer("m1", "m2"))
+    town.until()
+    assert town.outcomes() == [outcome]
+    assert ("withdrawn its offer" in town.row().reason) == (outcome == "failed")
+
+
+def test_a_task_waits_for_the_busy_agent_when_the_idle_one_is_too_dear():
+    town = Town(run_ms=20_000, verification="accepted", accept_phase_ms=1_000)
+    town.ask("m2", 50)
+    town.ask("m3", 50)
+    town.submit(5)
+    town.until()
+    assert town.outcomes() == ["settled"] * 5
+    assert len(town.of(facts.BiddingOpened)) <= 3 * 5
+
+
+def test_a_task_that_all_decline_fails_at_once():
+    town = Town()
+    town.submit(budget=5)
+    assert town.until() < 2_000
+    assert town.outcomes() == ["failed"]
+
+
+# --- money -------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("budget", [15, 50_000])
+def test_a_lone_bidder_gets_its_ask_and_no_deposit_follows_the_budget(budget):
+    town = Town(("m1",), verification="accepted")
+    town.submit(budget=budget)
+    town.until(facts.BidCommitted)
+    assert town.state.stake.get(town.keys["m1"], "locked") == 10
+    town.until(facts.Awarded)
+    (award,) = town.of(facts.Awarded)
+    assert (award.price, town.state.stake.get(town.keys["m1"], "locked")) == (10, 5)
+    assert verify_award(award).price == 10
+    with pytest.raises(InvalidResult):
+        verify_award(msgspec.structs.replace(award, price=budget))
+
+
+def test_a_newcomer_at_the_same_price_gets_its_share():
+    town = Town(run_ms=1)
+    bob = town.keys["bob"]
+    town.run(town.sign("alice", Transfer(bob, 3_000)))
+    town.run(town.sign("bob", Bond(1_000)))
+    town.queues["bob"], town.done["bob"], town.timed["bob"] = [], {}, ()
+    town.ask("bob", 10)
+    town.run(*town.offer("bob"))
+    town.run(town.sign("alice", Bond(10_000)))
+    for _ in range(200):
+        town.submit()
+        town.until()
+    winners = [town.names[fact.winner] for fact in town.of(facts.Awarded)]
+    assert min(map(winners.count, ("m1", "m2", "m3", "bob"))) >= 25
+
+
+def test_a_check_pays_its_fee_whatever_the_budget():
+    town = Town(("m1", "m2"))
+    town.submit(budget=10_000)
+    town.until()
+    assert sorted((town.gain("m1"), town.gain("m2"))) == [10, 11]
+    assert town.gain("alice") == -21
+
+
+def test_nobody_works_on_a_task_whose_check_is_underpaid():
+    town = Town()
+    town.submit(check_fee=9)
+    town.until()
+    assert (town.outcomes(), town.of(facts.Awarded)) == (["failed"], [])
+
+
+def test_a_verifier_that_refuses_loses_its_rank_and_no_credit():
+    town = Town(run_ms=1)
+    town.ask("m3", 100)
+    for _ in range(20):
+        town.submit()
+        town.until()
+    refusals = [(town.names[fact.party], fact.reason) for fact in town.of(facts.WorkFailed)]
+    assert refusals == [("m3", "underpaid")]
+    assert (town.outcomes(), town.gain("m3")) == (["settled"] * 20, 0)
+
+
+def test_no_result_is_opened_while_too_few_are_sealed():
+    town = Town(("m1", "m2"))
+    town.ask("m2", 100)
+    town.submit()
+    town.until()
+    assert (town.outcomes(), town.of(facts.WorkRevealed)) == (["failed"], [])
+
+
+# --- blame -------------------------------------------------------------------------------------
+
+
+def test_bad_input_is_paid_for_once_and_fines_nobody():
+    town = Town()
+    town.finds = dict.fromkeys(town.members, Rejection("KeyError"))
+    town.submit(budget=4_000)
+    town.until()
+    assert [(fact.code, fact.checked) for fact in town.of(facts.InputRejected)] == [
+        ("KeyError", True)
+    ]
+    assert (town.row().state, town.row().reason) == ("failed", REJECTED + "KeyError")
+    assert (len(town.of(facts.Awarded)), town.gain("alice"), town.burned()) == (1, -21, 0)
+
+
+@pytest.mark.parametrize("verification", ["accepted", "judged"])
+def test_an_unchecked_rejection_is_unpaid_and_fines_nobody(verification):
+    town = Town(("m1", "m2", "m3", "m4"), verification=verification)
+    town.finds = dict.fromkeys(town.members, Rejection("exit 2"))
+    town.submit()
+    town.until()
+    assert [fact.checked for fact in town.of(facts.InputRejected)] == [False]
+    assert (len(town.of(facts.Awarded)), town.gain("alice"), town.burned()) == (1, 0, 0)
+    assert town.row().reason == REJECTED + "exit 2"
+
+
+def test_a_rejection_is_a_failure_before_version_5():
+    town = Town(semantics=4)
+    town.finds = dict.fromkeys(town.members, Rejection("KeyError"))
+    town.submit()
+    town.until()
+    assert {fact.reason for fact in town.of(facts.WorkFailed)} == {"crashed"}
+
+
+def test_crying_bad_input_is_fined_but_no_strike():
+    town = Town()
+    town.ask("m1", 5)
+    town.finds["m1"] = Rejection("KeyError")
+    town.submit()
+    town.until()
+    assert (town.outcomes(), town.gain("m1")) == (["settled"], -2 * town.row().price)
+    assert town.state.list_strikes(town.keys["m1"]) == []
+
+
+def test_two_different_rejections_fine_nobody():
+    town = Town()
+    town.ask("m1", 5)
+    town.finds = dict.fromkeys(town.members, Rejection("ValueError")) | {"m1": Rejection("Error")}
+    town.submit()
+    town.until()
+    assert (town.row().reason, town.gain("m1"), town.burned()) == (REJECTED + "ValueError", 0, 0)
+
+
+def test_a_result_cannot_be_opened_as_a_rejection():
+    town = Town()
+    town.submit()
+    town.until(facts.WorkClosed)
+    name = town.names[town.of(facts.Awarded)[0].winner]
+    (opening,) = town.act(name)[0].works
+    forged = msgspec.structs.replace(opening, rejection="KeyError")
+    made = town.run(town.sign(name, RevealWork((forged,))))
+    assert [fact.reason for fact in made] == ["commitment_mismatch"]
+
+
+def test_a_limit_that_the_input_hits_burns_nothing():
+    town = Town()
+    town.finds = dict.fromkeys(town.members, Failure("memory"))
+    for name in town.members:
+        town.ask(name, 1_000)
+    town.submit(budget=50_000, check_fee=1_100)
+    town.until()
+    assert (town.outcomes(), town.burned()) == (["failed"], 0)
+
+
+def make_outvoted(count=1):
+    town = Town(run_ms=1)
+    town.ask("m1", 5)
+    town.finds["m1"] = Output(digest("a last digit"), 7)
+    town.timed["m1"] = (1,)
+    town.submit(count)
+    town.until()
+    return town, town.keys["m1"]
+
+
+def test_a_first_disagreement_costs_a_fine_and_the_offer():
+    town, key = make_outvoted(count=6)
+    outvoted = town.of(facts.Outvoted)
+    assert [fact.strike for fact in outvoted] == [True] + [False] * (len(outvoted) - 1)
+    assert len(outvoted) > 1
+    prices = {fact.task: fact.price for fact in town.of(facts.Awarded)}
+    assert [fact.fine for fact in outvoted] == [2 * prices[fact.task] for fact in outvoted]
+    assert town.gain("m1") == -sum(fact.fine for fact in outvoted)
+    assert (town.outcomes(), town.of(facts.Slashed)) == (["settled"] * 6, [])
+    assert (town.state.get_offer(key), town.state.get_standing_bond(key)) == (None, BOND)
+    (strike,) = town.state.list_strikes(key)
+    assert (strike.output, strike.result) == (digest("a last digit"), RIGHT.digest)
+
+
+def test_an_offer_that_was_on_its_way_does_not_undo_a_strike():
+    town, key = make_outvoted()
+    assert plan_offer(town.state, key, (town.offered,)) is None
+    town.run(*town.offer("m1"))
+    assert town.state.get_offer(key) is None
+
+
+@pytest.mark.parametrize(("pause_ms", "is_banned"), [(0, True), (STRIKE_MS, False)])
+def test_who_offers_again_and_is_outvoted_again_is_banned_for_thirty_days(pause_ms, is_banned):
+    town, key = make_outvoted()
+    town.run(town.sign("m1", Offer((town.offered,), again=(CAPABILITY,))))
+    town.run(wait_ms=pause_ms)
+    town.submit()
+    town.until()
+    assert town.state.is_banned(key) == is_banned
+    assert town.state.get_standing_bond(key) == (0 if is_banned else BOND)
+
+
+def test_a_fine_follows_the_chance_of_a_check_and_reaches_the_bond():
+    town = Town(run_ms=1)
+    town.ask("m1", 5)
+    town.finds["m1"] = Output(digest("lie"), 7)
+    town.timed["m1"] = (1,)
+    town.submit(4, audit_ppm=800_000)
+    town.until(facts.Awarded)
+    key, free = town.keys["m1"], town.state.stake.get(town.keys["m1"], "free")
+    town.run(town.sign("m1", Transfer(town.keys["bob"], free - 1)))
+    town.until()
+    prices = {fact.task: fact.price for fact in town.of(facts.Awarded)}
+    assert all(fact.fine == 25 * prices[fact.task] // 10 for fact in town.of(facts.Outvoted))
+    assert town.state.stake.get(key, "bonded") < BOND
+
+
+# --- versions ----------------------------------------------------------------------------------
+
+
+def test_tasks_under_way_keep_their_rules_when_the_version_changes():
+    town = Town(semantics=4)
+    town.submit(3, budget=100, lease_ms=600_000)
+    town.until(facts.Awarded)
+    steps = (AnnounceSemantics(5, "test"), ConsentUpgrade(5))
+    town.run(*town.sign_all([(name, body) for body in steps for name in town.members]))
+    assert town.state.committee.semantics == 5
+    town.submit(3)
+    assert [task.under_v5 for task in town.state.books.tasks.values()] == [False] * 3 + [True] * 3
+    town.until()
+    assert (town.outcomes(), town.burned()) == (["settled"] * 6, 0)
+    assert town.gain("alice") == -3 * 20 - 3 * 21
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        CommitBids((BidCommitment(digest("task"), 1, None, slots=1),)),
+        RevealWork(
+            (WorkOpening(digest("task"), 1, compute_rejection_digest("E"), 0, digest(""), "E"),)
+        ),
+        Offer((), again=(CAPABILITY,)),
+        World().open("alice", check_fee=0).operation.body,
+    ],
+)
+def test_older_rules_order_no_field_of_version_5(body):
+    check_operation(Operation(1, body), 5)
+    with pytest.raises(InvalidSchema, match="since version 5"):
+        check_operation(Operation(1, body), 4)
