@@ -1,7 +1,7 @@
 # Everything a person or CI does with Econode; `make` lists it. Needs Python 3.11 to 3.13 with venv.
 .SUFFIXES:
 .NOTPARALLEL:
-.PHONY: help setup setup-dev setup-market setup-mcp setup-a2a setup-otel setup-scripts example examples-test guest test test-full lint types api-test browser-test check devnet soak chaos bench sim-nightly market-nightly fuzz fuzz-nightly lock debian-test image-test install-test clean alerts-check deploy-check
+.PHONY: help setup setup-dev setup-market setup-mcp setup-a2a setup-otel setup-scripts example examples-test guest test test-full lint types api-test browser-test check devnet jobs soak chaos bench sim-nightly market-nightly fuzz fuzz-nightly lock debian-test image-test install-test clean alerts-check deploy-check
 
 BIN = .venv/bin
 ARGS =
@@ -117,6 +117,9 @@ example: .venv/examples.stamp ## Run a program of docs/examples on a network of 
 
 examples-test: setup-dev .venv/examples.stamp ## Test the README's examples, with scikit-learn and Optuna
 	@$(BIN)/python -m pytest tests/system/test_examples.py $(ARGS)
+
+jobs: setup ## Run real jobs on real nodes with defaults alone; ARGS="batch --full"
+	@$(BIN)/econode bench jobs $(ARGS)
 
 soak: setup ## Let real nodes live through an hour of everything; ARGS="--minutes 120"
 	@$(BIN)/econode soak $(ARGS)

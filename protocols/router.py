@@ -187,6 +187,8 @@ class Seat:
     def _go_on(self, step: Step, now_ms: int) -> Step:
         """Enter the next epoch, if the present one is over and this program can execute the next;
         its certificate is durable before anything is said in it."""
+        if step.executed:
+            self.catch_up.tell_followers(now_ms, step)
         while entry := find_entry(self.core, self.catch_up.transfer.skipped):
             committee, catch_up = entry.committee, self.catch_up
             if committee.semantics > SUPPORTED:

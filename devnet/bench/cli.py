@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from devnet.bench.jobs.command import jobs
 from node.commands.common import JsonOption, hint, make_app, show
 
 if TYPE_CHECKING:
@@ -14,6 +15,7 @@ if TYPE_CHECKING:
 app = make_app(
     "Measure this machine, and the node on it. docs/performance.md explains each figure."
 )
+app.command("jobs")(jobs)
 
 DirectoryOption = Annotated[
     Path | None,

@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 from crdt.facts import Awarded, VerifiersDrawn
 from devnet.vectors.places import digest
-from devnet.vectors.village import CAPABILITY, FAIL, SERVICE, Village
+from devnet.vectors.village import CAPABILITY, FAIL, OFFERED, REJECT, RUNNING, SERVICE, Village
 from identity.sealing import BOX_BYTES
 from protocols.economy.operations.operation import (
     BidOpening,
@@ -15,11 +15,12 @@ from protocols.economy.operations.operation import (
     Inventory,
     JoinCommittee,
     LeaveCommittee,
+    Offer,
     RevealBids,
     Transfer,
     Unbond,
 )
-from protocols.economy.operations.tasks import AcceptWork, GiveKeys, TaskKey
+from protocols.economy.operations.tasks import AcceptWork, Beat, GiveKeys, Heartbeat, TaskKey
 
 RIGHT, WRONG = "right", "wrong"
 MINUTE_MS, HOUR_MS = 60_000, 3_600_000
@@ -202,6 +203,48 @@ def forming() -> Village:
     return village
 
 
+def long_work() -> Village:
+    """Version 5: a task waits for an agent with room, a lone bidder gets its bid, and executor and
+    verifier send heartbeats within an open lease."""
+    village = Village(semantics=5)
+    village.offer("m1", "m2")
+    for _ in range(3):
+        village.open_task(check_fee=110)
+        village.play(dict.fromkeys(("m1", "m2"), RUNNING))
+    for until in ("verifiers_drawn", ""):
+        duties = [(n, d) for n in ("m1", "m2") for d in village.list_duties(n) if d.kind == "beat"]
+        beats = [(name, Heartbeat((Beat(d.task, d.round, 500_000),))) for name, d in duties]
+        village.act(*beats, wait_ms=10_000)
+        village.play(dict.fromkeys(("m1", "m2"), RIGHT), until=until)
+    return village
+
+
+def rejected_input() -> Village:
+    """Version 5: a rejection of the input is paid for where it was checked, and unpaid
+    elsewhere."""
+    village = Village(semantics=5)
+    village.offer()
+    village.open_task(check_fee=110)
+    village.play(_say(village, REJECT))
+    village.open_task(capability=SERVICE)
+    village.play(_say(village, REJECT))
+    return village
+
+
+def strikes() -> Village:
+    """Version 5: a first wrong result costs a fine and the offer. The agent offers again, is
+    outvoted again, and loses its bond."""
+    village = Village(semantics=5)
+    village.offer("m1", "m2", "m3")
+    state, liar = village.chain.state, village.keys["m1"].public
+    while not state.is_banned(liar):
+        if state.list_strikes(liar):
+            village.act(("m1", Offer((OFFERED,))), ("m1", Offer((OFFERED,), again=(CAPABILITY,))))
+        village.open_task(check_fee=110)
+        village.play({"m1": WRONG, "m2": RIGHT, "m3": RIGHT})
+    return village
+
+
 STORIES: dict[str, Callable[[], Village]] = {
     "commit-reveal": commit_reveal,
     "silent-bidder": silent_bidder,
@@ -216,5 +259,10 @@ STORIES: dict[str, Callable[[], Village]] = {
     "credits": credits_,
     "forming": forming,
 }
-LATER_STORIES: dict[str, Callable[[], Village]] = {"sealed-input": sealed_input}
+LATER_STORIES: dict[str, Callable[[], Village]] = {
+    "sealed-input": sealed_input,
+    "long-work": long_work,
+    "rejected-input": rejected_input,
+    "strikes": strikes,
+}
 """By newer versions of the rules: told as traces alone, so that other vectors stay as they are."""

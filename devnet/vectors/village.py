@@ -12,9 +12,11 @@ from devnet.vectors.cases import StepCase
 from devnet.vectors.places import CLIENT, CREATED_MS, MEMBERS, Seal, digest, make_key
 from identity import keys, schema
 from identity.keys import PrivateKey
-from protocols.agents.plan import Failure, Findings, Output, Planner
+from protocols.agents.plan import Failure, Findings, Outcome, Output, Planner, Rejection
 from protocols.agents.strategies import Cost, cost_plus
+from protocols.agents.workload import Load
 from protocols.economy.chain import Chain
+from protocols.economy.model import Duty
 from protocols.economy.operations.operation import (
     OPERATION_KIND,
     RECEIPT_KIND,
@@ -38,7 +40,8 @@ SERVED = OfferedCapability(SERVICE, "drawings", "1", "accepted")
 """A capability whose tasks nobody runs again: the requester says what a result is worth."""
 OUTPUT_BYTES = 7
 BATCH_MS = 10
-FAIL = "fail"
+FAIL, REJECT, RUNNING = "fail", "reject", "running"
+"""What an agent may report instead of an output: a failure, a rejection, or nothing yet."""
 BATCHES_MAX = 200
 
 
@@ -154,12 +157,17 @@ class Village:
                 self.act(*pairs)
         raise AssertionError("the agents never finish")
 
+    def list_duties(self, name: str) -> list[Duty]:
+        return self.chain.state.duties(self.keys[name].public)
+
     def _plan(self, name: str, said: str) -> list[tuple[str, Body]]:
-        outcome = Failure("crashed") if said == FAIL else Output(digest(said), OUTPUT_BYTES)
+        others: dict[str, Outcome] = {FAIL: Failure("crashed"), REJECT: Rejection("KeyError")}
+        outcome = others.get(said) or Output(digest(said), OUTPUT_BYTES)
         state = self.chain.state
-        outcomes = {task.task: outcome for task in state.tasks()}
+        outcomes = {task.task: outcome for task in state.tasks() if said != RUNNING}
         receipts = dict.fromkeys(outcomes, self._sign_receipts(digest(said)))
-        planner, findings = self._planners[name], Findings(receipts=receipts)
+        loads = dict.fromkeys((CAPABILITY, SERVICE), Load(workers=1))
+        planner, findings = self._planners[name], Findings(receipts=receipts, loads=loads)
         planned = planner.plan_operations(state, outcomes, findings=findings)
         return [(name, body) for body in planned]
 

@@ -23,6 +23,7 @@ from protocols.messages import (
     compute_batch_digest,
 )
 from protocols.pbft.core import Core, Load
+from protocols.pbft.followers import Followers
 from protocols.pbft.proof import check_commit_proof
 from protocols.pbft.repeats import Turns, stretch
 from protocols.pbft.state_server import StateServer
@@ -52,6 +53,7 @@ class CatchUp:
         self._complained: int | None = None
         self._resend_after_ms: dict[bytes, int] = {}
         self._turns = Turns(core.committee, core.me)
+        self._followers = Followers(core.committee, core.me)
         self._shunned_until_ms: dict[bytes, int] = {}
         self._fetch: tuple[bytes, int] | None = None
         self._late: set[bytes] = set()
@@ -125,6 +127,8 @@ class CatchUp:
         if core.committee.is_member(peer):
             self._claims[peer] = status.executed
             core.clock.compare(peer, status.clock_ms, now_ms)
+        else:
+            self._followers.note(peer, now_ms)
         epoch = core.committee.epoch
         core.suspicion.on_status(peer, status, now_ms, step)
         if peer in self._claims and status.epoch == epoch:
@@ -146,12 +150,17 @@ class CatchUp:
             not core.committee.is_member(peer)
             and status.certified < status.executed <= core.heads.certified
         ):
-            # So it learns at once that it is behind. A peer that is no member gets nothing else
-            # unasked.
+            # So it learns at once that it is behind.
             step.sends.append(Send(peer, self._get_status(False, now_ms)))
         if core.committee.is_member(peer) and status.epoch == epoch and status.waiting:
             self._resend(peer, status, step)
         return step
+
+    def tell_followers(self, now_ms: int, step: Step) -> None:
+        """This member has executed a batch."""
+        if followers := self._followers.list_present(now_ms):
+            status = self._get_status(False, now_ms)
+            step.sends += [Send(peer, status) for peer in followers]
 
     def _lacks_certificate(self, status: Status) -> bool:
         """True when this node only follows, and a peer holds the certificate of its last batch."""

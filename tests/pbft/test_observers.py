@@ -78,3 +78,15 @@ def test_who_only_follows_keeps_certified_states_too():
     assert observer.core.checkpoints.low == max(kept)
     assert not observer.core.checkpoints.awaits_certificate()
     assert not world.faults
+
+
+def test_who_only_follows_hears_of_each_batch_without_asking():
+    """No time passes after the submission, so the observer sends no status of its own."""
+    world = World(4, spare=1)
+    observer = world.nodes[4]
+    run(world)
+    for _ in range(3):
+        before = world.nodes[0].core.executed
+        world.submit()
+        world.settle()
+        assert observer.core.executed == world.nodes[0].core.executed > before

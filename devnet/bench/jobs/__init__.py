@@ -1,0 +1,1 @@
+"""Real jobs on real nodes, founded as the guide says and run with defaults alone."""

@@ -1,0 +1,187 @@
+"""The jobs `batch` and `takeover`: three owners sell a command that waits, a fourth maps inputs
+over it. The runs wait instead of computing, so that two cores can show three machines."""
+
+import random
+import time
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+import econode
+from crdt.tasks import REJECTED
+from devnet.bench.jobs.lab import POLL_S, Lab, open_lab
+from devnet.bench.jobs.result import Part
+
+NAMES = ("buyer", "one", "two", "three")
+SELLERS = NAMES[1:]
+RUNS = 2
+"""Each task is run by its executor and by one verifier."""
+ASK, ASK_PER_MIB = 10, 1
+"""What a seller asks by default."""
+PRICE_RATIO_MAX = 1.5
+TIME_RATIO_MAX = 1.25
+"""Of the full form; in the short one the last task's two runs weigh too much."""
+TAKEOVER_S_MAX = 30.0
+HEARTBEAT_S = 15
+"""An agent sends two heartbeats in this time, so its silence shows after half of it at best."""
+BAD_EXIT = 3
+NAP = f"""#!/bin/sh
+read -r seconds number
+if [ "$seconds" = bad ]; then echo "item $number has no duration" >&2; exit {BAD_EXIT}; fi
+sleep "$seconds"
+echo "$seconds $number"
+exec cat
+"""
+Progress = Callable[[str], None]
+
+
+@dataclass(frozen=True, slots=True)
+class Item:
+    """An input whose run waits `seconds` and then gives the input back; None is a bad input."""
+
+    seconds: float | None
+    padding_bytes: int = 0
+
+    def make_input(self, number: int) -> bytes:
+        head = f"{'bad' if self.seconds is None else self.seconds} {number}\n"
+        return head.encode() + random.Random(number).randbytes(self.padding_bytes)
+
+
+def run_batch(full: bool, directory: Path | None, progress: Progress) -> Iterator[Part]:
+    """Raises Problem where the network does not come up."""
+    progress("founding a network of four")
+    with open_lab(NAMES, directory) as lab:
+        sell_naps(lab)
+        for name, items in _make_parts(full).items():
+            progress(f"batch, {name}: {len(items)} tasks")
+            yield map_items(lab, name, items, TIME_RATIO_MAX if full else None)
+
+
+def run_takeover(full: bool, directory: Path | None, progress: Progress) -> Iterator[Part]:
+    """The executor of a long task is killed halfway: another agent must have it within 30 s. The
+    time reported is that until then. Raises Problem where the network does not come up."""
+    item = Item(600 if full else 2)
+    progress("founding a network of four")
+    with open_lab(NAMES, directory) as lab:
+        sell_naps(lab)
+        progress(f"takeover: a task of {item.seconds} s")
+        with lab.connect() as node:
+            free = _read_free(lab, node)
+            task = node.submit("nap", item.make_input(0))
+            first = _wait_executor(node, task, None)
+            time.sleep((item.seconds or 0) / 2)
+            lab.kill(next(name for name, peer in lab.peer_ids.items() if peer == first))
+            began_s = time.monotonic()
+            _wait_executor(node, task, first)
+            taken_s = time.monotonic() - began_s
+            faults, price = [], 0
+            try:
+                price = node.wait(task).price
+            except econode.TaskFailed as error:
+                faults.append(str(error))
+            failed, cost = len(faults), free - _read_free(lab, node)
+        if taken_s > TAKEOVER_S_MAX:
+            faults.append(f"another agent had the task after {taken_s:.0f} s only")
+        yield Part(
+            job="takeover",
+            name="kill",
+            tasks=1,
+            seconds=taken_s,
+            least_s=HEARTBEAT_S / 2,
+            cost=cost,
+            price_max=price,
+            rejected=0,
+            failed=failed,
+            burned=lab.count_burned(),
+            faults=tuple(faults),
+        )
+
+
+def sell_naps(lab: Lab) -> None:
+    program, sample = lab.folder / "nap", lab.folder / "sample"
+    program.write_text(NAP)
+    program.chmod(0o755)
+    sample.write_bytes(Item(0).make_input(0))
+    offer = ("--command", str(program), "--name", "nap", "--verification", "exact")
+    lab.sell(SELLERS, *offer, "--sample", str(sample))
+
+
+def map_items(lab: Lab, name: str, items: Sequence[Item], ratio_max: float | None) -> Part:
+    """Map the items with defaults alone, and judge how each ends."""
+    burned, faults, prices, rejected = lab.count_burned(), [], [0], 0
+    with lab.connect() as node:
+        free, began_s = _read_free(lab, node), time.monotonic()
+        inputs = (item.make_input(number) for number, item in enumerate(items))
+        for done in node.map("nap", inputs):
+            item = items[done.number]
+            if fault := _find_fault(item, done):
+                faults.append(f"item {done.number}: {fault}")
+            elif isinstance(done.outcome, econode.TaskFailed):
+                rejected += 1
+            else:
+                prices.append(done.outcome.price)
+        seconds, cost = time.monotonic() - began_s, free - _read_free(lab, node)
+    failed, burned = len(faults), lab.count_burned() - burned
+    runs_s = [RUNS * (item.seconds or 0) for item in items]
+    least_s = max(sum(runs_s) / len(SELLERS), *runs_s)
+    if burned:
+        faults.append(f"{burned} credits burned")
+    if ratio_max is not None and seconds > ratio_max * least_s:
+        faults.append(f"it took {seconds:.0f} s, more than {ratio_max} times {least_s:.0f} s")
+    return Part(
+        job="batch",
+        name=name,
+        tasks=len(items),
+        seconds=seconds,
+        least_s=least_s,
+        cost=cost,
+        price_max=max(prices),
+        rejected=rejected,
+        failed=failed,
+        burned=burned,
+        faults=tuple(faults),
+    )
+
+
+def _make_parts(full: bool) -> dict[str, list[Item]]:
+    rng = random.Random(0)
+    count, longest_s = (200, 20.0) if full else (20, 2.0)
+    mixed = [Item(round(0.1 * (10 * longest_s) ** rng.random() ** 2, 2)) for _ in range(count)]
+    large = [Item(5 if full else 1, 10_000_000)] * (20 if full else 3)
+    return {
+        "even": [Item(5)] * 24 if full else [Item(2)] * 6,
+        "mixed": _spoil(mixed),
+        "long": [Item(600 if full else 16)],
+        "large": _spoil(large),
+    }
+
+
+def _spoil(items: Sequence[Item]) -> list[Item]:
+    """Every tenth item is a bad input."""
+    return [Item(None, it.padding_bytes) if at % 10 == 1 else it for at, it in enumerate(items)]
+
+
+def _find_fault(item: Item, done: econode.Done) -> str | None:
+    outcome = done.outcome
+    if isinstance(outcome, econode.TaskFailed):
+        is_told = f"{REJECTED}exit {BAD_EXIT}" in str(outcome) and "has no duration" in str(outcome)
+        return None if item.seconds is None and is_told else str(outcome)
+    if item.seconds is None or outcome != done.input:
+        return "the result is wrong"
+    ask = ASK + ASK_PER_MIB * (len(outcome) >> 20)
+    is_dear = outcome.price > PRICE_RATIO_MAX * ask
+    return f"it cost {outcome.price} credits, where sellers ask {ask}" if is_dear else None
+
+
+def _read_free(lab: Lab, node: econode.Node) -> int:
+    found = node.ask("GET", "/v1/stake", params={"account": lab.peer_ids[NAMES[0]]})
+    return int(found["accounts"][0]["free"])
+
+
+def _wait_executor(node: econode.Node, task: str, former: str | None) -> str | None:
+    """The task's executor, once it is not `former`; None where the task has ended without one."""
+    while (found := node.task(task))["state"] not in ("settled", "failed"):
+        if found["executor"] not in (None, "", former):
+            return str(found["executor"])
+        time.sleep(POLL_S)
+    return None

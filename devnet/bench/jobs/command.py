@@ -1,0 +1,51 @@
+"""econode bench jobs."""
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from node.commands.common import JsonOption, hint, show
+
+NAMES = ("batch", "takeover")
+
+
+def jobs(
+    name: Annotated[
+        str | None, typer.Argument(metavar="[NAME]", help=f"One of {', '.join(NAMES)}. [all]")
+    ] = None,
+    full: Annotated[
+        bool, typer.Option("--full", help="At full size: half an hour a job instead of a minute.")
+    ] = False,
+    directory: Annotated[
+        Path | None,
+        typer.Option(metavar="DIR", exists=True, file_okay=False, help="For the nodes' homes."),
+    ] = None,
+    json: JsonOption = False,
+) -> None:
+    """Run real jobs on real nodes, with defaults alone: time, cost, failures, burned credits.
+
+    The exit code is 1 if a task fails, an honest node is fined, or a price is too high; with
+    --full, also if a job takes too long.
+
+    \b
+    Example:
+      econode bench jobs batch --full
+    """
+    from devnet.bench.jobs import batch
+    from devnet.bench.jobs.result import JobsReport, render
+    from devnet.bench.report import Recorder
+
+    if name not in (None, *NAMES):
+        raise typer.BadParameter(f"expected one of {', '.join(NAMES)}, got {name!r}")
+    runs = {"batch": batch.run_batch, "takeover": batch.run_takeover}
+    recorder = Recorder("jobs", {})
+    parts = [
+        part
+        for each in ([name] if name else NAMES)
+        for part in runs[each](full, directory, lambda text: hint(f"... {text}", json))
+    ]
+    report = JobsReport(full=full, machine=recorder.finish().machine, parts=tuple(parts))
+    show(report, json, lambda: render(report))
+    if report.list_faults():
+        raise typer.Exit(1)

@@ -1,0 +1,137 @@
+"""A network that is founded by the commands of the guide, with no option that a new user would not
+type. Only addresses differ: everything stays on loopback."""
+
+import contextlib
+import json
+import subprocess
+import tempfile
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from os import environ
+from pathlib import Path
+from typing import Any
+
+import econode
+from devnet.manifest import choose_ports
+from devnet.processes import NodeProcess, build_environment, stop_all
+from node.machine.installation import make_command
+from node.problem import Problem
+
+START_S_MAX = 120.0
+POLL_S = 0.1
+LOOPBACK = {"ECONODE_NETWORK_MULTICAST": "false"}
+
+
+class Lab:
+    """Homes in `folder`, one for each name. The first founds the network and buys.
+    `environment` is added to that of the programs that start from now on."""
+
+    def __init__(
+        self, folder: Path, names: Sequence[str], environment: Mapping[str, str] | None = None
+    ) -> None:
+        self.folder, self.names = folder, tuple(names)
+        self.environment = LOOPBACK | dict(environment or {})
+        self.nodes: dict[str, NodeProcess] = {}
+        self.sellers: dict[str, NodeProcess] = {}
+        self.peer_ids: dict[str, str] = {}
+
+    def found(self) -> None:
+        """Make the homes and the genesis, and start the nodes. Raises Problem."""
+        founder, *others = self.names
+        lines = {}
+        for name, port in zip(self.names, choose_ports(len(self.names)), strict=True):
+            address = f"/ip4/127.0.0.1/tcp/{port}"
+            self.peer_ids[name] = self.type(name, "init", "--listen", address)["peer_id"]
+            lines[name] = f"{self.peer_ids[name]}@{address}"
+        self.type(founder, "genesis", "new", "labs")
+        for name in others:
+            self.type(founder, "genesis", "add", lines[name])
+        for name in others:
+            self.type(name, "init", "--genesis", str(self.folder / founder / "genesis.json"))
+        for name in self.names:
+            self.start(name)
+        for name in self.names:
+            self.wait_linked(name)
+
+    def type(self, name: str, *words: str) -> Any:
+        """Run a command in a home; the JSON document that it prints. Raises Problem."""
+        done = subprocess.run(
+            [*self._make_command(name, *words), "--json"],
+            capture_output=True,
+            text=True,
+            cwd=self.folder,
+            env=build_environment(environ) | self.environment,
+        )
+        if done.returncode:
+            said = " ".join((done.stdout + done.stderr).split())[-400:]
+            raise Problem("bench-jobs", f"econode {' '.join(words)} failed: {said}", where=name)
+        return json.loads(done.stdout)
+
+    def start(self, name: str) -> None:
+        self.nodes[name] = self._start(name, f"{name}.log", "start")
+
+    def sell(self, names: Sequence[str], *words: str) -> None:
+        """Run `econode serve` in these homes, and wait until the buyer sees all offers."""
+        for name in names:
+            self.sellers[name] = self._start(name, f"serve-{name}.log", "serve", *words)
+        self.wait_offers(len(names))
+
+    def wait_offers(self, count: int) -> None:
+        def has_offers(node: econode.Node) -> bool:
+            offered = node.ask("GET", "/v1/capabilities")["capabilities"]
+            return sum(len(each["agents"]) for each in offered) == count
+
+        self._wait(self.names[0], has_offers, f"see {count} offers")
+
+    def wait_linked(self, name: str) -> None:
+        def is_linked(node: econode.Node) -> bool:
+            peers = node.ask("GET", "/v1/peers")["peers"]
+            return sum(peer["connected"] for peer in peers) >= len(self.names) - 1
+
+        self._wait(name, is_linked, "link to the other nodes")
+
+    def connect(self, name: str | None = None) -> econode.Node:
+        """A client of this home's node; of the buyer's without a name."""
+        return econode.connect(self.folder / (name or self.names[0]))
+
+    def count_burned(self) -> int:
+        return int(self.type(self.names[0], "stake", "show")["burned"])
+
+    def kill(self, name: str) -> None:
+        """The machine is gone: kill -9 of its node and of what it sells."""
+        self.nodes[name].kill()
+        self.sellers[name].kill()
+
+    def close(self) -> None:
+        stop_all(list(self.sellers.values()))
+        stop_all(list(self.nodes.values()))
+
+    def _make_command(self, name: str, *words: str) -> list[str]:
+        return [*make_command("node.cli"), *words, "--home", str(self.folder / name)]
+
+    def _start(self, name: str, log: str, *words: str) -> NodeProcess:
+        command = self._make_command(name, *words)
+        process = NodeProcess(f"{name} {words[0]}", command, self.folder / log, self.environment)
+        process.start()
+        return process
+
+    def _wait(self, name: str, holds: Callable[[econode.Node], bool], what: str) -> None:
+        deadline = time.monotonic() + START_S_MAX
+        while time.monotonic() < deadline:
+            for process in (*self.nodes.values(), *self.sellers.values()):
+                if not process.is_running():
+                    raise Problem("bench-jobs", f"{process.name} ended:\n{process.read_log_end()}")
+            with contextlib.suppress(econode.Error), self.connect(name) as node:
+                if holds(node):
+                    return
+            time.sleep(POLL_S)
+        raise Problem("bench-jobs", f"node {name} did not {what} in {START_S_MAX:.0f} s")
+
+
+@contextlib.contextmanager
+def open_lab(names: Sequence[str], directory: Path | None) -> Iterator[Lab]:
+    """A running network in a temporary folder. Raises Problem."""
+    with tempfile.TemporaryDirectory(prefix="econode-jobs-", dir=directory) as folder:
+        with contextlib.closing(Lab(Path(folder), names)) as lab:
+            lab.found()
+            yield lab

@@ -1,0 +1,55 @@
+"""What a job reports: for each of its parts the time beside the least possible, the cost, and what
+went wrong."""
+
+import msgspec
+
+from devnet.bench.report import Machine, describe_machine
+from node.commands.common import render_pairs, render_table
+
+
+class Part(msgspec.Struct, frozen=True, kw_only=True):
+    """`least_s` is the time that the runs and the workers allow at best. `rejected` counts bad
+    inputs that got their reason, `failed` every other task without its right result. `cost` is
+    what the buyer's credits fell by. `faults` are the promises that did not hold."""
+
+    job: str
+    name: str
+    tasks: int
+    seconds: float
+    least_s: float
+    cost: int
+    price_max: int
+    rejected: int
+    failed: int
+    burned: int
+    faults: tuple[str, ...] = ()
+
+
+class JobsReport(msgspec.Struct, frozen=True, kw_only=True):
+    full: bool
+    machine: Machine
+    parts: tuple[Part, ...]
+
+    def list_faults(self) -> list[str]:
+        return [f"{each.job}, {each.name}: {fault}" for each in self.parts for fault in each.faults]
+
+
+def render(report: JobsReport) -> list[str]:
+    head = ("job", "tasks", "seconds", "least", "ratio", "cost", "price", "bad", "failed", "burned")
+    rows = [
+        (
+            f"{part.job} {part.name}",
+            part.tasks,
+            f"{part.seconds:.1f}",
+            f"{part.least_s:.1f}",
+            f"{part.seconds / part.least_s:.2f}",
+            part.cost,
+            part.price_max,
+            part.rejected,
+            part.failed,
+            part.burned,
+        )
+        for part in report.parts
+    ]
+    faults = [f"FAILED: {fault}" for fault in report.list_faults()]
+    return [*render_table(head, rows), "", *render_pairs(describe_machine(report.machine)), *faults]

@@ -1,0 +1,36 @@
+"""Nodes that follow a committee without being members hear of each batch at once.
+
+Votes go to members only, so a follower would otherwise learn of a batch by its next `Status`, a
+second later, and every auction would wait for it. f+1 members tell each follower: one is honest.
+"""
+
+from protocols.committee import Committee
+
+FOLLOWERS_MAX = 4_096
+HEARD_MS = 3_000
+"""A follower sends its `Status` each second; after this long without one it is told nothing."""
+
+
+class Followers:
+    """The followers that one member tells."""
+
+    def __init__(self, committee: Committee, me: bytes) -> None:
+        self._committee, self._me = committee, me
+        self._heard_ms: dict[bytes, int] = {}
+
+    def note(self, peer: bytes, now_ms: int) -> None:
+        """A peer that is no member has sent its `Status`."""
+        committee = self._committee
+        if not committee.is_member(self._me):
+            return
+        distance = committee.members.index(self._me) - int.from_bytes(peer[:4])
+        if distance % committee.n > committee.f:
+            return
+        self._heard_ms.pop(peer, None)
+        self._heard_ms[peer] = now_ms
+        if len(self._heard_ms) > FOLLOWERS_MAX:
+            del self._heard_ms[next(iter(self._heard_ms))]
+
+    def list_present(self, now_ms: int) -> list[bytes]:
+        self._heard_ms = {key: at for key, at in self._heard_ms.items() if now_ms < at + HEARD_MS}
+        return list(self._heard_ms)
