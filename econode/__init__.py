@@ -3,7 +3,7 @@
 import econode
 
 with econode.connect() as node:
-    print(node.run("word-count", "to be or not to be", budget=100).decode())
+    print(node.run("word-count", "to be or not to be").decode())
 
 On asyncio and trio it is `async with`, and `await node.run(...)`.
 """

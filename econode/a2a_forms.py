@@ -25,7 +25,6 @@ from pydantic import BaseModel, Field, ValidationError
 
 from econode.async_node import Document
 from econode.errors import Error, Refused
-from econode.work import BUDGET, SECONDS
 
 EXTENSION = "urn:econode:a2a:work:1"
 """Under this key a message's metadata has an `Order`, and an artifact's a receipt."""
@@ -49,11 +48,11 @@ _ID = re.compile(r"([0-9a-f]{64})\.([A-Za-z0-9_-]+)")
 
 
 class Order(BaseModel, extra="forbid"):
-    """What a message wants done, and for how much."""
+    """What a message wants done, and for how much; the node chooses what is left out."""
 
     capability: str
-    budget: int = BUDGET
-    seconds: Annotated[float, Field(gt=0, le=SECONDS_MAX)] = SECONDS
+    budget: int | None = None
+    seconds: Annotated[float, Field(gt=0, le=SECONDS_MAX)] | None = None
 
 
 @dataclass(frozen=True, slots=True)

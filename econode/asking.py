@@ -4,7 +4,7 @@ from typing import Any, Literal, TypedDict
 
 from econode.caller import Caller
 from econode.errors import Refused, TaskFailed
-from econode.work import BUDGET, SECONDS, Accept, Input, Result, read_input, wait_behind
+from econode.work import Accept, Input, Result, name_limits, read_input, wait_behind
 
 
 class Wishes(TypedDict, total=False):
@@ -12,8 +12,8 @@ class Wishes(TypedDict, total=False):
     wrong result does. `committee`: only there; without it the node chooses, unless `connect` named
     another one than main. The others are as in `Terms`."""
 
-    budget: int
-    seconds: float
+    budget: int | None
+    seconds: float | None
     stakes: Literal["low", "normal", "high"]
     questions: int
     sealed: bool
@@ -75,7 +75,7 @@ def _make_request(
     caller: Caller, capability: str, wishes: Wishes
 ) -> tuple[dict[str, Any], dict[str, Any]]:
     """Query and body."""
-    body: dict[str, Any] = {"capability": capability, "budget": BUDGET, **wishes}
-    body["duration_ms"] = round(body.pop("seconds", SECONDS) * 1000)
+    body: dict[str, Any] = {"capability": capability, **wishes}
+    body |= name_limits(body.pop("budget", None), body.pop("seconds", None))
     connected = None if caller.committee == "main" else caller.committee
     return {"committee": body.pop("committee", connected)}, body

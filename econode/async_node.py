@@ -22,7 +22,7 @@ from econode.proofs import Subject
 from econode.script import ScriptResult, pack, unpack
 from econode.script_terms import choose_terms
 from econode.tracing import trace_call, trace_each
-from econode.work import BUDGET, FINAL_STATES, SECONDS, Accept, Done, Input, Result, Terms
+from econode.work import FINAL_STATES, Accept, Done, Input, Result, Terms
 
 Document = dict[str, Any]
 """An answer of the local API, as docs/reference-api.md tells it."""
@@ -198,13 +198,14 @@ class AsyncNode:
         capability: str,
         *,
         count: int = 1,
-        budget: int = BUDGET,
-        seconds: float = SECONDS,
+        budget: int | None = None,
+        seconds: float | None = None,
+        input_bytes: int = 0,
     ) -> Document:
         """Who would do `count` such tasks, how they are checked, and what they would cost."""
-        body = {"capability": capability, "count": count, "budget": budget}
+        body = {"capability": capability, "count": count, "input_bytes": input_bytes}
         return await self.ask(
-            "POST", "/v1/tasks/plan", body={**body, "duration_ms": round(seconds * 1000)}
+            "POST", "/v1/tasks/plan", body=body | work.name_limits(budget, seconds)
         )
 
     def actor(self, address: str, *, seconds: float = CALL_S, key: str | None = None) -> ActorRef:

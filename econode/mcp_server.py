@@ -19,7 +19,7 @@ from pydantic import Field
 from econode.async_node import AsyncNode
 from econode.connection import Connection
 from econode.errors import Error
-from econode.work import BUDGET, SECONDS, Result
+from econode.work import Result
 
 INSTRUCTIONS = """\
 Hands work to other people's agents and pays them in credits of this node. find_agents tells which
@@ -30,6 +30,12 @@ T = TypeVar("T")
 PROGRESS = ("opened", "bidding", "working", "verifying", "accepted", "settled")
 
 Task = Annotated[str, Field(description="A task's id, or its first digits.")]
+Budget = Annotated[
+    int | None, Field(description="Credits that it may cost at most. Default: what agents ask.")
+]
+Seconds = Annotated[
+    float | None, Field(description="Time until the deadline. Default: an hour or more.")
+]
 
 
 @dataclass
@@ -56,6 +62,8 @@ class Plan:
     agents: int
     why: list[str]
     obstacles: list[str]
+    budget: int = 0
+    check_fee: int | None = None
 
 
 @dataclass
@@ -100,11 +108,13 @@ class Tools:
         return Offered([Capability(c["name"], c["version"], len(c["agents"])) for c in found])
 
     async def plan_work(
-        self, capability: str, budget: int = BUDGET, seconds: float = SECONDS
+        self, capability: str, budget: Budget = None, seconds: Seconds = None, input_bytes: int = 0
     ) -> Plan:
         """Tell what a task would cost and how its result would be checked. Costs nothing."""
         async with self._connect() as node:
-            plan = await node.plan(capability, budget=budget, seconds=seconds)
+            plan = await node.plan(
+                capability, budget=budget, seconds=seconds, input_bytes=input_bytes
+            )
         return Plan(
             price=plan["price"],
             price_from=plan["price_from"],
@@ -112,6 +122,8 @@ class Tools:
             agents=len(plan["bidders"]),
             why=plan["why"],
             obstacles=plan["obstacles"],
+            budget=plan["budget"],
+            check_fee=plan["check_fee"],
         )
 
     async def delegate(
@@ -119,8 +131,8 @@ class Tools:
         context: Context,
         capability: Annotated[str, Field(description="A name that find_agents gives.")],
         text: Annotated[str, Field(description="The input; others can read it.")],
-        budget: Annotated[int, Field(description="Credits that it may cost at most.")] = BUDGET,
-        seconds: Annotated[float, Field(description="Time until the deadline.")] = SECONDS,
+        budget: Budget = None,
+        seconds: Seconds = None,
     ) -> Outcome:
         """Have work done by another agent, wait for it, and get the checked result. This pays."""
         async with self._connect() as node:

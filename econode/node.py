@@ -20,7 +20,7 @@ from econode.once import Once, do_once_blocking
 from econode.proofs import Subject
 from econode.script import ScriptResult
 from econode.transport import finish, iterate
-from econode.work import BUDGET, SECONDS, Accept, Done, Input, Result, Terms
+from econode.work import Accept, Done, Input, Result, Terms
 
 
 class Node:
@@ -124,10 +124,15 @@ class Node:
         capability: str,
         *,
         count: int = 1,
-        budget: int = BUDGET,
-        seconds: float = SECONDS,
+        budget: int | None = None,
+        seconds: float | None = None,
+        input_bytes: int = 0,
     ) -> Document:
-        return finish(self._node.plan(capability, count=count, budget=budget, seconds=seconds))
+        return finish(
+            self._node.plan(
+                capability, count=count, budget=budget, seconds=seconds, input_bytes=input_bytes
+            )
+        )
 
     def actor(self, address: str, *, seconds: float = CALL_S, key: str | None = None) -> ActorRef:
         return refer(self._caller, address, seconds, key, finish)

@@ -1,17 +1,13 @@
 """Who runs code that travels, and on what terms."""
 
 from econode.errors import Error
-from econode.fuel import INCLUDED_S, RATES
+from econode.fuel import RATES
 from econode.script import CAPABILITY, MODULE_CAPABILITY, MODULE_START
-from econode.work import BUDGET, SECONDS, Terms
-
-MODULE_BYTES_PER_KIB = 768
-"""Of a task's input, in base64."""
+from econode.work import Terms
 
 
 def choose_terms(source: str | bytes, fuel: int | None, terms: Terms) -> tuple[str, Terms]:
-    """The capability, and `terms` with what they leave open: a lease that buys the fuel, time for
-    executor and verifier to burn it, and a budget that pays usual prices. Raises Error."""
+    """The capability, and `terms` with a lease that buys the fuel. Raises Error."""
     if not isinstance(source, str) and not source.startswith(MODULE_START):
         remedy = "give a script as str, a compiled module as bytes"
         raise Error("no-module", "these bytes are no WebAssembly", "source", remedy)
@@ -21,9 +17,7 @@ def choose_terms(source: str | bytes, fuel: int | None, terms: Terms) -> tuple[s
         remedy = f"give 1 to {rate.most}, or split the work"
         raise Error("invalid-fuel", f"{name} cannot have {fuel} of fuel", "fuel", remedy)
     lease_s = rate.compute_lease_s(fuel)
-    kib = 0 if isinstance(source, str) else len(source) // MODULE_BYTES_PER_KIB
-    budget = BUDGET + kib + max(0, lease_s - INCLUDED_S)
-    chosen = Terms(budget=budget, seconds=SECONDS + 2 * lease_s, lease_ms=1_000 * lease_s) | terms
+    chosen = Terms(lease_ms=1_000 * lease_s) | terms
     if chosen["lease_ms"] < 1_000 * lease_s:
         detail = f"so much fuel takes a lease of {lease_s} s"
         raise Error("invalid-fuel", detail, "lease_ms", "leave the lease out")

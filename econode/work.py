@@ -14,6 +14,7 @@ from econode.errors import TaskFailed
 
 BUDGET = 100
 SECONDS = 60.0
+"""The former defaults, for programs that import them. The node chooses both now."""
 TASKS_PER_REQUEST = 64
 FINAL_STATES = frozenset({"settled", "failed", "cancelled"})
 
@@ -24,13 +25,13 @@ Accept = Callable[[bytes], bool]
 
 
 class Terms(TypedDict, total=False):
-    """What is asked of a task: the most that it may cost, in credits (without it BUDGET), and the
-    time from its opening to its deadline (SECONDS). With `sealed`, only the agents that work on it
-    can read it, and this node its result. docs/reference-api.md tells the others, under
-    TaskOptions."""
+    """What is asked of a task: the most that it may cost, in credits, and the time from its
+    opening to its deadline. The node chooses what is left out or None. With `sealed`, only the
+    agents that work on it can read it, and this node its result. docs/reference-api.md tells the
+    others, under TaskOptions."""
 
-    budget: int
-    seconds: float
+    budget: int | None
+    seconds: float | None
     sealed: bool
     verification: Literal["exact", "judged", "accepted", "votes"]
     or_judged: bool
@@ -49,6 +50,7 @@ class Terms(TypedDict, total=False):
     mechanism: Literal["vickrey", "first_price"]
     bonus_ppm: int
     pool: int
+    check_fee: int
 
 
 class Result(bytes):
@@ -79,6 +81,12 @@ class Done:
         return self.outcome
 
 
+def name_limits(budget: int | None, seconds: float | None) -> dict[str, int]:
+    """The fields of a request for the budget and the duration that were named."""
+    named = {"budget": budget, "duration_ms": None if seconds is None else round(seconds * 1000)}
+    return {name: value for name, value in named.items() if value is not None}
+
+
 async def submit(
     caller: Caller,
     capability: str,
@@ -91,13 +99,8 @@ async def submit(
     options: dict[str, Any] = {**terms}
     digests = await put_all(caller, map(read_input, inputs), options.pop("sealed", False))
     tasks = [{"capability": capability, "input": digest} for digest in digests]
-    budget, seconds = options.pop("budget", BUDGET), options.pop("seconds", SECONDS)
-    body = {
-        "tasks": tasks,
-        "budget": budget,
-        "duration_ms": round(seconds * 1000),
-        "options": options,
-    }
+    limits = name_limits(options.pop("budget", None), options.pop("seconds", None))
+    body = {"tasks": tasks, **limits, "options": options}
     done = await caller.ask_json("POST", "/v1/tasks", body=body, key=key)
     return done["tasks"], done["position"]
 

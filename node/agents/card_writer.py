@@ -1,12 +1,13 @@
-"""Keeps this node's agent card in its own log: what it offers, where it listens, until when."""
-
-import trio
+"""Keeps this node's agent card and price list in its own log: what it offers at what prices, where
+it listens, until when."""
 
 from crdt.facts import Offered, OfferedCapability
-from crdt.items import Card
+from crdt.items import Card, Data
 from node.consensus.driver import read_clock_ms
+from node.machine.beat import await_beat
 from node.machine.clock import read_timer_ms
 from node.place import Means
+from protocols.agents.price_list import PRICES, encode_prices
 from protocols.agents.strategies import Costs
 from protocols.step import Certified, Executed, Transferred
 
@@ -14,6 +15,8 @@ CARD_DAYS = 30
 CARD_CHECK_MS = 10_000
 """Time between two looks at whether the card still says what is true. Whoever moved is found by the
 others only then."""
+PRICES_CHECK_SECONDS = 0.5
+"""Time between two looks at whether a price has changed."""
 CARD_MS = CARD_DAYS * 24 * 3_600_000
 
 
@@ -24,12 +27,15 @@ class CardWriter:
     def __init__(self, node: Means, costs: Costs) -> None:
         self._node, self._costs = node, costs
         self._checked_ms = 0
+        self._checked_costs: Costs = {}
 
     async def run(self) -> None:
         """Look where nothing is ordered, too, until cancelled: addresses change, cards expire."""
+        self.look()
         while True:
-            self.look()
-            await trio.sleep(CARD_CHECK_MS / 1_000)
+            await await_beat(PRICES_CHECK_SECONDS)
+            for committee in list(self._node.places):
+                self._look(committee)
 
     def look(self) -> None:
         """Renew the card now if it is no longer true."""
@@ -56,9 +62,18 @@ class CardWriter:
         if place is None or place.seat.catch_up.is_behind():
             return  # what it offers is not known yet
         now_ms = read_timer_ms()
-        if now_ms >= self._checked_ms + CARD_CHECK_MS:
-            self._checked_ms = now_ms
+        if now_ms >= self._checked_ms + CARD_CHECK_MS or self._costs != self._checked_costs:
+            self._checked_ms, self._checked_costs = now_ms, dict(self._costs)
+            self._renew_prices()
             self._renew(read_clock_ms())
+
+    def _renew_prices(self) -> None:
+        me, logs = self._node.key.public, self._node.logs
+        known = logs.directory.get_data(me, *PRICES)
+        wanted = encode_prices(self._costs) if self._costs else None
+        is_current = wanted == (None if known is None else known.value)
+        if not is_current and logs.directory.has_room(me, PRICES, len(wanted or b"")):
+            logs.append([Data(*PRICES, wanted)])
 
     def _renew(self, now_ms: int) -> None:
         node = self._node

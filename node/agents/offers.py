@@ -228,4 +228,5 @@ def make_cost(agent: config.Agent, item: config.Capability) -> Cost:
         choose(item.price_per_kib, agent.price_per_kib),
         choose(item.margin_ppm, agent.margin_ppm),
         item.price_per_second or 0,
+        choose(item.price_per_mib, agent.price_per_mib),
     )

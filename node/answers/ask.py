@@ -16,15 +16,16 @@ _Questions = Annotated[int, msgspec.Meta(ge=1, le=QUESTIONS_MAX)]
 
 
 class AskOrder(Answer, frozen=True, forbid_unknown_fields=True):
-    """Work on the blob `input`. `budget` is the most that it may cost in all, with checks and fee.
+    """Work on the blob `input`. `budget` is the most that it may cost in all, with checks and fee;
+    without it, or without `duration_ms`, the node chooses as for any task.
     `stakes`: how much harm a wrong result does. `questions`: how many the input holds, should
     agents vote. `after`: the task of a first attempt at the same request, which nobody took or
     nobody could repeat; this one gets the credits and the time that it left."""
 
     capability: _Capability
     input: HexDigest
-    budget: Positive
-    duration_ms: Positive
+    budget: Positive | None = None
+    duration_ms: Positive | None = None
     stakes: Stakes = "normal"
     questions: _Questions = 1
     after: HexDigest | None = None
@@ -34,8 +35,8 @@ class AskPlanOrder(Answer, frozen=True, forbid_unknown_fields=True):
     """As AskOrder, for an input of this size that is `sealed` or not."""
 
     capability: _Capability
-    budget: Positive
-    duration_ms: Positive
+    budget: Positive | None = None
+    duration_ms: Positive | None = None
     stakes: Stakes = "normal"
     questions: _Questions = 1
     input_bytes: Amount = 0
@@ -55,6 +56,10 @@ class AskPlan(Answer, frozen=True):
     options: TaskOptions
     most: int
     expected: int | None
+    asks: tuple[int, ...] = ()
+    """What agents ask for this input, ascending."""
+    recent: tuple[int, ...] = ()
+    """The prices of the capability's last awards, the newest first."""
 
 
 class Asked(Answer, frozen=True):

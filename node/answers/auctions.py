@@ -184,13 +184,15 @@ class AuctionOpened(Answer, frozen=True):
 
 
 class TaskPlanOrder(Answer, frozen=True, forbid_unknown_fields=True):
-    """Asks what `count` tasks of a capability would cost and need, with this budget each."""
+    """Asks what `count` tasks of a capability would cost and need, each with an input of
+    `input_bytes`. The node chooses a budget or a duration that is left out."""
 
     capability: Annotated[str, msgspec.Meta(min_length=1, max_length=129)]
     count: Annotated[int, msgspec.Meta(ge=1, le=PLANNED_MAX)]
-    budget: Positive
-    duration_ms: Positive
+    budget: Positive | None = None
+    duration_ms: Positive | None = None
     options: TaskOptions = TaskOptions()
+    input_bytes: Amount = 0
 
 
 class TaskPlan(Answer, frozen=True):
@@ -220,3 +222,12 @@ class TaskPlan(Answer, frozen=True):
     obstacles: tuple[str, ...]
     verification: Verification = "exact"
     """How results are checked."""
+    budget: int = 0
+    """Of each task: the one that was named, or the node's choice. So is `duration_ms`."""
+    duration_ms: int = 0
+    asks: tuple[int, ...] = ()
+    """What agents ask for such an input, ascending."""
+    recent: tuple[int, ...] = ()
+    """The prices of the capability's last awards, the newest first."""
+    check_fee: int | None = None
+    """What each verifier or judge is paid; None where there are none."""

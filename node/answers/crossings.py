@@ -135,8 +135,8 @@ class FundingRequest(Answer, frozen=True, forbid_unknown_fields=True):
     tasks: Annotated[
         tuple[TaskRequest, ...], msgspec.Meta(min_length=1, max_length=TASKS_PER_REQUEST_MAX)
     ]
-    budget: Positive
-    duration_ms: Positive
     funded_by: Annotated[str, msgspec.Meta(max_length=COMMITTEE_NAME_MAX)]
+    budget: Positive | None = None
+    duration_ms: Positive | None = None
     options: TaskOptions = PLAIN
     """Without a pool."""

@@ -17,7 +17,9 @@ VariableState = Literal["auction", "term", "report", "report_reveal", "closed"]
 
 class MarketPrice(Answer, frozen=True):
     """The market of a capability. `price` is posted, None before the first award; `mean` is that
-    of the `awards` that a halt is measured against. `agents` may be invited now."""
+    of the `awards` that a halt is measured against. `agents` may be invited now. `asks` are
+    their prices for a small input, ascending; `recent` those of the last awards, the newest first;
+    `check_fee` is what a node would pay each verifier or judge, None where there are none."""
 
     capability: str
     name: str | None
@@ -26,6 +28,9 @@ class MarketPrice(Answer, frozen=True):
     awards: int
     agents: int
     halted_until_ms: int | None
+    asks: tuple[int, ...] = ()
+    recent: tuple[int, ...] = ()
+    check_fee: int | None = None
 
 
 class MarketPrices(Answer, frozen=True):

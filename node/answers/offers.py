@@ -37,9 +37,9 @@ class OfferRequest(Answer, frozen=True, forbid_unknown_fields=True):
 
 
 class Offer(Answer, frozen=True):
-    """A capability that a program lends. `price` is for each task, `price_per_kib` comes on top for
-    its input. `committees` have ordered the offer; `under_way` tasks may still need the program
-    when it was withdrawn. `obstacle`: why it gets no work now."""
+    """A capability that a program lends. `price` is for each task, `price_per_kib` and
+    `price_per_mib` come on top for its input. `committees` have ordered the offer; `under_way`
+    tasks may still need the program when it was withdrawn. `obstacle`: why it gets no work now."""
 
     name: str
     version: str
@@ -54,6 +54,7 @@ class Offer(Answer, frozen=True):
     under_way: int
     withdrawn: bool
     obstacle: str = ""
+    price_per_mib: int = 0
 
 
 class Offers(Answer, frozen=True):

@@ -187,13 +187,15 @@ class TaskRequest(Answer, frozen=True, forbid_unknown_fields=True):
 
 
 class TaskBatch(Answer, frozen=True, forbid_unknown_fields=True):
-    """Tasks with one budget (credits, each) and one duration from opening to deadline."""
+    """Tasks with one budget (credits, each) and one duration from opening to deadline. Without a
+    budget the node chooses one for each task from what agents ask for its input; without a
+    duration, a day (an hour before version 5 of the rules)."""
 
     tasks: Annotated[
         tuple[TaskRequest, ...], msgspec.Meta(min_length=1, max_length=TASKS_PER_REQUEST_MAX)
     ]
-    budget: Positive
-    duration_ms: Positive
+    budget: Positive | None = None
+    duration_ms: Positive | None = None
     options: TaskOptions = PLAIN
 
 

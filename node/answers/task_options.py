@@ -38,6 +38,7 @@ class TaskOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_on
     """Durations are milliseconds of agreed time, 0 the network's default. `verification` None is
     whatever the capability is offered with; most other fields are those of the network's
     `TaskTerms`. `pool` credits are split among the excellent executions of the request's tasks.
+    The node chooses a `mechanism` and a `check_fee` that are None.
 
     Where agents vote: how many do (`votes`; None: five, or as many as there are), and how many at
     most while they are unsure (`votes_max`; None: no more). The input has `questions`, and each
@@ -53,7 +54,7 @@ class TaskOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_on
     accept_ms: _Amount = 0
     panel: Annotated[int, msgspec.Meta(ge=1, le=PANEL_MAX)] = 3
     audit_ppm: Annotated[int, msgspec.Meta(ge=1, le=PPM)] = PPM
-    mechanism: Mechanism = "vickrey"
+    mechanism: Mechanism | None = None
     bonus_ppm: Annotated[int, msgspec.Meta(ge=0, le=PPM)] | None = None
     pool: _Amount = 0
     votes: Annotated[int, msgspec.Meta(ge=SEATS_MIN, le=SEATS_MAX)] | None = None
@@ -62,6 +63,7 @@ class TaskOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_on
     weights: Weights | None = None
     sure_ppm: Annotated[int, msgspec.Meta(ge=0, le=PPM)] = SURE_PPM
     voters: Annotated[tuple[str, ...], msgspec.Meta(max_length=SEATS_MAX)] = ()
+    check_fee: _Amount | None = None
 
     def get_verification(self) -> Verification | None:
         return self.verification or ("votes" if self.votes or self.voters else None)
@@ -92,9 +94,10 @@ class TaskOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_on
             accept_ms=self.accept_ms,
             panel=self.panel,
             audit_ppm=self.audit_ppm,
-            mechanism=self.mechanism,
+            mechanism=self.mechanism or "vickrey",
             bonus_ppm=self.bonus_ppm,
             votes=votes or msgspec.UNSET,
+            check_fee=msgspec.UNSET if self.check_fee is None else self.check_fee,
         )
 
 

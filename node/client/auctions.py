@@ -58,9 +58,10 @@ class AuctionClient:
         self,
         capability: str,
         count: int,
-        budget: int,
-        duration_ms: int,
+        budget: int | None = None,
+        duration_ms: int | None = None,
         options: TaskOptions | None = None,
+        input_bytes: int = 0,
     ) -> service.TaskPlan:
         wanted = service.TaskPlanOrder(
             capability=capability,
@@ -68,6 +69,7 @@ class AuctionClient:
             budget=budget,
             duration_ms=duration_ms,
             options=options or TaskOptions(),
+            input_bytes=input_bytes,
         )
         return self._client.change("POST", "/v1/tasks/plan", service.TaskPlan, wanted)
 

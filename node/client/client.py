@@ -126,8 +126,8 @@ class NodeClient(HttpClient):
     def submit_tasks(
         self,
         tasks: Sequence[service.TaskRequest],
-        budget: int,
-        duration_ms: int,
+        budget: int | None = None,
+        duration_ms: int | None = None,
         options: TaskOptions = PLAIN,
     ) -> service.TasksSubmitted:
         batch = service.TaskBatch(
@@ -196,8 +196,8 @@ class NodeClient(HttpClient):
     def fund_tasks(
         self,
         tasks: Sequence[service.TaskRequest],
-        budget: int,
-        duration_ms: int,
+        budget: int | None,
+        duration_ms: int | None,
         funded_by: str,
         options: TaskOptions = PLAIN,
     ) -> Funding:

@@ -29,7 +29,7 @@ def serve_a2a(
     budget: Annotated[
         int | None,
         typer.Option(
-            min=1, max=AMOUNT_MAX, help="With --capability: credits it may cost; else 100."
+            min=1, max=AMOUNT_MAX, help="With --capability: credits it may cost. [what agents ask]"
         ),
     ] = None,
     home: HomeOption = None,
@@ -43,7 +43,7 @@ def serve_a2a(
     \b
     Example:
       econode a2a --port 8080
-      econode a2a --capability word-count --budget 100
+      econode a2a --capability word-count
     """
     if budget is not None and capability is None:
         raise Problem(
@@ -60,9 +60,8 @@ def serve_a2a(
     import econode
     from econode.a2a_forms import Order
     from econode.a2a_server import make_app, serve
-    from econode.work import BUDGET
 
-    usual = None if capability is None else Order(capability=capability, budget=budget or BUDGET)
+    usual = None if capability is None else Order(capability=capability, budget=budget)
     app = make_app(
         lambda token: econode.connect(found.path, token=token), get_version(), url, usual
     )

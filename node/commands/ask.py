@@ -19,11 +19,18 @@ from node.commands.common import (
     show,
     show_bytes,
 )
-from node.commands.reading import parse_duration, read_id
+from node.commands.reading import read_id
 from node.commands.task_ends import DONE, show_result
 from node.commands.task_inputs import find_files, read_file
+from node.commands.task_prices import tell_prices
 from node.commands.task_wait import tell_goes_on, wait
-from node.commands.task_words import AMOUNT_MAX, DeadlineOption, QuestionsOption, SealedOption
+from node.commands.task_words import (
+    AMOUNT_MAX,
+    DeadlineOption,
+    QuestionsOption,
+    SealedOption,
+    read_deadline,
+)
 from node.problem import Problem
 from node.text.shell import render_command
 
@@ -32,7 +39,6 @@ if TYPE_CHECKING:
     from node.answers.service import Task
     from node.client.client import NodeClient
 
-BUDGET_DEFAULT = 100
 CapabilityArgument = Annotated[
     str | None, typer.Argument(metavar="CAPABILITY", help="What is to be done.")
 ]
@@ -42,7 +48,10 @@ InputOption = Annotated[
     typer.Option("--input", metavar="FILE", help="A file instead of TEXT; - for standard input."),
 ]
 TotalOption = Annotated[
-    int, typer.Option(min=1, max=AMOUNT_MAX, help="Credits it may cost in all, checks included.")
+    int | None,
+    typer.Option(
+        min=1, max=AMOUNT_MAX, help="Credits it may cost in all, checks included. [what agents ask]"
+    ),
 ]
 StakesOption = Annotated[
     Literal["low", "normal", "high"],
@@ -60,9 +69,9 @@ def ask(
     capability: CapabilityArgument = None,
     text: TextArgument = None,
     file: InputOption = None,
-    budget: TotalOption = BUDGET_DEFAULT,
+    budget: TotalOption = None,
     stakes: StakesOption = "normal",
-    deadline: DeadlineOption = "60s",
+    deadline: DeadlineOption = None,
     questions: QuestionsOption = 1,
     sealed: SealedOption = False,
     plan: PlanOption = False,
@@ -95,13 +104,14 @@ def ask(
         return
     if plan and output is not None:
         raise typer.BadParameter("--plan gives no result for --output")
-    terms = (budget, parse_duration(deadline), stakes, questions)
+    terms = (budget, read_deadline(deadline), stakes, questions)
     data = b"" if plan and text is None and file is None else _read_input(text, file)
     with open_client(home) as client:
         if plan:
             wanted = AskPlanOrder(capability, *terms, len(data), sealed)
             found = client.change("POST", "/v1/ask/plan", AskPlan, wanted, committee=committee)
             show(found, json, lambda: [found.why])
+            hint(tell_prices(found.asks, found.recent, len(data)), json)
             return
         _check_output(output)
         order = AskOrder(capability, client.put_blob(data, sealed).digest, *terms)
@@ -178,8 +188,7 @@ def _show_end(
     """The result. Raises Problem where there is none."""
     if task.state not in DONE:
         shown = render_command("task show", shorten(task.id), home=home, committee=client.committee)
-        unwanted = task.state == "failed" and task.executor is None
-        remedy = "ask again, perhaps with a larger --budget" if unwanted else f"see it: {shown}"
+        remedy = f"see it: {shown}"
         if (task.reason or "").endswith("invalid_answers"):
             remedy = "--questions must say how many questions the input holds"
         detail = f"task {shorten(task.id)} gave no result: {task.reason or task.state}"

@@ -17,6 +17,7 @@ from node.commands.common import (
     shorten,
     show,
 )
+from node.text.amounts import tell_range
 
 if TYPE_CHECKING:
     from node.answers.market import MarketPrice, ScreenEvidence
@@ -43,9 +44,10 @@ def prices(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show posted prices, or how one capability's came about.
+    """Show what agents ask, and what tasks were awarded for lately.
 
-    A posted price binds nobody: it moves with demand, and says what to budget for.
+    Asks are for a small input; `econode task plan --input FILE` tells those for a file. With a
+    CAPABILITY it shows the history of its posted price, an index of demand that binds nobody.
 
     \b
     Example:
@@ -55,11 +57,11 @@ def prices(
     with open_client(home, committee) as client:
         if capability is None:
             found = client.market.prices()
-            names = ("capability", "price", "mean awarded", "awards", "agents", "market")
+            names = ("capability", "asks", "recent awards", "check fee", "agents", "market")
             rows = [
                 (
-                    *(item.name or shorten(item.capability), item.price, item.mean),
-                    *(item.awards, item.agents, _describe_market(item)),
+                    *(item.name or shorten(item.capability), tell_range(item.asks)),
+                    *(tell_range(item.recent), item.check_fee, item.agents, _describe_market(item)),
                 )
                 for item in found.prices
             ]

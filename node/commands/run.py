@@ -8,7 +8,7 @@ import typer
 
 from node.commands.common import MAIN, CommitteeOption, HomeOption, hint, open_home, show_bytes
 from node.commands.reading import App, parse_duration
-from node.commands.task_words import AMOUNT_MAX, SealedOption
+from node.commands.task_words import AMOUNT_MAX, DeadlineOption, SealedOption
 from node.problem import Problem
 
 if TYPE_CHECKING:
@@ -41,11 +41,8 @@ BudgetOption = Annotated[
     typer.Option(
         min=1,
         max=AMOUNT_MAX,
-        help="Credits it may cost at most. [100, and more for a module's size and for more fuel]",
+        help="Credits it may cost at most. [what agents ask for its size and its fuel]",
     ),
-]
-DeadlineOption = Annotated[
-    str | None, typer.Option(metavar="TIME", help="Time for it. [60s, and more with more fuel]")
 ]
 
 
@@ -110,7 +107,7 @@ def run(
 
 
 def _make_terms(budget: int | None, deadline: str | None, sealed: bool) -> "Terms":
-    """What is left out follows from the code and its fuel."""
+    """The node chooses what is left out."""
     terms: Terms = {"sealed": sealed}
     if budget is not None:
         terms["budget"] = budget

@@ -141,6 +141,8 @@ class _Session:
         price = f"{offer.price} credits a task"
         if offer.price_per_kib:
             price += f", and {offer.price_per_kib} for each KiB of its input"
+        if offer.price_per_mib:
+            price += f", and {offer.price_per_mib} for each whole MiB of its input"
         pairs = [
             ("offered", f"{offer.name}, version {offer.version}"),
             ("id", offer.id),

@@ -20,7 +20,6 @@ from node.commands.common import (
     hint_unlisted,
     make_app,
     open_client,
-    parse_duration,
     read_newest,
     render_pairs,
     render_table,
@@ -33,7 +32,7 @@ from node.commands.task_ends import Saved, plan_saving, show_ended
 from node.commands.task_funding import describe, find, follow, has_ended
 from node.commands.task_inputs import FILES_MAX as FILES_MAX
 from node.commands.task_inputs import Sent, find_files, read_file, tell_part
-from node.commands.task_prices import check_before_paying, is_unwanted, tell_unwanted
+from node.commands.task_prices import check_before_paying, tell_unwanted
 from node.commands.task_votes import describe_votes
 from node.commands.task_wait import Progress, tell_goes_on
 from node.commands.task_wait import wait as _wait
@@ -43,6 +42,7 @@ from node.commands.task_words import (
     AuditOption,
     BudgetOption,
     CapabilityOption,
+    CheckFeeOption,
     DeadlineOption,
     FolderOption,
     ForceOption,
@@ -69,6 +69,7 @@ from node.commands.task_words import (
     accept,
     cancel,
     make_options,
+    read_deadline,
     reject,
 )
 from node.commands.waits import count_waiting, tell_waiting
@@ -80,6 +81,7 @@ if TYPE_CHECKING:
     from node.client.client import NodeClient
 
 BUDGET_DEFAULT = 100
+"""The former default, for programs that import it. The node chooses the budget now."""
 
 app = make_app("Submit tasks and fetch results.")
 
@@ -93,8 +95,8 @@ def submit(
     graph: GraphOption = None,
     inputs: InputsOption = None,
     folder: FolderOption = None,
-    budget: BudgetOption = BUDGET_DEFAULT,
-    deadline: DeadlineOption = "60s",
+    budget: BudgetOption = None,
+    deadline: DeadlineOption = None,
     wait: WaitOption = False,
     out: OutOption = None,
     force: ForceOption = False,
@@ -112,7 +114,8 @@ def submit(
     heartbeat: HeartbeatOption = None,
     answer_within: AnswerOption = None,
     audit_ppm: AuditOption = PPM,
-    mechanism: MechanismOption = "vickrey",
+    mechanism: MechanismOption = None,
+    check_fee: CheckFeeOption = None,
     bonus_pool: PoolOption = 0,
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
@@ -138,8 +141,9 @@ def submit(
     times = {"lease": lease, "grace": grace, "heartbeat": heartbeat, "accept": answer_within}
     checks = {"verification": verification, "or_judged": or_judged, "audit_ppm": audit_ppm}
     parties = {"panel": panel, "votes": votes, "voters": voters or (), "questions": questions}
-    options = make_options(times, **checks, **parties, mechanism=mechanism, pool=bonus_pool)
-    terms = Terms(capability, budget, parse_duration(deadline), options, funded_by, sealed)
+    pay = {"mechanism": mechanism, "pool": bonus_pool, "check_fee": check_fee}
+    options = make_options(times, **checks, **parties, **pay)
+    terms = Terms(capability, budget, read_deadline(deadline), options, funded_by, sealed)
     files = find_files(inputs or [], folder, skip, json)
     saved = plan_saving(out, force, files, folder)
     with open_client(home, committee) as client:
@@ -323,8 +327,6 @@ def show_task(
         if value not in (None, "", [], ()) and not name.startswith("waiting") and name not in hidden
     ]
     known += votes
-    if is_unwanted(found):
-        known.append(("reason", f"no agent worked for {found.budget} credits or less"))
     known += [("waiting", tell_waiting(found))] if found.waiting else []
     if funding is None:
         show(found, json, lambda: render_pairs(known))

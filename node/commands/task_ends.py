@@ -117,7 +117,7 @@ def show_ended(
 
 
 def _tell_reasons(tasks: "Sequence[Task]") -> None:
-    """Why tasks failed, once for each reason. That of a price is told elsewhere."""
+    """Why tasks failed, once for each reason."""
     reasons = Counter(task.reason for task in tasks if task.state not in DONE and task.reason)
     for reason, count in reasons.items():
         hint(f"{count} of {len(tasks)} failed: {reason}" if len(tasks) > 1 else reason, False)

@@ -1,5 +1,6 @@
 """econode task plan: what tasks would come to, before any credits move."""
 
+from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
@@ -10,35 +11,39 @@ from node.commands.common import (
     HomeOption,
     JsonOption,
     open_client,
-    parse_duration,
     render_pairs,
     show,
 )
+from node.commands.task_inputs import find_files
 from node.commands.task_words import (
     HOW_CHECKED,
+    BudgetOption,
+    DeadlineOption,
     QuestionsOption,
     VotersOption,
     VotesOption,
     make_options,
+    read_deadline,
 )
+from node.text.amounts import tell_range
 
 if TYPE_CHECKING:
     from node.answers.auctions import TaskPlan
 
-BUDGET_DEFAULT = 100
-BUDGET_MAX = (1 << 63) - 1
+BUDGET_DEFAULT, BUDGET_MAX = 100, (1 << 63) - 1
+"""For programs that import them. The node chooses the budget now."""
 COUNT_MAX = 100_000
 
 
 def plan(
     capability: Annotated[str, typer.Option(metavar="NAME", help="The capability to run.")],
     count: Annotated[int, typer.Option(min=1, max=COUNT_MAX, help="How many tasks.")] = 1,
-    budget: Annotated[
-        int, typer.Option(min=1, max=BUDGET_MAX, help="Credits a task may cost at most.")
-    ] = BUDGET_DEFAULT,
-    deadline: Annotated[
-        str, typer.Option(metavar="TIME", help="Time for each task: 500ms, 60s, 5m, 1h.")
-    ] = "60s",
+    budget: BudgetOption = None,
+    deadline: DeadlineOption = None,
+    file: Annotated[
+        Path | None,
+        typer.Option("--input", metavar="FILE", help="An input whose size the prices are for."),
+    ] = None,
     votes: VotesOption = None,
     voters: VotersOption = None,
     questions: QuestionsOption = 1,
@@ -54,24 +59,25 @@ def plan(
     Example:
       econode task plan --capability file-stats --count 20
     """
-    duration_ms = parse_duration(deadline)
+    duration_ms = read_deadline(deadline)
+    size = 0 if file is None else find_files([file], None, 0, json)[0].stat().st_size
     options = make_options({}, votes=votes, voters=voters or (), questions=questions)
     with open_client(home, committee) as client:
-        found = client.auctions.plan_tasks(capability, count, budget, duration_ms, options)
-    show(found, json, lambda: _render(found, budget))
+        found = client.auctions.plan_tasks(capability, count, budget, duration_ms, options, size)
+    show(found, json, lambda: _render(found))
     if found.obstacles:
         raise typer.Exit(1)
 
 
-def _render(plan: "TaskPlan", budget: int) -> list[str]:
+def _render(plan: "TaskPlan") -> list[str]:
     if plan.kind == "draw":
         return render_pairs([*_describe_votes(plan), *_list_obstacles(plan)])
-    expected = "unknown: none was awarded yet"
+    expected = "unknown: no agent publishes its prices, and none was awarded yet"
     if plan.price is not None:
-        source = "posted" if plan.price_from == "posted" else "median of recent awards"
+        source = "by the asks" if plan.price_from == "asks" else "median of recent awards"
         expected = f"{plan.price} each ({source})"
-        if plan.price > budget:
-            expected += f": more than the budget of {budget}, perhaps nobody bids"
+        if plan.price > plan.budget:
+            expected += f": more than the budget of {plan.budget}, perhaps nobody bids"
     operations = f"{plan.operations_min} to {plan.operations_max}"
     if plan.operations_min == plan.operations_max:
         operations = str(plan.operations_min)
@@ -82,14 +88,18 @@ def _render(plan: "TaskPlan", budget: int) -> list[str]:
         *(("why" if number == 0 else "", line) for number, line in enumerate(plan.why)),
         ("bidders", len(plan.bidders)),
         ("verifiers", f"{plan.verifiers} of {plan.verifiers_eligible} members, for each result"),
+        ("asks", tell_range(plan.asks) or "unknown"),
+        ("recent awards", tell_range(plan.recent) or "none"),
+        ("budget", f"{plan.budget} each"),
         ("expected price", expected),
+        ("check fee", "none" if plan.check_fee is None else f"{plan.check_fee} for each check"),
         ("escrow", f"{plan.escrow} credits, {plan.fees} more as fees; the rest comes back"),
         ("bids lock", f"{plan.deposit} credits each"),
         ("operations", f"{operations}, by all together"),
         ("messages", f"{plan.messages_min} at least; {plan.messages_per_batch} for each batch"),
         ("waves", plan.waves),
         ("time", f"{plan.round_ms_max / 1000:g} s a round at most, much less if nobody is silent"),
-        ("deadline", f"{plan.shortest_ms / 1000:g} s at least"),
+        ("deadline", f"{plan.duration_ms // 1000} s; {plan.shortest_ms / 1000:g} s at least"),
     ]
     return render_pairs([*pairs, *_list_obstacles(plan)])
 
@@ -102,7 +112,7 @@ def _describe_votes(plan: "TaskPlan") -> list[tuple[str, Any]]:
         *(("why" if number == 0 else "", line) for number, line in enumerate(plan.why)),
         ("expected price", f"{plan.price} each"),
         ("escrow", f"{plan.escrow} credits, {plan.fees} more as fees; the rest comes back"),
-        ("deadline", f"{plan.shortest_ms / 1000:g} s at least"),
+        ("deadline", f"{plan.duration_ms // 1000} s; {plan.shortest_ms / 1000:g} s at least"),
     ]
 
 

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING
 
 from node.commands.common import hint
 from node.commands.task_words import HOW_CHECKED
+from node.text.amounts import tell_range
 from node.text.shell import repeat_command
 
 if TYPE_CHECKING:
@@ -50,24 +51,34 @@ def check_before_paying(
             )
 
 
+def tell_prices(asks: Sequence[int], recent: Sequence[int], input_bytes: int) -> str:
+    """One line on what agents ask for an input, and what was paid lately."""
+    asked = f"agents ask {tell_range(asks)}" if asks else "no agent publishes its price"
+    return f"{asked} for {input_bytes} bytes; recent awards: {tell_range(recent) or 'none'}"
+
+
 def tell_unwanted(client: "NodeClient", tasks: Sequence["Task"], as_json: bool) -> None:
-    """Say of tasks that failed without an agreement that nobody worked for their budget."""
+    """Where tasks failed for a budget below all asks, show the command with one that pays."""
     unwanted = [task for task in tasks if is_unwanted(task)]
     if not unwanted:
         return
-    budget, capability = unwanted[0].budget, unwanted[0].capability
-    hint(f"{len(unwanted)} tasks failed: no agent worked for {budget} credits or less", as_json)
-    price = find_price(client, capability)
-    if price is not None and price > budget:
-        hint(f"{capability} costs about {price}: {repeat_command('--budget', price)}", as_json)
+    task = max(unwanted, key=lambda each: each.input_bytes or 0)
+    price = find_price(client, task.capability, task.input_bytes or 0)
+    if price is not None and price > task.budget:
+        command = repeat_command("--budget", price)
+        hint(f"{task.capability} costs about {price}: {command}", as_json)
 
 
 def is_unwanted(task: "Task") -> bool:
-    return task.state == "failed" and task.executor is None and not task.reason
+    is_unsold = not task.reason or task.reason.startswith("no bid that counts")
+    return task.state == "failed" and task.executor is None and is_unsold
 
 
-def find_price(client: "NodeClient", capability: str) -> int | None:
-    """The posted price, else the lowest that agents tell on their cards."""
-    posted = [item.price for item in client.market.prices().prices if item.name == capability]
-    hints = [card.price_hint for card in client.find_cards(capability).cards if card.price_hint]
-    return posted[0] if posted else min(hints, default=None)
+def find_price(client: "NodeClient", capability: str, input_bytes: int = 0) -> int | None:
+    """What a task with such an input is expected to cost, if anybody offers it."""
+    from node.problem import Problem
+
+    try:
+        return client.auctions.plan_tasks(capability, 1, input_bytes=input_bytes).price
+    except Problem:
+        return None

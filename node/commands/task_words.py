@@ -59,10 +59,24 @@ FolderOption = Annotated[
     typer.Option("--dir", metavar="DIR", help="All files below a folder, one task each."),
 ]
 BudgetOption = Annotated[
-    int, typer.Option(min=1, max=AMOUNT_MAX, help="Credits a task may cost at most.")
+    int | None,
+    typer.Option(
+        min=1, max=AMOUNT_MAX, help="The highest price of a task, in credits. [what agents ask]"
+    ),
+]
+CheckFeeOption = Annotated[
+    int | None,
+    typer.Option(
+        min=0, max=AMOUNT_MAX, help="Credits for each verifier or judge. [what they ask for a run]"
+    ),
 ]
 DeadlineOption = Annotated[
-    str, typer.Option(metavar="TIME", help="Time for each task: 500ms, 60s, 5m, 1h.")
+    str | None,
+    typer.Option(
+        metavar="TIME",
+        help="Time for each task, queue and run together: 60s, 5m, 1h. [24h; 1h before version 5 "
+        "of the rules]",
+    ),
 ]
 WaitOption = Annotated[bool, typer.Option("--wait", help="Wait until every result is there.")]
 OutOption = Annotated[
@@ -146,7 +160,8 @@ AuditOption = Annotated[
     ),
 ]
 MechanismOption = Annotated[
-    str, typer.Option(metavar="RULE", help="vickrey (second price) or first_price.")
+    str | None,
+    typer.Option(metavar="RULE", help="vickrey (second price) or first_price. [the node chooses]"),
 ]
 PoolOption = Annotated[
     int,
@@ -189,12 +204,17 @@ class Terms(NamedTuple):
     """What is wanted of each task, and for what."""
 
     capability: str
-    budget: int
-    duration_ms: int
+    budget: int | None
+    duration_ms: int | None
     options: "TaskOptions"
     funded_by: str | None
     """The committee whose credits pay, where one was named."""
     sealed: bool = False
+
+
+def read_deadline(text: str | None) -> int | None:
+    """The milliseconds that `--deadline` names, if it was given. Raises Problem."""
+    return None if text is None else parse_duration(text)
 
 
 def read_votes(text: str | None) -> dict[str, int]:

@@ -3,8 +3,7 @@
 import { post, put } from "./api.js";
 import { credits, figures, foreign, h, panel, words } from "./dom.js";
 
-const BUDGET = 100;
-const SECONDS = 60;
+const SEAL_BYTES = 76; // what sealing adds to an input
 const CHECKS = { exact: "others run it again, and must get the same", judged: "a panel of agents scores the result",
   accepted: "you say whether its agent gets the price", votes: "several agents answer, and most of them decide" };
 
@@ -30,10 +29,10 @@ export function orderPanel(store) {
   h("label", { class: "input" }, "Input ", h("textarea", { name: "text", rows: 3 })),
   h("label", {}, "or a file ", h("input", { name: "file", type: "file" })),
   h("label", {}, h("input", { name: "sealed", type: "checkbox" }), " Sealed: only agents that work on it can read it"),
-  h("label", {}, "Credits at most ", h("input", { name: "budget", type: "number", min: 1, value: BUDGET,
-    required: true })),
-  h("label", {}, "Seconds at most ", h("input", { name: "seconds", type: "number", min: 1, value: SECONDS,
-    required: true })),
+  h("label", {}, "Credits at most ", h("input", { name: "budget", type: "number", min: 1,
+    placeholder: "what agents ask" })),
+  h("label", {}, "Seconds at most ", h("input", { name: "seconds", type: "number", min: 1,
+    placeholder: "the node chooses" })),
   h("button", {}, "Show the price"));
   return panel(title, form, plan);
 }
@@ -42,14 +41,16 @@ export function orderPanel(store) {
 function readOrder({ elements: { capability, text, file, sealed, budget, seconds } }) {
   const key = Array.from(crypto.getRandomValues(new Uint32Array(4)), (part) => part.toString(16)).join("-");
   return { key, capability: capability.value, input: file.files[0] ?? text.value, sealed: sealed.checked,
-    budget: Number(budget.value), duration_ms: Number(seconds.value) * 1000 };
+    budget: Number(budget.value) || null, duration_ms: Number(seconds.value) * 1000 || null };
 }
 
 /** What it would cost, and the button that pays. */
 async function describePlan(store, order) {
   const at = { committee: store.committee };
-  const { capability, budget, duration_ms } = order;
-  const plan = await post("/v1/tasks/plan", at, JSON.stringify({ capability, budget, duration_ms, count: 1 }));
+  const { capability, duration_ms } = order;
+  const plan = await post("/v1/tasks/plan", at, JSON.stringify({ capability, budget: order.budget, duration_ms,
+    count: 1, input_bytes: new Blob([order.input]).size + (order.sealed ? SEAL_BYTES : 0) }));
+  const { budget } = plan; // what was shown is the most that is paid, whatever agents ask by then
   const start = async () => {
     const { digest } = await put("/v1/blobs", { sealed: order.sealed }, order.input);
     const body = JSON.stringify({ tasks: [{ capability, input: digest }], budget, duration_ms });
@@ -59,9 +60,9 @@ async function describePlan(store, order) {
   const said = h("p", { role: "status" });
   return [figures([["agents that do it", plan.bidders.length],
     ["expected price", plan.price === null ? "not known yet" : credits(plan.price)],
+    ...(plan.check_fee === null ? [] : [["for each check", credits(plan.check_fee)]]),
     ["set aside until it ends", credits(plan.escrow + plan.fees)], ["how it is checked", CHECKS[plan.verification]]]),
-  h("p", {}, `What it does not cost comes back. ${plan.bidders.length === 1
-    ? "Only one agent does it, so it may cost the whole budget. " : ""}${order.sealed
+  h("p", {}, `What it does not cost comes back. ${order.sealed
     ? "Agents that work on it can read the input, and nobody else." : "Members can read the input."}`),
   plan.obstacles.length
     ? h("p", { class: "bad" }, `It would be refused now: ${plan.obstacles.map(words).join(", ")}.`)

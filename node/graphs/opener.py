@@ -4,12 +4,14 @@ import contextlib
 from collections.abc import Callable, Iterable, Sequence
 
 import trio
+from msgspec.structs import astuple
 
 from crdt.facts import TaskTerms, Verification
 from econode.fuel import RATES
 from identity.errors import EconodeError
 from node.agents import once
 from node.agents.once import Begun
+from node.agents.supply import gather_supply, quote_task, read_supply
 from node.answers.refusals import Rejection, explain_refusal
 from node.consensus.account import Ordered
 from node.grants import purse
@@ -21,12 +23,13 @@ from node.place import Means, Place
 from node.problem import Problem
 from node.replication.blob_store import BlobError, StoreFull
 from node.replication.receipts import NotHeld
+from protocols.agents.quotes import Quote, Supply, Wanted, make_quote
 from protocols.economy.model import compute_task_id
 from protocols.economy.operations.operation import BLOB_BYTES_MAX, OpenTasks, TaskSpec
 from protocols.economy.task_terms import compute_escrow
 from protocols.graphs.graph import GraphError, Step
 from protocols.graphs.inputs import Place as At
-from protocols.graphs.walk import Opening
+from protocols.graphs.walk import FEES, Opening
 from protocols.requests import parse_request
 
 PAUSE_SECONDS = 2.0
@@ -48,15 +51,25 @@ class TaskOpener:
         state = place.chain.state
         free = state.stake.get(self._node.key.public, "free")
         free -= sum(item.held for _, item in run.walk.list_items() if item.state == "taken")
-        steps = run.order.job.graph.step
-        costs = {
-            name: compute_cost(place, steps[name], work.verification)
-            for name, work in run.order.works.items()
-        }
+        costs = {name: self._estimate(run, place, name) for name in run.order.works}
+        run.walk.widen(costs, state.parameters.operation_fee)
         taken = run.walk.take(costs, state.parameters.operation_fee, free)
         if run.walk.lacking > free:
             run.wait(f"the next task needs {run.walk.lacking} free credits in {place.name}")
+            run.supplies.clear()  # prices may fall meanwhile
         return taken
+
+    def _estimate(self, run: Run, place: Place, name: str) -> int:
+        """The escrow of the step's next task, if its input is no larger than those before."""
+        work, state = run.order.works[name], place.chain.state
+        if name not in run.supplies:
+            run.supplies[name] = read_supply(
+                state, self._node.logs.directory, self._node.key.public, *astuple(work)
+            )
+        step = run.order.job.graph.step[name]
+        wanted = make_wanted(step, work, run.sizes.get(name, 1))
+        quote = make_quote(state, run.supplies[name], wanted)
+        return compute_cost(place, step, work.verification, quote)
 
     async def open(self, run: Run, place: Place, pack: Sequence[At]) -> None:
         """Open what was taken, and learn what became of it."""
@@ -80,14 +93,14 @@ class TaskOpener:
         others = [key for key in place.committee.members if key != self._node.key.public]
         opening: Opening | None = None
         try:
+            specs = await self._make_specs(run, place, pack, inputs)
+            if specs is None:
+                run.walk.put_back(pack)
+                return
             receipts = await place.receipts.gather(dict(inputs), others)
             if run.walk.state != "running":
                 run.walk.put_back(pack)
                 return
-            specs = [
-                _make_spec(run.order.works[name], run.order.job.graph.step[name], *given)
-                for (name, _), given in zip(pack, inputs, strict=True)
-            ]
 
             async def keep(ordered: Ordered) -> None:
                 nonlocal opening
@@ -103,6 +116,28 @@ class TaskOpener:
             await self._learn(run, place, opening, ordered)
         finally:
             self._unpin(digest for digest, _ in inputs)
+
+    async def _make_specs(
+        self, run: Run, place: Place, pack: Sequence[At], inputs: Sequence[tuple[bytes, int]]
+    ) -> list[TaskSpec] | None:
+        """The tasks at today's prices. None if one needs more credits than were held for it: the
+        next estimate knows better. Raises GraphError."""
+        for name in {name for name, _ in pack}:
+            run.supplies[name] = await gather_supply(place, *astuple(run.order.works[name]))
+        rules, specs, is_held = place.chain.state.parameters, [], True
+        for at, (digest, size) in zip(pack, inputs, strict=True):
+            name, work = at[0], run.order.works[at[0]]
+            run.sizes[name] = max(size, run.sizes.get(name, 0))
+            wanted = make_wanted(run.order.job.graph.step[name], work, size)
+            try:
+                quote = quote_task(place, run.supplies[name], wanted)
+            except Problem as problem:
+                raise GraphError(f"{problem.detail}; {problem.remedy}", f"step.{name}") from None
+            terms = (quote.budget, quote.duration_ms, quote.terms)
+            specs.append(TaskSpec(work.capability, digest, size, *terms))
+            escrow = compute_escrow(rules, place.committee.n, quote.budget, quote.terms)
+            is_held &= escrow + FEES * rules.operation_fee <= run.walk.get(at).held
+        return specs if is_held else None
 
     async def recall(self, run: Run, place: Place, opening: Opening, begun: Begun) -> None:
         """Learn what became of an operation that the node did not see executed."""
@@ -183,15 +218,20 @@ class TaskOpener:
                 self._node.blobs.store.store.unpin(digest)
 
 
-def _make_spec(work: Work, step: Step, digest: bytes, size: int) -> TaskSpec:
-    terms = make_terms(step, work.verification)
-    return TaskSpec(work.capability, digest, size, step.budget, step.seconds * 1_000, terms)
+def make_wanted(step: Step, work: Work, input_bytes: int) -> Wanted:
+    """What a step names for a task with such an input."""
+    duration_ms = None if step.seconds is None else step.seconds * 1_000
+    return Wanted(input_bytes, make_terms(step, work.verification), step.budget, duration_ms)
 
 
-def compute_cost(place: Place, step: Step, verification: Verification) -> int:
-    """What one task of the step can cost now at most, without fees: more members check more."""
-    rules, members = place.chain.state.parameters, place.committee.n
-    return compute_escrow(rules, members, step.budget, make_terms(step, verification))
+def compute_cost(
+    place: Place, step: Step, verification: Verification, quote: Quote | None = None
+) -> int:
+    """What one task of the step can cost now at most, without fees: more members check more.
+    Without a `quote` no seller's prices are known."""
+    state, work = place.chain.state, Work(b"", verification)
+    quote = quote or make_quote(state, Supply(()), make_wanted(step, work, 0))
+    return compute_escrow(state.parameters, place.committee.n, quote.budget, quote.terms)
 
 
 def make_terms(step: Step, verification: Verification) -> TaskTerms:

@@ -10,6 +10,7 @@ from node.ledger.graph_notes import GraphStore, Order, State
 from node.place import Means
 from node.replication.blob_store import BlobAbsent, BlobError, StoreFull
 from node.replication.blobs import BlobUnavailable
+from protocols.agents.quotes import Supply
 from protocols.graphs.graph import GraphError, count_most
 from protocols.graphs.inputs import Inputs, Place
 from protocols.graphs.walk import ENDED, Walk
@@ -31,6 +32,10 @@ class Run:
         self.waiting_since = 0.0
         self.paused_until = 0.0
         """By trio's clock."""
+        self.sizes: dict[str, int] = {}
+        """By step, the bytes of the largest input so far: prices depend on them."""
+        self.supplies: dict[str, Supply] = {}
+        """By step, who sold its work when its tasks were last opened."""
         self._node, self._store = node, store
         self._pinned: list[bytes] = []
 

@@ -207,6 +207,9 @@ class Agent(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
     ] = 10
     price_per_kib: Annotated[
         Credits, Meta(description="What each further KiB of input costs, in credits.")
+    ] = 0
+    price_per_mib: Annotated[
+        Credits, Meta(description="What each whole MiB of input costs, in credits.")
     ] = 1
     margin_ppm: Annotated[
         int,

@@ -78,6 +78,9 @@ class Capability(Section, frozen=True, kw_only=True, forbid_unknown_fields=True)
     price_per_kib: Annotated[
         Credits | None, Meta(description="What each further KiB of its input costs.")
     ] = None
+    price_per_mib: Annotated[
+        Credits | None, Meta(description="What each whole MiB of its input costs.")
+    ] = None
     price_per_second: Annotated[
         Credits | None,
         Meta(

@@ -5,9 +5,12 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 
 import trio
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from crdt.facts import OfferedCapability, TaskTerms
+from identity.schema import U63_MAX
+from node.agents.supply import gather_supply, quote_task
 from node.answers.ask import Asked, AskOrder, AskPlan, AskPlanOrder
 from node.answers.service import TaskBatch, TaskRequest
 from node.answers.task_options import VERIFICATIONS, TaskOptions
@@ -18,7 +21,9 @@ from node.owner.committee import CommitteeService
 from node.owner.task_specs import is_sealed_here
 from node.place import Means, Place
 from node.problem import Problem, not_found
-from protocols.agents.task_plan import list_bidders
+from protocols.agents.leases import DURATION_MS
+from protocols.agents.quotes import Wanted
+from protocols.agents.strategies import compute_ask
 from protocols.ask.choice import Request, Unfit, Way, choose
 from protocols.ask.past import deserves_another, select_recent
 from protocols.ask.words import explain
@@ -64,10 +69,16 @@ class AskService:
                 cost = await trio.to_thread.run_sync(
                     read_cost, node.home.ledger_path, place.id, row
                 )
-                budget = wanted.budget - cost - place.chain.state.parameters.operation_fee
+                cost += place.chain.state.parameters.operation_fee
+                budget = None if wanted.budget is None else wanted.budget - cost
                 left_ms = row.deadline_ms - place.estimate_agreed_ms()
                 is_own = row.requester == node.key.public
-                if is_own and deserves_another(row) and min(budget, left_ms) > 0:
+                if (
+                    is_own
+                    and deserves_another(row)
+                    and left_ms > 0
+                    and (budget is None or budget > 0)
+                ):
                     return replace(wanted, budget=budget, duration_ms=left_ms)
         raise Problem(
             "no-second-attempt",
@@ -87,10 +98,12 @@ class AskService:
         if committee is not None:
             places = [node.places[self._at(committee).get_id()]]
         await node.ledger.flush()
-        ways = [way for place in places for way in await self._list_ways(place, wanted.capability)]
+        named = wanted.capability
+        ways = [way for place in places for way in await self._list_ways(place, named, size)]
         if not ways:
             raise _explain_absence(places, wanted.capability)
-        asked = (wanted.budget, wanted.duration_ms, size, wanted.stakes, wanted.questions, sealed)
+        limits = (wanted.budget or U63_MAX, wanted.duration_ms or DURATION_MS)
+        asked = (*limits, size, wanted.stakes, wanted.questions, sealed, wanted.budget is None)
         try:
             choice, against = choose(rules, Request(node.key.public, *asked), ways)
         except Unfit as unfit:
@@ -100,6 +113,10 @@ class AskService:
                 remedy="change the request, or the rules (`econode ask --rules`); nothing was paid",
                 status=409,
             ) from None
+        supply = choice.way.get_supply()
+        if wanted.budget is None:  # the node's own limit holds, as for any task
+            place = next(each for each in places if each.name == choice.way.committee)
+            quote_task(place, supply, Wanted(size, replace(choice.terms, check_fee=UNSET)))
         return AskPlan(
             why=explain(choice, against),
             rule=choice.rule.name,
@@ -109,22 +126,26 @@ class AskService:
             options=_make_options(choice.terms),
             most=choice.most,
             expected=choice.expected,
+            asks=tuple(supply.list_asks(size)),
+            recent=tuple(supply.recent),
         )
 
-    async def _list_ways(self, place: Place, named: str) -> list[Way]:
+    async def _list_ways(self, place: Place, named: str, size: int) -> list[Way]:
         node, me = self._node, self._node.key.public
         offered = list_offered(place.chain.state, named)
         if not offered:
             return []
         rows = await trio.to_thread.run_sync(read_own_tasks, node.home.ledger_path, place.id, me)
-        state, ways = place.chain.state, []
+        ways = []
         for item in offered:
-            eligible = set(state.books.list_eligible(item.id, me, item.verification))
-            agents = [key for key in list_bidders(state, item.id, me) if key in eligible]
-            cards = {key: node.logs.directory.get_card(key) for key in agents}
-            hints = {key: card.price_hint if card else 0 for key, card in cards.items()}
+            supply = await gather_supply(place, item.id, item.verification)
+            agents = dict.fromkeys(
+                place.chain.state.books.list_eligible(item.id, me, item.verification), 0
+            )
+            for each in supply.sellers:
+                agents[each.key] = each.hint if each.cost is None else compute_ask(each.cost, size)
             past = select_recent(rows, item.id, place.estimate_agreed_ms())
-            ways.append(Way(place.name, state, item, hints, past))
+            ways.append(Way(place.name, place.chain.state, item, agents, past, supply))
         return ways
 
 
@@ -143,9 +164,9 @@ def list_offered(state: EconomyState, named: str) -> list[OfferedCapability]:
 def _make_options(terms: TaskTerms) -> TaskOptions:
     options = TaskOptions(
         verification=terms.verification,
-        lease_ms=terms.lease_ms,
         panel=terms.panel,
         mechanism=terms.mechanism,
+        check_fee=None if terms.check_fee is UNSET else terms.check_fee,
     )
     if votes := terms.votes:
         options = replace(options, questions=votes.questions, weights=votes.weights)

@@ -15,6 +15,8 @@ from crdt.facts_auctions import AuctionTerms, Bundles, Lot
 from identity.keys import compute_peer_id, parse_peer_id
 from node.agents.bidder import Bidder
 from node.agents.collector import fetch_delivery, read_deliveries
+from node.agents.supply import RECENT_MAX as RECENT_MAX
+from node.agents.supply import gather_supply, quote_task
 from node.answers import auctions as service
 from node.answers.refusals import explain_reason
 from node.audit.auction_results import make_result_file
@@ -24,10 +26,11 @@ from node.owner.auction_words import Known, describe, describe_summary, parse_bu
 from node.owner.capability_names import choose_capability
 from node.owner.log_news import LogNews
 from node.owner.orders import explained, finish, order
-from node.owner.task_specs import make_votes
+from node.owner.task_specs import read_terms
 from node.place import Place
 from node.problem import Problem, not_found
-from protocols.agents.task_plan import Demand, plan_tasks
+from protocols.agents.quotes import Wanted
+from protocols.agents.task_plan import make_demand, plan_tasks
 from protocols.auction.bundles import find_fault
 from protocols.economy.auction_model import OPEN_PHASES, Agreement, AuctionView, compute_auction_id
 from protocols.economy.auctions.bids import check_seal
@@ -57,8 +60,6 @@ _WORDS = (
 )
 
 SPREAD_SECONDS_MAX = 10.0
-RECENT_MAX = 20
-"""Awards whose median price a plan expects."""
 
 
 class AuctionService:
@@ -229,15 +230,16 @@ class AuctionService:
         return await self._show_award(view, winner)
 
     async def plan_tasks(self, wanted: service.TaskPlanOrder) -> service.TaskPlan:
-        """What tasks would come to now. Problem: unknown-capability."""
+        """What tasks would come to now. Problems: unknown-capability, too-dear."""
         place = self._place
         way = wanted.options.get_verification()
         chosen = choose_capability(place.chain.state, wanted.capability, way)
-        votes = make_votes(place, chosen, wanted.options)
-        recent = await self._node.ledger.read_prices(place.id, chosen.id, RECENT_MAX)
-        asked = (chosen.id, wanted.count, wanted.budget, wanted.duration_ms)
-        demand = Demand(*asked, chosen.verification, votes)
-        plan = plan_tasks(place.chain.state, self._me, demand, recent)
+        terms = read_terms(place, chosen, wanted.options)
+        supply = await gather_supply(place, chosen.id, chosen.verification)
+        named = (wanted.budget, wanted.duration_ms, wanted.options.mechanism)
+        quote = quote_task(place, supply, Wanted(wanted.input_bytes, terms, *named))
+        demand = make_demand(chosen.id, wanted.count, quote)
+        plan = plan_tasks(place.chain.state, self._me, demand, supply.recent)
         return service.TaskPlan(
             **dataclasses.asdict(plan)
             | {
@@ -246,6 +248,10 @@ class AuctionService:
                 "count": wanted.count,
                 "bidders": tuple(map(compute_peer_id, plan.bidders)),
                 "verification": chosen.verification,
+                "budget": quote.budget,
+                "duration_ms": quote.duration_ms,
+                "asks": quote.asks,
+                "recent": tuple(supply.recent),
             }
         )
 

@@ -79,7 +79,7 @@ class CommitteeService:
         self._place = place
         self._committee = place.id
         self.news = LogNews(place)
-        self._waits = Waits(place.chain)
+        self._waits = Waits(place.chain, place.node.logs.directory)
         self.views = ViewsService(place)
         self.auctions = AuctionService(place, staff.bidder, self.news)
         self.market = MarketService(place, staff.anomalies)

@@ -7,6 +7,7 @@ import msgspec
 import trio
 
 from node.agents import once
+from node.agents.supply import gather_supply, quote_task
 from node.answers.graphs import (
     GraphOrder,
     Graphs,
@@ -18,7 +19,7 @@ from node.answers.refusals import explain_reason
 from node.audit.graph_receipts import make_receipt
 from node.consensus.driver import read_clock_ms
 from node.grants.purse import ASKER
-from node.graphs.opener import compute_cost, make_terms
+from node.graphs.opener import compute_cost, make_wanted
 from node.graphs.run import Run
 from node.graphs.walker import Walker
 from node.ledger.graph_notes import Order, State, Work
@@ -26,7 +27,8 @@ from node.owner.capability_names import choose_capability
 from node.owner.orders import explained
 from node.place import Place
 from node.problem import Problem, not_found
-from protocols.agents.task_plan import Demand, plan_tasks
+from protocols.agents.quotes import Quote
+from protocols.agents.task_plan import make_demand, plan_tasks
 from protocols.economy.task_terms import check_terms
 from protocols.graphs.graph import GraphError, Step, choose_budget, count_most, read_graph
 from protocols.graphs.inputs import Job, join, read_piece
@@ -55,12 +57,13 @@ class GraphService:
         try:
             graph = read_graph(wanted.graph)
             counts = count_most(graph, wanted.files)
-            works = {name: self._find_work(name, step) for name, step in graph.step.items()}
+            quoted = {name: await self._quote(name, step) for name, step in graph.step.items()}
+            works = {name: work for name, (work, _) in quoted.items()}
             fee = self._place.chain.state.parameters.operation_fee
             costs = {
-                name: compute_cost(self._place, graph.step[name], work.verification)
+                name: compute_cost(self._place, graph.step[name], work.verification, quote)
                 + fee * (FEES + graph.step[name].retries)
-                for name, work in works.items()
+                for name, (work, quote) in quoted.items()
             }
             budget = choose_budget(graph, counts, costs)
         except GraphError as error:
@@ -90,19 +93,19 @@ class GraphService:
         run = await self._walker.begin(order, budget)
         return self._describe(run.order, run.state)
 
-    def _find_work(self, name: str, step: Step) -> Work:
-        """What does the step. Raises Problem where its tasks would be refused."""
+    async def _quote(self, name: str, step: Step) -> tuple[Work, Quote]:
+        """What does the step, and on what terms for a small input. Raises Problem where its tasks
+        would be refused."""
         place, where = self._place, f"step.{name}"
         state, me = place.chain.state, place.node.key.public
         try:
             chosen = choose_capability(state, step.name_work(), step.verification)
-            terms = make_terms(step, chosen.verification)
+            work = Work(chosen.id, chosen.verification)
+            supply = await gather_supply(place, chosen.id, chosen.verification)
+            quote = quote_task(place, supply, make_wanted(step, work, 1))
             with explained():
-                check_terms(state.parameters, terms, step.seconds * 1_000, step.budget)
-            demand = Demand(
-                chosen.id, 1, step.budget, step.seconds * 1_000, verification=chosen.verification
-            )
-            plan = plan_tasks(state, me, demand)
+                check_terms(state.parameters, quote.terms, quote.duration_ms, quote.budget)
+            plan = plan_tasks(place.chain.state, me, make_demand(chosen.id, 1, quote))
             obstacles = [each for each in plan.obstacles if each not in CHECKED_LATER]
             if not plan.bidders:
                 obstacles.append("not_offered")
@@ -111,7 +114,7 @@ class GraphService:
         except Problem as problem:
             problem.where = f"{where}.capability" if step.capability else where
             raise
-        return Work(chosen.id, chosen.verification)
+        return work, quote
 
     def _check_means(self, needed: int) -> None:
         """Raise Problem where the account, or the token, has less than the graph can cost."""

@@ -3,9 +3,11 @@
 import contextlib
 
 import trio
+from msgspec.structs import replace
 
-from crdt.facts import MarketHalted, PricePosted, decode_fact
+from crdt.facts import MarketHalted, PricePosted, TaskTerms, decode_fact
 from identity.keys import compute_peer_id
+from node.agents.supply import RECENT_MAX, read_supply
 from node.answers import market as service
 from node.answers.anomalies import Anomalies, AnomalyFound
 from node.ledger.rows import ExecutedBatch
@@ -15,6 +17,8 @@ from node.place import Place
 from node.problem import Problem, not_found
 from node.watch.anomalies import AnomalyDesk
 from node.watch.anomaly_rules import RULES
+from protocols.agents.quotes import Wanted, make_quote
+from protocols.agents.task_plan import find_check_fee
 from protocols.anomalies.watch import Anomaly
 from protocols.auction.screening import Evidence, Screening
 from protocols.economy.market_model import Market
@@ -40,11 +44,26 @@ class MarketService:
             for item in offered:
                 agents[item.id] += 1
         found = [
-            _describe_price(id_, names.get(id_), markets.get(id_), agents.get(id_, 0))
+            await self._add_asks(
+                id_, _describe_price(id_, names.get(id_), markets.get(id_), agents.get(id_, 0))
+            )
             for id_ in {**names, **markets}
         ]
         found.sort(key=lambda each: (each.name or "", each.capability))
         return service.MarketPrices(agreed_time_ms=state.time_ms, prices=tuple(found))
+
+    async def _add_asks(self, id_: bytes, price: service.MarketPrice) -> service.MarketPrice:
+        node, place = self._node, self._place
+        recent = await node.ledger.read_prices(place.id, id_, RECENT_MAX)
+        state = place.chain.state
+        try:
+            way = choose_capability(state, id_.hex()).verification
+        except Problem:  # nobody offers it any more
+            return replace(price, recent=tuple(recent))
+        supply = read_supply(state, node.logs.directory, b"", id_, way)
+        quote = make_quote(state, supply, Wanted(1, TaskTerms(verification=way)))
+        fee = find_check_fee(state.parameters, quote.terms, quote.budget)
+        return replace(price, asks=quote.asks, recent=tuple(recent), check_fee=fee)
 
     async def price_history(
         self, capability: str, limit: int, cursor: str | None = None

@@ -144,6 +144,7 @@ class OfferService:
             specification=loan.spec.specification,
             price=cost.base,
             price_per_kib=cost.per_kib,
+            price_per_mib=cost.per_mib,
             jobs=loan.jobs,
             lease_ms=round(1_000 * LEASE_SECONDS),
             committees=tuple(
@@ -173,6 +174,7 @@ def _make_item(wanted: service.OfferRequest, verification: service.Verification)
         strategy="cost_plus" if priced else None,
         price_base=wanted.price,
         price_per_kib=0 if priced else None,
+        price_per_mib=0 if priced else None,
         margin_ppm=0 if priced else None,
     )
 

@@ -2,10 +2,11 @@
 
 import msgspec
 
-from crdt.facts import Verification
+from crdt.facts import TaskTerms, Verification
 from crdt.facts_votes import SEATS_MIN, VoteTerms
 from identity.keys import compute_peer_id
 from identity.sealing import LABEL, is_sealed
+from node.agents.supply import gather_supply, quote_task
 from node.answers.crossings import FundingRequest
 from node.answers.refusals import explain_reason
 from node.answers.service import TaskBatch, TaskRequest
@@ -14,32 +15,47 @@ from node.owner.capability_names import Chosen, choose_capability
 from node.owner.orders import require_rules
 from node.place import Place
 from node.problem import Problem, not_found
+from protocols.agents.quotes import Supply, Wanted
 from protocols.agents.task_plan import list_bidders
 from protocols.economy.operations.operation import TaskSpec
-from protocols.economy.semantics import SEALED_SINCE
+from protocols.economy.semantics import SEALED_SINCE, WORK_SINCE
 
 
 async def make_specs(place: Place, wanted: TaskBatch | FundingRequest) -> list[TaskSpec]:
-    """The tasks for the committee of `place`. Raises Problem for an unknown capability or input."""
-    return [await _make_spec(place, task, wanted) for task in wanted.tasks]
+    """The tasks for the committee of `place`, with the terms that the request left to the node.
+    Raises Problem for an unknown capability or input, and too-dear."""
+    found = {}
+    for name in dict.fromkeys(task.capability for task in wanted.tasks):
+        chosen = choose_capability(place.chain.state, name, wanted.options.get_verification())
+        found[name] = chosen, await gather_supply(place, chosen.id, chosen.verification)
+    return [await _make_spec(place, task, wanted, *found[task.capability]) for task in wanted.tasks]
 
 
 async def _make_spec(
-    place: Place, task: TaskRequest, wanted: TaskBatch | FundingRequest
+    place: Place,
+    task: TaskRequest,
+    wanted: TaskBatch | FundingRequest,
+    chosen: Chosen,
+    supply: Supply,
 ) -> TaskSpec:
-    options = wanted.options
-    state = place.chain.state
-    chosen = choose_capability(state, task.capability, options.get_verification())
     digest = bytes.fromhex(task.input)
     store = place.node.blobs.store.store
     if not store.has(digest):
         raise not_found("blob", task.input, "put the input first (PUT /v1/blobs)")
-    votes = make_votes(place, chosen, options)
-    size, terms = store.size(digest), options.make_terms(chosen.verification, votes)
+    size, terms = store.size(digest), read_terms(place, chosen, wanted.options)
     if await is_sealed_here(place, digest):
         require_rules(place, SEALED_SINCE, "inputs may be sealed")
         terms = msgspec.structs.replace(terms, sealed=True)
-    return TaskSpec(chosen.id, digest, size, wanted.budget, wanted.duration_ms, terms)
+    named = Wanted(size, terms, wanted.budget, wanted.duration_ms, wanted.options.mechanism)
+    quote = quote_task(place, supply, named)
+    return TaskSpec(chosen.id, digest, size, quote.budget, quote.duration_ms, quote.terms)
+
+
+def read_terms(place: Place, chosen: Chosen, options: TaskOptions) -> TaskTerms:
+    """The terms that `options` name. Raises Problem."""
+    if options.check_fee is not None:
+        require_rules(place, WORK_SINCE, "a task may name its check fee")
+    return options.make_terms(chosen.verification, make_votes(place, chosen, options))
 
 
 async def is_sealed_here(place: Place, digest: bytes) -> bool:

@@ -1,10 +1,16 @@
 """Explains why tasks wait although nothing is wrong with this node."""
 
 from collections import Counter
+from collections.abc import Sequence
+from typing import cast
 
+from crdt.directory import Directory
+from crdt.facts import Verification
 from crdt.tasks import TaskRow
+from node.agents.supply import read_supply
 from node.answers.service import HaltedMarket
 from node.owner.capability_names import list_names
+from node.text.amounts import tell_range
 from protocols.economy.chain import Chain
 
 NO_BID = "no bid that counts"
@@ -14,8 +20,9 @@ NO_BID = "no bid that counts"
 class Waits:
     """What one committee's market says of its queued tasks, read once for each entry of its log."""
 
-    def __init__(self, chain: Chain) -> None:
-        self._chain = chain
+    def __init__(self, chain: Chain, directory: Directory | None = None) -> None:
+        """`directory` has the agents' price lists."""
+        self._chain, self._directory = chain, directory or Directory()
         self._position = -2
         self._names: dict[bytes, str] = {}
         self._agents: Counter[bytes] = Counter()
@@ -44,10 +51,18 @@ class Waits:
         if not self._agents[row.capability]:
             return "no agent offers its capability now", None
         if row.reason == NO_BID:
-            return explain_unsold(row), None
-        if market is not None and row.budget < market.price:
-            return f"its budget of {row.budget} is below the price, {market.price}", None
+            return explain_unsold(row, self.list_asks(row)), None
+        asks = self.list_asks(row)
+        if asks and row.budget < asks[0]:
+            return f"its budget of {row.budget} is below the lowest ask, {asks[0]}", None
         return ("every agent that offers it is busy" if row.state == "opened" else ""), None
+
+    def list_asks(self, row: TaskRow) -> list[int]:
+        """What agents ask now for the task's input, ascending."""
+        state, way = self._chain.state, cast(Verification, row.verification)
+        return read_supply(state, self._directory, row.requester, row.capability, way).list_asks(
+            row.input_bytes
+        )
 
     def _read(self) -> None:
         position = self._chain.get_position()
@@ -59,6 +74,21 @@ class Waits:
         self._position = position
 
 
-def explain_unsold(row: TaskRow) -> str:
-    """The same reason, with the number that decides it."""
-    return f"{NO_BID}: no agent asked for {row.budget} credits or less"
+def explain_unsold(row: TaskRow, asks: Sequence[int] = ()) -> str:
+    """Why nobody bid for a task, and what to change. `asks` are those for its input, ascending."""
+    if not asks:
+        return (
+            f"{NO_BID}: the budget is {row.budget}, and no agent publishes a price for it now; see "
+            "who offers it with `econode market prices`, or give a larger budget"
+        )
+    asked = f"agents ask {tell_range(asks)} credits for this input of {row.input_bytes} bytes"
+    if row.budget < asks[0]:
+        return (
+            f"{NO_BID}: {asked}, and the budget is {row.budget}; leave the budget out, or give "
+            f"{asks[:2][-1]} or more"
+        )
+    return (
+        f"{NO_BID}: {asked}, which the budget of {row.budget} covers, but they passed; leave out "
+        "the deadline, lease and check fee if you named any, else the input exceeds their limits "
+        "or they lack the credits for a deposit"
+    )

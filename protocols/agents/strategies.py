@@ -18,10 +18,12 @@ from typing import Protocol
 
 from crdt.facts_auctions import AuctionKind, BundleBid, Direction, Pricing
 from econode.fuel import INCLUDED_S
+from identity.schema import U63_MAX
 from protocols.economy.model import Duty
 from protocols.genesis import PPM
 
 KIB = 1024
+MIB = 1024 * KIB
 RIVALS_UNKNOWN = 3
 """Rivals that are reckoned with where anybody may bid: the shading of four bidders."""
 ONE_LOT = b"\x00"
@@ -30,13 +32,14 @@ ONE_LOT = b"\x00"
 
 @dataclass(frozen=True, slots=True)
 class Cost:
-    """What running a capability costs its agent: credits per run, per KiB of input begun, and per
-    second begun of the lease that a task names, beyond those that are included."""
+    """What running a capability costs its agent: credits per run, per KiB of input begun, per whole
+    MiB of it, and per second begun of the lease that a task names, beyond those included."""
 
     base: int
     per_kib: int = 0
     margin_ppm: int = 0
     per_second: int = 0
+    per_mib: int = 0
 
 
 Costs = Mapping[bytes, Cost]
@@ -144,10 +147,21 @@ STRATEGIES: dict[str, Strategy] = {
 }
 
 
+def compute_cost(cost: Cost, input_bytes: int, lease_ms: int = 0) -> int:
+    """What one run costs its agent, without the margin; `lease_ms` is the lease that it names."""
+    spent = cost.base + cost.per_kib * -(-input_bytes // KIB) + cost.per_mib * (input_bytes // MIB)
+    return spent + cost.per_second * max(0, -(-lease_ms // 1_000) - INCLUDED_S)
+
+
+def compute_ask(cost: Cost, input_bytes: int, lease_ms: int = 0) -> int:
+    """What `cost_plus` bids for such a run. No other strategy asks for more."""
+    spent = compute_cost(cost, input_bytes, lease_ms)
+    return min(max(1, spent + spent * cost.margin_ppm // PPM), U63_MAX)
+
+
 def view_duty(duty: Duty, cost: Cost) -> View:
     """A task's round as an agent with this cost sees it."""
-    spent = cost.base + cost.per_kib * -(-duty.input_bytes // KIB)
-    spent += cost.per_second * max(0, -(-duty.lease_ms // 1_000) - INCLUDED_S)
+    spent = compute_cost(cost, duty.input_bytes, duty.lease_ms)
     return View(
         kind="vickrey",
         direction="reverse",

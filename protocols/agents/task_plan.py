@@ -7,13 +7,17 @@ Messages are counted for a run in which nothing fails and everybody answers in t
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from msgspec import UNSET
+
 from crdt.facts import TaskTerms, Verification
 from crdt.facts_votes import VoteTerms
+from protocols.agents.quotes import Quote
 from protocols.economy.market_model import Market
 from protocols.economy.model import compute_share
 from protocols.economy.operations.operation import ITEMS_MAX
 from protocols.economy.state import EconomyState
 from protocols.economy.task_terms import DURATION_MS_MAX, compute_escrow
+from protocols.genesis import Parameters
 from protocols.votes.answers import find_fault
 
 STAGES = 6
@@ -36,6 +40,10 @@ class Demand:
     verification: Verification = "exact"
     votes: VoteTerms | None = None
     """Where results are voted on."""
+    terms: TaskTerms | None = None
+    """All terms, where they are not the usual ones."""
+    asks: tuple[int, ...] = ()
+    """What agents ask for such a task, ascending."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,8 +58,9 @@ class TaskPlan:
       with one item in each. `messages_min`: frames between peers for the former, in as few batches
       as there can be.
     - `waves`: how many times agents fill up, each of which may hold `awards_active_max` agreements.
-    - `price`: what a task is expected to cost, and `price_from`: "posted", "recent", "unknown", or
-      "terms" where agents are drawn to vote (`kind` "draw").
+    - `price`: what a task is expected to cost, and `price_from`: "asks", "recent", "unknown", or
+      "terms" where agents are drawn to vote (`kind` "draw"). `check_fee`: what each verifier or
+      judge is paid.
     - `shortest_ms`: the least duration that is taken; `round_ms_max`: how long one round can take.
     - `obstacles`: why it would be refused now, as reasons in docs/protocol-operations.md.
     """
@@ -75,6 +84,13 @@ class TaskPlan:
     shortest_ms: int
     round_ms_max: int
     obstacles: tuple[str, ...]
+    check_fee: int | None = None
+
+
+def make_demand(capability: bytes, count: int, quote: Quote) -> Demand:
+    terms = quote.terms
+    named = (quote.budget, quote.duration_ms, terms.verification, terms.votes or None)
+    return Demand(capability, count, *named, terms, quote.asks)
 
 
 def plan_tasks(
@@ -84,13 +100,13 @@ def plan_tasks(
     recent_prices: Sequence[int] = (),
 ) -> TaskPlan:
     """What opening `demand` would come to. `recent_prices` are those of the last awards, for
-    where no price is posted."""
+    where no asks are known."""
     if demand.votes is not None:
         return _plan_votes(state, requester, demand, demand.votes)
     market = state.get_market(demand.capability)
     rules, committee = state.parameters, state.committee
     bidders = list_bidders(state, demand.capability, requester)
-    terms = TaskTerms(verification=demand.verification)
+    terms = demand.terms or TaskTerms(verification=demand.verification)
     eligible = [
         key for key in bidders if demand.verification != "exact" or committee.is_member(key)
     ]
@@ -101,11 +117,11 @@ def plan_tasks(
     n = committee.n
     per_batch = (n - 1) + (n - 1) ** 2 + 2 * n * (n - 1)
     escrow = demand.count * compute_escrow(rules, n, demand.budget, terms)
-    price, source = _expect_price(recent_prices, market)
+    price, source = _expect_price(demand, terms, recent_prices)
     return TaskPlan(
-        kind="vickrey",
+        kind=terms.mechanism,
         direction="reverse",
-        why=_explain(demand.verification, len(bidders), verifiers, needed, market),
+        why=_explain(terms, len(bidders), verifiers, needed, market),
         bidders=tuple(bidders),
         verifiers=verifiers,
         verifiers_eligible=len(eligible),
@@ -122,6 +138,7 @@ def plan_tasks(
         shortest_ms=2 * rules.bid_phase_ms + rules.work_phase_ms,
         round_ms_max=2 * rules.bid_phase_ms + 2 * rules.work_phase_ms + rules.reveal_phase_ms,
         obstacles=tuple(_list_obstacles(state, requester, demand, escrow, len(eligible), needed)),
+        check_fee=find_check_fee(rules, terms, demand.budget),
     )
 
 
@@ -179,9 +196,27 @@ def list_bidders(state: EconomyState, capability: bytes, requester: bytes) -> li
     ]
 
 
-def _expect_price(recent: Sequence[int], market: Market | None) -> tuple[int | None, str]:
-    if market is not None:
-        return market.price, "posted"
+def find_check_fee(rules: Parameters, terms: TaskTerms, budget: int) -> int | None:
+    """What each verifier or judge of such a task is paid; None where there are none."""
+    if terms.verification not in ("exact", "judged"):
+        return None
+    if terms.check_fee is UNSET:
+        return compute_share(budget, rules.verifier_fee_ppm)
+    return terms.check_fee
+
+
+def expect_award(asks: Sequence[int], terms: TaskTerms, budget: int) -> int:
+    """The price that sellers with these asks, at least one, come to. It is above the budget if none
+    of them would bid."""
+    bids = [ask for ask in asks if ask <= budget]
+    return bids[1] if len(bids) > 1 and terms.mechanism == "vickrey" else asks[0]
+
+
+def _expect_price(
+    demand: Demand, terms: TaskTerms, recent: Sequence[int]
+) -> tuple[int | None, str]:
+    if demand.asks:
+        return expect_award(demand.asks, terms, demand.budget), "asks"
     if recent:
         return sorted(recent)[len(recent) // 2], "recent"
     return None, "unknown"
@@ -199,7 +234,7 @@ def _count_needed(verification: Verification, terms: TaskTerms, faults: int) -> 
 
 
 def _explain(
-    verification: Verification, bidders: int, verifiers: int, needed: int, market: Market | None
+    terms: TaskTerms, bidders: int, verifiers: int, needed: int, market: Market | None
 ) -> tuple[str, ...]:
     checked = {
         "exact": f"{verifiers} members run it again beside the executor; {needed} equal results "
@@ -208,11 +243,15 @@ def _explain(
         "accepted": "the requester says what the result is worth; its silence pays in full",
         "votes": "agents vote",
     }
+    paid = {
+        "vickrey": "the second price: asking for the true cost is best",
+        "first_price": "its own bid",
+    }
     found = [
         "reverse: the requester buys; the lowest bid wins, weighed by reputation",
-        "vickrey: sealed, the winner is paid the second price: asking for the true cost is best",
+        f"{terms.mechanism}: sealed, the winner is paid {paid[terms.mechanism]}",
         f"{bidders} agents are invited; each phase ends as soon as all of them have spoken",
-        checked[verification],
+        checked[terms.verification],
     ]
     if market is not None and market.halted_until_ms is not None:
         found.append("the market is halted: tasks wait until it reopens")
@@ -229,7 +268,8 @@ def _list_obstacles(
 ) -> list[str]:
     rules = state.parameters
     found = []
-    if demand.verification == "exact" and eligible < needed:
+    is_exact = demand.verification == "exact" and not (demand.terms and demand.terms.or_judged)
+    if is_exact and eligible < needed:
         found.append("too_few_verifiers")
     if demand.verification == "judged" and eligible <= needed:
         found.append("too_few_judges")

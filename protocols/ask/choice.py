@@ -1,7 +1,6 @@
 """Chooses the terms of a task by a table of rules. Nothing here is ordered: what comes out is a
 task that could have been submitted by hand."""
 
-from bisect import bisect_right
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
@@ -12,15 +11,26 @@ from crdt.facts import OfferedCapability, TaskTerms
 from crdt.facts_votes import VoteTerms
 from crdt.tasks import TaskRow
 from identity.errors import EconodeError
+from protocols.agents.quotes import (
+    Seller,
+    Supply,
+    add_check_fee,
+    choose_budget,
+    choose_mechanism,
+    compute_most,
+    count_paid,
+)
+from protocols.agents.quotes import fit_budget as fit_budget
+from protocols.agents.strategies import Cost
+from protocols.agents.task_plan import expect_award, find_check_fee
 from protocols.ask.past import count_bad, expect_price, is_unrepeatable, is_unwanted
 from protocols.ask.rules import Rule, Stakes
-from protocols.economy.model import Refused, compute_share
+from protocols.economy.model import Refused
 from protocols.economy.semantics import SEALED_SINCE
 from protocols.economy.state import EconomyState
 from protocols.economy.task_terms import (
     check_terms,
     compute_bonus,
-    compute_escrow,
     compute_lease_ms,
 )
 from protocols.economy.tasks.prices import is_halted
@@ -30,13 +40,12 @@ BAD_MIN = 2
 """One bad end may be chance, or a wrong input."""
 ROOM_PERCENT = 150
 """Fewer agents are asked where each would be offered less than this of what it seems to ask."""
-LEASES = 4
-"""An agent has this part of the time to the deadline: enough for a check and a second attempt."""
 
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """`budget` is the most that it may cost in all, with checks and fee."""
+    """`budget` is the most that it may cost in all, with checks and fee. `follows_asks`: the
+    buyer named none, so the task's budget follows from the asks."""
 
     requester: bytes
     budget: int
@@ -45,18 +54,28 @@ class Request:
     stakes: Stakes = "normal"
     questions: int = 1
     sealed: bool = False
+    follows_asks: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class Way:
     """What was asked for, as one committee has it in one mode. `agents`: who would take part now,
-    each with the least that its card asks for any work, or 0. `past`: see `select_recent`."""
+    each with its ask for the input, else the price on its card, or 0. `past`: see `select_recent`.
+    `supply`: their price lists, where they are known."""
 
     committee: str
     state: EconomyState
     offered: OfferedCapability
     agents: Mapping[bytes, int]
     past: Sequence[TaskRow]
+    supply: Supply | None = None
+
+    def get_supply(self) -> Supply:
+        """Without price lists, each agent's amount in `agents` stands for its ask."""
+        is_member = self.state.committee.is_member
+        return self.supply or Supply(
+            [Seller(k, is_member(k), Cost(ask) if ask else None) for k, ask in self.agents.items()]
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,11 +116,6 @@ def choose(
     raise Unfit("; ".join(_list_reasons(ways, unruled | against)))
 
 
-def fit_budget(state: EconomyState, terms: TaskTerms, total: int) -> int:
-    """The largest budget of a task that cannot cost more than `total` in all, perhaps 0."""
-    return bisect_right(range(1, total + 1), total, key=lambda n: _compute_most(state, terms, n))
-
-
 def _get_mode(way: Way) -> str:
     return way.offered.verification
 
@@ -138,6 +152,9 @@ def _follow(rule: Rule, request: Request, way: Way, ways: Sequence[Way]) -> Choi
         [row for each in beside for row in each.past], request.input_bytes
     )
     terms, budget = _choose_size(rule, request, way, price)
+    supply = way.get_supply()
+    if request.follows_asks:
+        budget = min(budget, choose_budget(supply, request.input_bytes, terms))
     bad, known = count_bad(way.past, budget)
     bound = rule.bad_percent_max
     is_telling = bad >= BAD_MIN or any(map(is_unrepeatable, way.past))
@@ -146,12 +163,14 @@ def _follow(rule: Rule, request: Request, way: Way, ways: Sequence[Way]) -> Choi
     # Verifiers, judges and voters are paid shares of the budget: so no more is offered than needed.
     if price is not None and not any(map(is_unwanted, way.past)):
         each = max(price, *way.agents.values()) * rule.offer_percent // 100
-        budget = min(budget, each * _count_paid(terms))
+        budget = min(budget, each * count_paid(terms))
     try:
         check_terms(state.parameters, terms, request.duration_ms, budget)
     except Refused as refused:
         raise Unfit(_explain_refusal(state, terms, refused.reason)) from None
-    most, expected = _compute_most(state, terms, budget), _expect_cost(state, terms, budget, price)
+    if way.supply and (asks := supply.list_asks(request.input_bytes)):
+        price = expect_award(asks, terms, budget)
+    most, expected = compute_most(state, terms, budget), _expect_cost(state, terms, budget, price)
     return Choice(rule, way, terms, budget, most, expected, (bad, known))
 
 
@@ -173,18 +192,19 @@ def _choose_size(
     fewest; and the largest budget for them. Raises Unfit."""
     state, hints = way.state, sorted(way.agents.values())
     free = state.stake.get(request.requester, "free")
+    total = min(request.budget, free)
     spurned = max((row.budget for row in way.past if is_unwanted(row)), default=0)
     for first, most in _list_possible(rule, way):
         terms = _make_terms(rule, request, way, first, most)
-        budget, paid = fit_budget(state, terms, min(request.budget, free)), _count_paid(terms)
+        budget, paid = fit_budget(state, terms, total), count_paid(terms)
         least = max(1, hints[paid - 1]) * paid
         usual = max(least, (price or 0) * paid)
         if budget > spurned and 100 * budget >= ROOM_PERCENT * usual:
             break
     if budget < least:
-        have = f"the budget is {request.budget}" if request.budget <= free else f"{free} are free"
+        have = f"the budget is {request.budget}" if request.budget == total else f"{free} are free"
         raise Unfit(
-            f"it needs {_compute_most(state, terms, least)} credits, likely more, and {have}"
+            f"it needs {compute_most(state, terms, least)} credits, likely more, and {have}"
         )
     return terms, budget
 
@@ -203,22 +223,20 @@ def _list_possible(rule: Rule, way: Way) -> list[tuple[int, int]]:
 
 
 def _make_terms(rule: Rule, request: Request, way: Way, first: int, most: int) -> TaskTerms:
-    rules, form, votes = way.state.parameters, way.offered.answers, None
+    form, votes = way.offered.answers, None
     if rule.mode == "votes" and form:
         count = request.questions
         votes = VoteTerms(
             form, count, first, most, "skill" if count >= CHANCE_SINCE else "reputation"
         )
-    lease_ms = min(request.duration_ms // LEASES, rules.lease_ms_max)
-    return TaskTerms(
+    terms = TaskTerms(
         verification=rule.mode,
-        lease_ms=lease_ms if lease_ms > rules.work_phase_ms else 0,
         panel=first if rule.mode == "judged" else TaskTerms().panel,
-        # At the second price a lone bidder is paid the whole budget.
-        mechanism=rule.auction or ("vickrey" if len(way.agents) > 1 else "first_price"),
+        mechanism=rule.auction or choose_mechanism(way.state, way.get_supply()),
         sealed=True if request.sealed else UNSET,
         votes=votes or UNSET,
     )
+    return add_check_fee(way.state, way.get_supply(), request.input_bytes, terms)
 
 
 def _explain_refusal(state: EconomyState, terms: TaskTerms, reason: str) -> str:
@@ -228,16 +246,6 @@ def _explain_refusal(state: EconomyState, terms: TaskTerms, reason: str) -> str:
     if reason == "votes_on_sealed":
         return "agents cannot vote on sealed inputs"
     return reason.replace("duration", "deadline").replace("_", " ")
-
-
-def _count_paid(terms: TaskTerms) -> int:
-    """Agents that share a task's budget."""
-    return terms.votes.seats_max if terms.votes else 1
-
-
-def _compute_most(state: EconomyState, terms: TaskTerms, budget: int) -> int:
-    rules = state.parameters
-    return compute_escrow(rules, state.committee.n, budget, terms) + rules.operation_fee
 
 
 def _expect_cost(
@@ -251,5 +259,5 @@ def _expect_cost(
         return None
     price = min(price, budget)
     checks = {"exact": state.books.agreeing_min - 1, "judged": terms.panel}
-    fees = checks.get(terms.verification, 0) * compute_share(budget, rules.verifier_fee_ppm)
+    fees = checks.get(terms.verification, 0) * (find_check_fee(rules, terms, budget) or 0)
     return price + compute_bonus(rules, terms, price) + fees + rules.operation_fee

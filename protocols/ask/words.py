@@ -31,4 +31,6 @@ def _tell_who(choice: Choice) -> str:
         "accepted": "nobody but you checks it",
     }[terms.verification]
     bidders = "1 agent bids" if count == 1 else f"{count} agents bid"
+    if terms.check_fee:
+        check += f" (check fee {terms.check_fee})"
     return f"{bidders} up to {choice.budget} ({terms.mechanism}), {check}"

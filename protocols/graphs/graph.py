@@ -40,14 +40,17 @@ class GraphError(EconodeError):
         self.detail, self.where, self.remedy = detail, where, remedy
 
 
-class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
+class Step(
+    msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True, omit_defaults=True
+):
     """One task, or one for each element of a list.
 
     It runs a `capability`, or `script` (.py or .wasm) with `arguments`, `fuel` and files `attach`.
     The input is `text`, a `file`, one of the `files` of a pattern for each task, or what the steps
     in `from` gave, one after the other. `each` makes one task for each `line` of that, for each
     `member` of the JSON list that it is, or for each `output` of those steps; at `most` so many.
-    `budget` and `seconds` are those of one task; one that fails is begun anew `retries` times.
+    `budget` and `seconds` are those of one task, and the node chooses what is left out. A task that
+    fails is begun anew `retries` times.
     """
 
     capability: Annotated[str, msgspec.Meta(max_length=129)] = ""
@@ -61,8 +64,8 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True
     sources: str | tuple[str, ...] = msgspec.field(name="from", default=())
     each: Each | None = None
     most: Annotated[int, msgspec.Meta(ge=1, le=TASKS_MAX)] | None = None
-    budget: Positive = 100
-    seconds: Annotated[int, msgspec.Meta(ge=1, le=SECONDS_MAX)] = 60
+    budget: Positive | None = None
+    seconds: Annotated[int, msgspec.Meta(ge=1, le=SECONDS_MAX)] | None = None
     retries: _Retries = 1
     verification: Verification | None = None
 
@@ -222,6 +225,7 @@ def _convert(value: dict[Any, Any], kind: Any, where: str) -> Any:
     except msgspec.ValidationError as error:
         message, _, path = str(error).partition(" - at `$")
         place = (where + path.removesuffix("`").partition("[")[0]).lstrip(".")
+        message = message.replace(" | null", "")  # TOML has none
         raise GraphError(message[:1].lower() + message[1:], place) from None
 
 

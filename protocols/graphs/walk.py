@@ -10,7 +10,7 @@ from typing import Literal
 import msgspec
 
 from identity.schema import U63_MAX
-from protocols.graphs.graph import Graph
+from protocols.graphs.graph import Graph, choose_budget
 from protocols.graphs.inputs import Place
 
 FEES = 3
@@ -154,6 +154,16 @@ class Walk:
             self.stop(f"step {name}: the list has {count} elements, and most = {most}")
         else:
             self.progress.items[name] = [Item() for _ in range(count)]
+
+    def widen(self, costs: Mapping[str, int], fee: int) -> None:
+        """A graph that names no budget may spend what its steps can cost at these `costs`: prices
+        follow the inputs, which become known on the way."""
+        if self.graph.budget is None:
+            each = {
+                name: costs[name] + fee * (FEES + s.retries) for name, s in self.graph.step.items()
+            }
+            needed = choose_budget(self.graph, self._counts, each)
+            self.progress.budget = max(self.progress.budget, needed)
 
     def take(self, costs: Mapping[str, int], fee: int, free: int = U63_MAX) -> list[Place]:
         """Tasks to open now, as many as the budget and the `free` credits of the account allow, if

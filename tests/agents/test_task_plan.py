@@ -71,8 +71,9 @@ def test_the_expected_price():
     world.run(world.open("alice"))
     world.play(dict.fromkeys(world.members, "right"))
     posted = plan_tasks(world.state, alice, make_demand(), (7, 900, 50))
-    market = world.state.get_market(CAPABILITY)
-    assert (posted.price, posted.price_from) == (market.price, "posted")
+    assert (posted.price, posted.price_from) == (50, "recent")  # the posted price binds nobody
+    asked = plan_tasks(world.state, alice, make_demand(asks=(10, 12, 30)), (7, 900, 50))
+    assert (asked.price, asked.price_from, asked.check_fee) == (12, "asks", 100)
     assert not any("halted" in line for line in posted.why)
     assert msgspec.json.encode(posted)
 

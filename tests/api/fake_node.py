@@ -250,6 +250,9 @@ class FakeNode(FakeViews):
                 )
             if request.input not in self._blobs:
                 raise not_found("blob", request.input)
+        wanted = msgspec.structs.replace(
+            wanted, budget=wanted.budget or 100, duration_ms=wanted.duration_ms or 60_000
+        )
         free = self._stake.get(self._key, "free")
         needed = wanted.budget * len(wanted.tasks)
         if free < needed:

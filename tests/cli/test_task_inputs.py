@@ -123,13 +123,11 @@ def test_a_name_that_is_no_text_is_a_name(running, tmp_path):
 class Prices:
     """A client of a node that knows what a capability costs."""
 
-    def __init__(self, posted, hints=()):
-        market = [SimpleNamespace(name="upper", price=posted)] if posted else []
-        self.market = SimpleNamespace(prices=lambda: SimpleNamespace(prices=market))
-        self._cards = [SimpleNamespace(price_hint=hint) for hint in hints]
+    def __init__(self, base):
+        def plan_tasks(capability, count, input_bytes):
+            return SimpleNamespace(price=base + input_bytes)
 
-    def find_cards(self, capability):
-        return SimpleNamespace(cards=self._cards)
+        self.auctions = SimpleNamespace(plan_tasks=plan_tasks)
 
 
 def make_task(**changes):
@@ -137,12 +135,11 @@ def make_task(**changes):
     return Task(**{**known, "round": 4, "opened_ms": 0, **changes})
 
 
-@pytest.mark.parametrize("client", [Prices(12), Prices(None, [30, 12])])
-def test_a_budget_below_all_prices_is_said_with_the_command_that_helps(client, capsys):
+def test_a_budget_below_all_prices_is_said_with_the_command_that_helps(capsys):
     remember_command(["task", "submit", "--budget", "5", "--input", "a file"])
-    tell_unwanted(client, [make_task()], False)
+    tasks = [make_task(), make_task(input_bytes=2, reason="no bid that counts: agents ask 12")]
+    tell_unwanted(Prices(10), tasks, False)
     said = capsys.readouterr().err
-    assert "no agent worked for 5 credits or less" in said
     assert "econode task submit --input 'a file' --budget 12" in said
 
 

@@ -24,6 +24,8 @@ from identity.errors import InvalidBytes, InvalidKey, InvalidSchema, InvalidSeal
 from node.joining.founding import BOND, FREE, read_founder
 from node.links.framing import FrameSplitter, FrameViolation
 from node.links.yamux import YamuxViolation
+from protocols.agents.price_list import decode_prices, encode_prices
+from protocols.agents.strategies import Cost
 from protocols.archive import read_records
 from protocols.auction.verify import InvalidResult
 from protocols.economy.operations.receipts import check_receipt
@@ -203,6 +205,9 @@ TARGETS: dict[str, Target] = {
     "fork": judge("fork-proof"),
     "evidence": judge("evidence"),
     "fact": judge("fact-accepted", "fact-*"),
+    "price_list": Target(
+        decode_prices, (InvalidBytes,), lambda: [encode_prices({NETWORK: Cost(9)})]
+    ),
     "item": judge("item-card", "item-*"),
     "chunk": judge("checkpoint-state"),
     "state": Target(economy.load_state, (InvalidBytes,), economy.list_states),

@@ -5,11 +5,13 @@ from types import SimpleNamespace
 import pytest
 import trio
 
+from crdt.directory import Directory
 from crdt.facts import OfferedCapability
-from crdt.items import Card, decode_item, encode_item
+from crdt.items import Card, Data, decode_item, encode_item
 from identity.keys import PrivateKey
 from node.agents.card_writer import CARD_CHECK_MS, CardWriter
 from node.replication.outbox import Outbox
+from protocols.agents.price_list import decode_prices
 from protocols.agents.strategies import Cost
 
 KEY = PrivateKey(bytes(32))
@@ -24,7 +26,7 @@ def make_node(outbox, *offered):
         list_own_addresses=lambda: ("/ip4/192.0.2.7/tcp/1",),
         places={b"main": SimpleNamespace(seat=seat, chain=SimpleNamespace(state=state))},
         config=SimpleNamespace(agent=SimpleNamespace(price_base=3)),
-        logs=SimpleNamespace(append=outbox.put, directory=SimpleNamespace(get_card=lambda _: None)),
+        logs=SimpleNamespace(append=outbox.put, directory=Directory()),
     )
 
 
@@ -43,8 +45,21 @@ async def test_a_card_names_the_lowest_price_of_what_is_offered(autojump_clock, 
     known = {bytes([id_]) * 32: Cost(base) for id_, base in costs.items()}
     with trio.move_on_after(CARD_CHECK_MS / 1_000 + 1):
         await CardWriter(make_node(outbox, *offered), known).run()
-    (item,) = outbox.take()
-    assert decode_item(item.data).price_hint == price
+    items = [decode_item(item.data) for item in outbox.take()]
+    assert [item.price_hint for item in items if isinstance(item, Card)] == [price]
+
+
+async def test_a_changed_price_is_published_within_a_second(autojump_clock):
+    outbox, costs = Outbox(), {bytes(32): Cost(10, per_mib=1)}
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(CardWriter(make_node(outbox), costs).run)
+        await trio.sleep(2)
+        costs[bytes(32)] = Cost(50, per_mib=2)
+        await trio.sleep(1)
+        nursery.cancel_scope.cancel()
+    items = [decode_item(item.data) for item in outbox.take()]
+    lists = [decode_prices(item.value) for item in items if isinstance(item, Data)]
+    assert lists == [{bytes(32): Cost(10, per_mib=1)}, costs]
 
 
 def test_of_cards_that_wait_the_newest_is_written():

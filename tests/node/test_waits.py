@@ -3,11 +3,16 @@
 from types import SimpleNamespace
 
 import pytest
+from msgspec.structs import replace
 
+from crdt.directory import Register
 from crdt.facts import TaskOpened
 from crdt.tasks import fold_task
 from node.machine.local_time import tell_clock
-from node.owner.waits import Waits
+from node.owner.task_words import describe_task
+from node.owner.waits import NO_BID, Waits
+from protocols.agents.price_list import encode_prices
+from protocols.agents.strategies import Cost
 from protocols.economy.operations.operation import Offer
 from protocols.economy.tasks.prices import note_award, pass_time
 from tests.economy.world import CAPABILITY, World
@@ -22,7 +27,9 @@ class Market:
         chain = SimpleNamespace(
             state=self.world.state, get_position=lambda: self.world.state.position
         )
-        self.waits = Waits(chain)
+        prices = Register(encode_prices({CAPABILITY: Cost(500)}), 0, 0)
+        directory = SimpleNamespace(get_data=lambda *_: prices, get_card=lambda _: None)
+        self.waits = Waits(chain, directory)
 
     def read_task(self):
         opened = next(each for each in self.world.log if isinstance(each, TaskOpened))
@@ -62,10 +69,12 @@ def test_a_halted_market_is_told_with_its_end_wherever_work_waits():
 
 def test_without_agents_and_below_the_price_a_task_says_so():
     market = Market()
-    note_award(market.world.state.books, CAPABILITY, 500)
     market.world.run(market.world.open("alice", budget=20))
     said, until_ms = market.waits.explain(market.read_task())
-    assert (said, until_ms) == ("its budget of 20 is below the price, 500", None)
+    assert (said, until_ms) == ("its budget of 20 is below the lowest ask, 500", None)
+    unsold = describe_task(replace(market.read_task(), reason=NO_BID), market.waits).reason
+    assert "agents ask 500 credits for this input" in unsold
+    assert "the budget is 20; leave the budget out, or give 500 or more" in unsold
     nothing = [(name, Offer(())) for name in market.world.members]
     market.world.run(*market.world.sign_all(nothing))
     row = market.read_task()

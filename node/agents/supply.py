@@ -1,0 +1,92 @@
+"""Reads who sells a capability in a committee, and at what prices, for this node as a buyer."""
+
+from functools import lru_cache
+
+import trio
+
+from crdt.directory import Directory
+from crdt.facts import Verification
+from econode.fuel import RATES
+from identity.errors import InvalidBytes
+from node.place import Place
+from node.problem import Problem
+from protocols.agents.price_list import PRICES, decode_prices
+from protocols.agents.quotes import (
+    Quote,
+    Seller,
+    Supply,
+    TooDear,
+    Wanted,
+    check_ceiling,
+    make_quote,
+)
+from protocols.agents.strategies import Costs
+from protocols.economy.state import EconomyState
+
+RECENT_MAX = 20
+"""Awards whose prices are looked at."""
+PRICES_SECONDS_MAX = 3.0
+"""The wait for the prices of an agent whose offer arrived before them."""
+LOOK_SECONDS = 0.05
+LISTS_CACHED_MAX = 1_024
+
+
+async def gather_supply(place: Place, capability: bytes, verification: Verification) -> Supply:
+    """The supply now; waits a moment while too few prices are known and more are on their way."""
+    directory, me = place.node.logs.directory, place.node.key.public
+    recent = await place.node.ledger.read_prices(place.id, capability, RECENT_MAX)
+    until = trio.current_time() + PRICES_SECONDS_MAX
+    while True:
+        state = place.chain.state
+        supply = read_supply(state, directory, me, capability, verification)
+        coming = [each for each in supply.sellers if each.cost is None and not each.hint]
+        known = supply.list_asks(0, only_members=verification == "exact")
+        if not coming or len(known) >= state.books.agreeing_min or trio.current_time() >= until:
+            return Supply(supply.sellers, recent, supply.is_fuelled)
+        await trio.sleep(LOOK_SECONDS)
+
+
+def read_supply(
+    state: EconomyState,
+    directory: Directory,
+    buyer: bytes,
+    capability: bytes,
+    verification: Verification,
+) -> Supply:
+    """The supply without recent awards. Paused agents count only if no other offers it."""
+    eligible = state.books.list_eligible(capability, buyer, verification)
+    present = [key for key in eligible if not state.books.agents[key].paused] or eligible
+    offered = (item for key in eligible for item in state.get_offer(key) or ())
+    names = [item.name for item in offered if item.id == capability]
+    is_fuelled = 2 * sum(name in RATES for name in names) > len(names)
+    sellers = [_read_seller(state, directory, key, capability) for key in present]
+    return Supply(sellers, (), is_fuelled)
+
+
+def quote_task(place: Place, supply: Supply, wanted: Wanted) -> Quote:
+    """The complete terms of a task. Problem: too-dear."""
+    quote = make_quote(place.chain.state, supply, wanted)
+    try:
+        check_ceiling(place.chain.state, place.node.key.public, wanted, quote)
+    except TooDear as dear:
+        remedy = f"to agree to that, give a budget of {dear.asked}; nothing was paid"
+        raise Problem("too-dear", str(dear), where="budget", remedy=remedy, status=409) from None
+    return quote
+
+
+def _read_seller(
+    state: EconomyState, directory: Directory, key: bytes, capability: bytes
+) -> Seller:
+    listed, card = directory.get_data(key, *PRICES), directory.get_card(key)
+    cost = None if listed is None else _decode(listed.value).get(capability)
+    is_on_card = card is not None and any(item.id == capability for item in card.capabilities)
+    hint = max(card.price_hint, 1) if card is not None and is_on_card else 0
+    return Seller(key, state.committee.is_member(key), cost, hint)
+
+
+@lru_cache(maxsize=LISTS_CACHED_MAX)
+def _decode(data: bytes) -> Costs:
+    try:
+        return decode_prices(data)
+    except InvalidBytes:  # of a later program, or nonsense: the seller's prices are unknown
+        return {}

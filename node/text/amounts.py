@@ -1,0 +1,11 @@
+"""Amounts of credits in messages."""
+
+from collections.abc import Sequence
+
+
+def tell_range(amounts: Sequence[int]) -> str | None:
+    """The least and the greatest, such as "10 to 12"; None if there are no amounts."""
+    if not amounts:
+        return None
+    low, high = min(amounts), max(amounts)
+    return str(low) if low == high else f"{low} to {high}"

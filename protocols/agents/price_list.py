@@ -1,0 +1,50 @@
+"""An agent's prices, as it publishes them beside its card.
+
+The list is a value of the agent's application data, because programs that don't know a field of a
+card drop the whole card. Prices bind nobody: buyers use them to choose budgets and check fees.
+"""
+
+from typing import Annotated
+
+import msgspec
+
+from crdt.directory import Place
+from crdt.items import CAPABILITIES_MAX
+from identity import schema
+from identity.schema import Amount, Digest
+from protocols.agents.strategies import Cost, Costs
+
+PRICES = Place("econode", "prices")
+"""The namespace and the key of the list."""
+LIST_BYTES_MAX = 16 * 1024
+
+
+class _Price(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    capability: Digest
+    base: Amount
+    per_kib: Amount
+    per_mib: Amount
+    per_second: Amount
+    margin_ppm: Amount
+
+
+class _PriceList(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    prices: Annotated[tuple[_Price, ...], msgspec.Meta(max_length=CAPABILITIES_MAX)]
+
+
+def encode_prices(costs: Costs) -> bytes:
+    prices = (
+        _Price(id_, cost.base, cost.per_kib, cost.per_mib, cost.per_second, cost.margin_ppm)
+        for id_, cost in sorted(costs.items())[:CAPABILITIES_MAX]
+    )
+    return schema.encode(_PriceList(tuple(prices)))
+
+
+def decode_prices(data: bytes) -> Costs:
+    """Raises InvalidBytes."""
+    return {
+        each.capability: Cost(
+            each.base, each.per_kib, each.margin_ppm, each.per_second, each.per_mib
+        )
+        for each in schema.decode(data, _PriceList, size_max=LIST_BYTES_MAX).prices
+    }

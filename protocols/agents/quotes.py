@@ -1,0 +1,206 @@
+"""The terms that a buyer's node chooses for a task: budget, check fee, deadline, lease, auction.
+
+Budget and check fee follow from what the sellers ask for the task's input. Nothing here is ordered:
+the result is a task that the buyer could have submitted by hand.
+"""
+
+from bisect import bisect_right
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from msgspec import UNSET
+from msgspec.structs import replace
+
+from crdt.facts import TaskTerms
+from crdt.facts_tasks import Mechanism
+from identity.errors import EconodeError
+from identity.schema import U63_MAX
+from protocols.agents import leases
+from protocols.agents.strategies import Cost, compute_ask
+from protocols.economy.semantics import WORK_SINCE
+from protocols.economy.state import EconomyState
+from protocols.economy.task_terms import DURATION_MS_MAX, compute_escrow, compute_key_ms
+
+UNKNOWN_ASK = 100
+"""The ask that is assumed where no seller's prices are known."""
+CEILING_MIN = 1_000
+CEILING_SHARE = 100
+"""Unless the buyer names a budget, a run costs at most CEILING_MIN credits, or this part of the
+buyer's credits if that is more. Otherwise a lone seller could ask for all of them."""
+
+
+@dataclass(frozen=True, slots=True)
+class Seller:
+    """An agent that may take a task. `cost` is None if its price list is not known; `hint` is then
+    the price on its card, or 0."""
+
+    key: bytes
+    is_member: bool
+    cost: Cost | None
+    hint: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Supply:
+    """The sellers of one capability, and the prices of its last awards. `is_fuelled`: a lease buys
+    fuel, so the node chooses none."""
+
+    sellers: Sequence[Seller]
+    recent: Sequence[int] = ()
+    is_fuelled: bool = False
+
+    def list_asks(
+        self, input_bytes: int, lease_ms: int = 0, *, only_members: bool = False
+    ) -> list[int]:
+        """The known asks for such a task, ascending."""
+        return sorted(
+            compute_ask(each.cost, input_bytes, lease_ms)
+            for each in self.sellers
+            if each.cost is not None and (each.is_member or not only_members)
+        )
+
+    def get_usual(self) -> int | None:
+        """The median of the recent awards."""
+        return sorted(self.recent)[len(self.recent) // 2] if self.recent else None
+
+
+@dataclass(frozen=True, slots=True)
+class Wanted:
+    """A buyer's request; None is left to the node. `terms.mechanism` is ignored."""
+
+    input_bytes: int
+    terms: TaskTerms
+    budget: int | None = None
+    duration_ms: int | None = None
+    mechanism: Mechanism | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Quote:
+    """The complete terms of a task. `asks`: the known asks for it, ascending."""
+
+    budget: int
+    duration_ms: int
+    terms: TaskTerms
+    asks: tuple[int, ...]
+
+
+class TooDear(EconodeError):
+    """A run costs `asked` credits, and the node spends at most `ceiling` unasked."""
+
+    def __init__(self, asked: int, ceiling: int) -> None:
+        super().__init__(
+            f"agents ask up to {asked} credits for a run of this input, and the node agrees to at "
+            f"most {ceiling} by itself"
+        )
+        self.asked, self.ceiling = asked, ceiling
+
+
+def make_quote(state: EconomyState, supply: Supply, wanted: Wanted) -> Quote:
+    """Fill in what the buyer left open."""
+    rules, semantics, terms = state.parameters, state.committee.semantics, wanted.terms
+    asks = supply.list_asks(wanted.input_bytes, terms.lease_ms)
+    budget = wanted.budget or choose_budget(supply, wanted.input_bytes, terms)
+    duration_ms = wanted.duration_ms or choose_duration_ms(state, terms)
+    terms = replace(terms, mechanism=wanted.mechanism or choose_mechanism(state, supply))
+    terms = add_check_fee(state, supply, wanted.input_bytes, terms)
+    if not supply.is_fuelled:
+        terms = leases.choose_terms(rules, semantics, terms, duration_ms)
+    return Quote(budget, duration_ms, terms, tuple(asks))
+
+
+def choose_mechanism(state: EconomyState, supply: Supply) -> Mechanism:
+    """The second price, except where the rules would pay a lone seller the whole budget."""
+    is_lone = state.committee.semantics < WORK_SINCE and len(supply.sellers) == 1
+    return "first_price" if is_lone else "vickrey"
+
+
+def choose_duration_ms(state: EconomyState, terms: TaskTerms) -> int:
+    """The default duration, or enough for two runs of the lease that `terms` name."""
+    rules = state.parameters
+    run_ms = 2 * rules.bid_phase_ms + terms.lease_ms + compute_key_ms(rules, terms) + terms.grace_ms
+    usual_ms = leases.choose_duration_ms(state.committee.semantics)
+    return min(max(usual_ms, 2 * run_ms), DURATION_MS_MAX)
+
+
+def choose_budget(supply: Supply, input_bytes: int, terms: TaskTerms) -> int:
+    """Half as much again as the second lowest ask; a lone seller's ask. Voters are drawn and share
+    the budget, so each seat pays what covers enough of them."""
+    asks = supply.list_asks(input_bytes, terms.lease_ms)
+    if terms.votes:
+        seats = terms.votes.seats_max
+        return min(seats * _cover(supply, asks, seats, input_bytes, terms), U63_MAX)
+    if not asks:
+        return _guess(supply, asks, input_bytes, terms)
+    if len(supply.sellers) == 1:
+        return asks[0]
+    return min(asks[:2][-1] * 3 // 2, U63_MAX)
+
+
+def add_check_fee(
+    state: EconomyState, supply: Supply, input_bytes: int, terms: TaskTerms
+) -> TaskTerms:
+    """`terms` with a fee that enough verifiers or judges take, where the rules know one."""
+    is_checked = terms.verification in ("exact", "judged")
+    if state.committee.semantics < WORK_SINCE or not is_checked or terms.check_fee is not UNSET:
+        return terms
+    needed = state.books.agreeing_min
+    members = sum(each.is_member for each in supply.sellers)
+    only_members = terms.verification == "exact" and (members >= needed or not terms.or_judged)
+    checkers = [each for each in supply.sellers if each.is_member or not only_members]
+    asks = supply.list_asks(input_bytes, terms.lease_ms, only_members=only_members)
+    fee = _cover(Supply(checkers, supply.recent), asks, needed, input_bytes, terms)
+    return replace(terms, check_fee=fee)
+
+
+def check_ceiling(state: EconomyState, buyer: bytes, wanted: Wanted, quote: Quote) -> None:
+    """Raises TooDear if the node chose a budget or a fee that the buyer should agree to first."""
+    owned = sum(state.stake.get(buyer, bucket) for bucket in ("free", "escrow"))
+    ceiling = max(CEILING_MIN, owned // CEILING_SHARE, _add_tenth(wanted.budget or 0))
+    chosen = [] if wanted.budget else [quote.budget // count_paid(quote.terms)]
+    if wanted.terms.check_fee is UNSET:
+        chosen.append(quote.terms.check_fee or 0)
+    if max(chosen, default=0) > ceiling:
+        raise TooDear(max(chosen), ceiling)
+
+
+def count_paid(terms: TaskTerms) -> int:
+    """Agents that share a task's budget."""
+    return terms.votes.seats_max if terms.votes else 1
+
+
+def compute_most(state: EconomyState, terms: TaskTerms, budget: int) -> int:
+    """The free credits that one task needs: its escrow, and the fee of opening it."""
+    rules = state.parameters
+    return compute_escrow(rules, state.committee.n, budget, terms) + rules.operation_fee
+
+
+def fit_budget(state: EconomyState, terms: TaskTerms, total: int) -> int:
+    """The largest budget of a task that cannot cost more than `total` in all, perhaps 0."""
+    return bisect_right(range(1, total + 1), total, key=lambda n: compute_most(state, terms, n))
+
+
+def _cover(
+    supply: Supply, asks: Sequence[int], needed: int, input_bytes: int, terms: TaskTerms
+) -> int:
+    """A tenth above the greater of the `needed`th lowest ask and the median one."""
+    needed = max(1, min(needed, len(supply.sellers)))
+    if len(asks) < needed:
+        return _add_tenth(_guess(supply, asks, input_bytes, terms))
+    return _add_tenth(max(asks[needed - 1], asks[len(asks) // 2]))
+
+
+def _guess(supply: Supply, asks: Sequence[int], input_bytes: int, terms: TaskTerms) -> int:
+    """A generous ask for a seller without a price list. Programs that publish none ask a credit for
+    each KiB by default."""
+    by_cards = (
+        compute_ask(Cost(each.hint, 1, 0, int(supply.is_fuelled)), input_bytes, terms.lease_ms)
+        for each in supply.sellers
+        if each.cost is None and each.hint
+    )
+    by_others = 2 * asks[-1] if asks else UNKNOWN_ASK
+    return min(max(by_others, supply.get_usual() or 0, min(by_cards, default=0)), U63_MAX)
+
+
+def _add_tenth(amount: int) -> int:
+    return min(amount + -(-amount // 10), U63_MAX)
