@@ -44,7 +44,7 @@ def decode_prices(data: bytes) -> Costs:
     """Raises InvalidBytes."""
     return {
         each.capability: Cost(
-            each.base, each.per_kib, each.margin_ppm, each.per_second, each.per_mib
+            each.base, each.per_kib, each.margin_ppm, each.per_second, per_mib=each.per_mib
         )
         for each in schema.decode(data, _PriceList, size_max=LIST_BYTES_MAX).prices
     }

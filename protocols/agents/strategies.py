@@ -39,6 +39,8 @@ class Cost:
     per_kib: int = 0
     margin_ppm: int = 0
     per_second: int = 0
+    sells_fuel: bool = False
+    """Any lease buys fuel here, so it is charged for whoever chose it."""
     per_mib: int = 0
 
 
@@ -161,7 +163,8 @@ def compute_ask(cost: Cost, input_bytes: int, lease_ms: int = 0) -> int:
 
 def view_duty(duty: Duty, cost: Cost) -> View:
     """A task's round as an agent with this cost sees it."""
-    spent = compute_cost(cost, duty.input_bytes, duty.lease_ms)
+    is_charged = cost.sells_fuel or not duty.is_lease_chosen
+    spent = compute_cost(cost, duty.input_bytes, duty.lease_ms if is_charged else 0)
     return View(
         kind="vickrey",
         direction="reverse",

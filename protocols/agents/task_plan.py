@@ -7,16 +7,20 @@ Messages are counted for a run in which nothing fails and everybody answers in t
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from msgspec import UNSET
-
 from crdt.facts import TaskTerms, Verification
 from crdt.facts_votes import VoteTerms
 from protocols.agents.quotes import Quote
 from protocols.economy.market_model import Market
 from protocols.economy.model import compute_share
 from protocols.economy.operations.operation import ITEMS_MAX
+from protocols.economy.semantics import WORK_SINCE
 from protocols.economy.state import EconomyState
-from protocols.economy.task_terms import DURATION_MS_MAX, compute_escrow
+from protocols.economy.task_terms import (
+    BID_DEPOSITS_PER_BOND,
+    DURATION_MS_MAX,
+    compute_check_fee,
+    compute_escrow,
+)
 from protocols.genesis import Parameters
 from protocols.votes.answers import find_fault
 
@@ -126,7 +130,9 @@ def plan_tasks(
         verifiers=verifiers,
         verifiers_eligible=len(eligible),
         escrow=escrow,
-        deposit=compute_share(demand.budget, rules.deposit_ppm),
+        deposit=rules.bond_min // BID_DEPOSITS_PER_BOND
+        if committee.semantics >= WORK_SINCE
+        else compute_share(demand.budget, rules.deposit_ppm),
         fees=packs * rules.operation_fee,
         operations_min=packs * speakers,
         operations_max=packs + demand.count * (speakers - 1),
@@ -200,9 +206,7 @@ def find_check_fee(rules: Parameters, terms: TaskTerms, budget: int) -> int | No
     """What each verifier or judge of such a task is paid; None where there are none."""
     if terms.verification not in ("exact", "judged"):
         return None
-    if terms.check_fee is UNSET:
-        return compute_share(budget, rules.verifier_fee_ppm)
-    return terms.check_fee
+    return compute_check_fee(rules, terms, budget)
 
 
 def expect_award(asks: Sequence[int], terms: TaskTerms, budget: int) -> int:

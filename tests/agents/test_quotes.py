@@ -131,6 +131,6 @@ def test_no_seller_names_its_own_share_of_the_buyers_credits(asks, budget, free,
 
 
 def test_a_price_list_gives_the_same_asks_to_its_reader():
-    costs = {bytes([n]) * 32: Cost(10, 1, 100_000, 3, 2**62 * (n % 2)) for n in range(64)}
+    costs = {bytes([n]) * 32: Cost(10, 1, 100_000, 3, per_mib=2**62 * (n % 2)) for n in range(64)}
     assert decode_prices(encode_prices(costs)) == costs
     assert compute_ask(costs[bytes(32)], 2_049, 17_000) == 20
