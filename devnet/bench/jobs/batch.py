@@ -11,6 +11,8 @@ import econode
 from crdt.tasks import REJECTED
 from devnet.bench.jobs.lab import POLL_S, Lab, open_lab
 from devnet.bench.jobs.result import Part
+from econode.node import Node
+from econode.work import Done
 
 NAMES = ("buyer", "one", "two", "three")
 SELLERS = NAMES[1:]
@@ -161,7 +163,7 @@ def _spoil(items: Sequence[Item]) -> list[Item]:
     return [Item(None, it.padding_bytes) if at % 10 == 1 else it for at, it in enumerate(items)]
 
 
-def _find_fault(item: Item, done: econode.Done) -> str | None:
+def _find_fault(item: Item, done: Done) -> str | None:
     outcome = done.outcome
     if isinstance(outcome, econode.TaskFailed):
         is_told = f"{REJECTED}exit {BAD_EXIT}" in str(outcome) and "has no duration" in str(outcome)
@@ -173,12 +175,12 @@ def _find_fault(item: Item, done: econode.Done) -> str | None:
     return f"it cost {outcome.price} credits, where sellers ask {ask}" if is_dear else None
 
 
-def _read_free(lab: Lab, node: econode.Node) -> int:
+def _read_free(lab: Lab, node: Node) -> int:
     found = node.ask("GET", "/v1/stake", params={"account": lab.peer_ids[NAMES[0]]})
     return int(found["accounts"][0]["free"])
 
 
-def _wait_executor(node: econode.Node, task: str, former: str | None) -> str | None:
+def _wait_executor(node: Node, task: str, former: str | None) -> str | None:
     """The task's executor, once it is not `former`; None where the task has ended without one."""
     while (found := node.task(task))["state"] not in ("settled", "failed"):
         if found["executor"] not in (None, "", former):

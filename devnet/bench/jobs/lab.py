@@ -14,6 +14,7 @@ from typing import Any
 import econode
 from devnet.manifest import choose_ports
 from devnet.processes import NodeProcess, build_environment, stop_all
+from econode.node import Node
 from node.machine.installation import make_command
 from node.problem import Problem
 
@@ -77,20 +78,20 @@ class Lab:
         self.wait_offers(len(names))
 
     def wait_offers(self, count: int) -> None:
-        def has_offers(node: econode.Node) -> bool:
+        def has_offers(node: Node) -> bool:
             offered = node.ask("GET", "/v1/capabilities")["capabilities"]
             return sum(len(each["agents"]) for each in offered) == count
 
         self._wait(self.names[0], has_offers, f"see {count} offers")
 
     def wait_linked(self, name: str) -> None:
-        def is_linked(node: econode.Node) -> bool:
+        def is_linked(node: Node) -> bool:
             peers = node.ask("GET", "/v1/peers")["peers"]
             return sum(peer["connected"] for peer in peers) >= len(self.names) - 1
 
         self._wait(name, is_linked, "link to the other nodes")
 
-    def connect(self, name: str | None = None) -> econode.Node:
+    def connect(self, name: str | None = None) -> Node:
         """A client of this home's node; of the buyer's without a name."""
         return econode.connect(self.folder / (name or self.names[0]))
 
@@ -115,7 +116,7 @@ class Lab:
         process.start()
         return process
 
-    def _wait(self, name: str, holds: Callable[[econode.Node], bool], what: str) -> None:
+    def _wait(self, name: str, holds: Callable[[Node], bool], what: str) -> None:
         deadline = time.monotonic() + START_S_MAX
         while time.monotonic() < deadline:
             for process in (*self.nodes.values(), *self.sellers.values()):
@@ -131,7 +132,9 @@ class Lab:
 @contextlib.contextmanager
 def open_lab(names: Sequence[str], directory: Path | None) -> Iterator[Lab]:
     """A running network in a temporary folder. Raises Problem."""
-    with tempfile.TemporaryDirectory(prefix="econode-jobs-", dir=directory) as folder:
-        with contextlib.closing(Lab(Path(folder), names)) as lab:
-            lab.found()
-            yield lab
+    with (
+        tempfile.TemporaryDirectory(prefix="econode-jobs-", dir=directory) as folder,
+        contextlib.closing(Lab(Path(folder), names)) as lab,
+    ):
+        lab.found()
+        yield lab

@@ -1,0 +1,61 @@
+"""Homes that commit 6d703e8 made finish a real batch while they are still on version 4 of the
+rules, and then move to version 5 with tasks under way."""
+
+import contextlib
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from devnet.bench.compare import unpack
+from devnet.bench.jobs.batch import NAMES, Item, map_items, sell_naps
+from devnet.bench.jobs.lab import Lab
+from devnet.processes import stop_all
+from node.problem import Problem
+from tests.system.network import wait_until
+
+pytestmark = [pytest.mark.full, pytest.mark.timeout(600)]
+OLD_COMMIT = "6d703e8"
+
+
+@pytest.fixture
+def lab(tmp_path):
+    (program := tmp_path / "program").mkdir()
+    try:
+        unpack(OLD_COMMIT, program)
+    except Problem:
+        pytest.skip(f"this is no clone with the commit {OLD_COMMIT}")
+    with contextlib.closing(Lab(tmp_path, NAMES, {"PYTHONPATH": str(program)})) as lab:
+        lab.found()
+        assert lab.type("buyer", "upgrade", "status")["supported"] == 4
+        assert stop_all(list(lab.nodes.values())) == []
+        del lab.environment["PYTHONPATH"]
+        for name in NAMES:
+            lab.start(name)
+        for name in NAMES:
+            lab.wait_linked(name)
+        sell_naps(lab)
+        yield lab
+
+
+def test_old_homes_finish_a_batch_and_switch_with_tasks_under_way(lab):
+    batch = [Item(5)] * 24
+    before = map_items(lab, "version 4", batch, None)
+    print(before)
+    assert (before.faults, lab.type("buyer", "upgrade", "status")["semantics"]) == ((), 4)
+
+    def count(*states):
+        with lab.connect() as node:
+            return sum(task["state"] in states for task in node.ask("GET", "/v1/tasks")["tasks"])
+
+    with ThreadPoolExecutor(1) as pool:
+        during = pool.submit(map_items, lab, "the switch", batch, None)
+        wait_until(lambda: count("working") and count("verifying"), "tasks under way", 60)
+        for name in NAMES[:3]:
+            lab.type(name, "upgrade", "consent", "5")
+        assert lab.type("buyer", "upgrade", "status")["semantics"] == 5
+        assert count("working", "verifying")
+        print(during.result())
+        assert during.result().faults == ()
+    assert map_items(lab, "version 5", [Item(1), Item(None)], None).faults == ()
+    assert stop_all([*lab.sellers.values()]) == stop_all([*lab.nodes.values()]) == []
+    assert all(lab.type(name, "ledger", "verify")["valid"] for name in NAMES)
