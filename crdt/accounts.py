@@ -31,7 +31,7 @@ def _collect(named: Any, found: set[bytes]) -> None:
     elif kind is tuple:
         for each in named:
             _collect(each, found)
-    elif named is not None:
+    elif named is not None and named is not msgspec.UNSET:
         for field in list_naming(named.__class__):
             _collect(getattr(named, field), found)
 

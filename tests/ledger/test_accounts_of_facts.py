@@ -7,7 +7,14 @@ import pytest
 
 from crdt.accounts import list_accounts, list_naming
 from crdt.auctions import get_auction, get_subject
-from crdt.facts import COMMON, AuctionEnded, MarketHalted, SolutionAwaited, SolutionSubmitted
+from crdt.facts import (
+    COMMON,
+    AuctionEnded,
+    MarketHalted,
+    Progressed,
+    SolutionAwaited,
+    SolutionSubmitted,
+)
 from crdt.facts_solutions import ChosenBundle
 from crdt.moves import Fact, Move
 from crdt.tasks import get_task
@@ -129,3 +136,9 @@ def test_a_halt_counts_awards_and_names_nobody():
         capability=bytes(32), price=9, total=40, awards=2, since_ms=1, deadline_ms=2
     )
     assert list_accounts(halted) == []
+
+
+def test_a_key_that_is_left_out_names_nobody():
+    fields = {"task": bytes(32), "round": 1, "progress_ppm": 0, "deadline_ms": 1}
+    assert list_accounts(Progressed(**fields)) == []
+    assert list_accounts(Progressed(**fields, party=b"\1" * 32)) == [b"\1" * 32]
