@@ -50,12 +50,14 @@ def connect(
     url: str | None = None,
     token: str | None = None,
     committee: str = "main",
+    ca_file: str | os.PathLike[str] | None = None,
 ) -> "Connection":
     """The node that runs on `home` (without one: ECONODE_HOME, else ~/.econode), or the one at
-    `url` with `token`. The block that it opens raises NotRunning where there is none."""
+    `url` with `token`. Its first call, or the block that it opens, raises NotRunning where there
+    is none. `ca_file` names the authority of an https `url`; without it SSL_CERT_FILE does."""
     from econode.connection import Connection  # with the HTTP client, most of the time to load
 
-    return Connection(home, url, token, committee)
+    return Connection(home, url, token, committee, ca_file)
 
 
 def __getattr__(name: str) -> object:

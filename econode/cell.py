@@ -1,6 +1,10 @@
 """One cell, as locks, counters and barriers use it: read it, wait for a change, swap its value."""
 
+import os
+import threading
 import time
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from typing import Any
 
 from econode.caller import Caller
@@ -9,6 +13,24 @@ from econode.errors import Error, Refused
 PATH = "/v1/cells/value"
 WATCH_S_MAX = 20
 SHOWN_CHARS_MAX = 40
+TURN_S, TURN_S_MAX = 0.01, 1.0
+"""A waiter in a queue looks again after TURN_S for each one ahead of it."""
+
+
+class _Queues:
+    """Who waits for which cell, in this process."""
+
+    def __init__(self) -> None:
+        self.clear()
+
+    def clear(self) -> None:
+        self.changing = threading.Lock()
+        self.by_cell: dict[tuple[int, str | None, str], list[object]] = {}
+
+
+_queues = _Queues()
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_queues.clear)
 
 
 def split_owner(text: str) -> dict[str, Any]:
@@ -44,7 +66,30 @@ class Cell:
         """What it holds once it has another revision, or after some seconds."""
         seconds = max(1, round(min(WATCH_S_MAX, patience.left_s)))
         news = {"changed_from": revision, "seconds": seconds}
-        return await self._caller.ask_json("GET", PATH, self._given | news)
+        try:
+            return await self._caller.ask_json("GET", PATH, self._given | news)
+        except Refused as refused:
+            if refused.status != 429:
+                raise
+        return await self.read()  # all of the node's places for waiting requests are taken
+
+    @asynccontextmanager
+    async def queue(self, patience: Patience) -> AsyncIterator[None]:
+        """Enter after those of this client who came first, or when `patience` ends. So only one of
+        them at a time asks the node, however many wait for the cell."""
+        key, ticket = (id(self._caller), self._given["owner"], self.name), object()
+        with _queues.changing:
+            waiting = _queues.by_cell.setdefault(key, [])
+            waiting.append(ticket)
+        try:
+            while (ahead := waiting.index(ticket)) and patience.left_s:
+                await self._caller.sleep(min(ahead * TURN_S, TURN_S_MAX, patience.left_s))
+            yield
+        finally:
+            with _queues.changing:
+                waiting.remove(ticket)
+                if not waiting:
+                    _queues.by_cell.pop(key, None)
 
     async def swap(self, expected: int, value: str, seconds: float = 0) -> int:
         """Write a value that lasts `seconds`, with 0 for ever: its revision. 0 if the cell has not

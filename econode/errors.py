@@ -1,6 +1,8 @@
 """What can go wrong, in one form: `detail` says what, `where` says where, `remedy` what to do."""
 
+import copyreg
 import json
+from typing import Any
 
 TYPE_PREFIX = "urn:econode:problem:"
 
@@ -14,6 +16,10 @@ class Error(Exception):
         self.detail = detail
         self.where = where
         self.remedy = remedy
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """Pickle and copy by attributes: `args` does not hold what the constructors take."""
+        return copyreg.__newobj__, (type(self), *self.args), vars(self)  # type: ignore[attr-defined]
 
     def __str__(self) -> str:
         place = f" ({self.where})" if self.where else ""

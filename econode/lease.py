@@ -57,6 +57,10 @@ class Lease:
         """Wait until nobody holds it. Raises Refused after `wait` seconds, and LeaseLost where
         the committee is too slow for so short a lease."""
         patience = Patience(wait)
+        async with self._cell.queue(patience):
+            await self._contend(patience)
+
+    async def _contend(self, patience: Patience) -> None:
         for _ in range(LATE_MAX):
             while not (until := await self._write()):
                 self.fence = 0
@@ -176,10 +180,12 @@ def keep_blocking(lease: Lease) -> Iterator[None]:
                     raise
 
     threading.Thread(target=renew, daemon=True).start()
+    holder = os.getpid()  # a forked process that leaves the block leaves the lease to its parent
     try:
         yield
-        finish(lease.conclude())
+        if os.getpid() == holder:
+            finish(lease.conclude())
     finally:
         ended.set()
-        if lease.is_held:
+        if lease.is_held and os.getpid() == holder:
             finish(lease.release())

@@ -5,11 +5,13 @@ client, asyncio's or trio's. `Blocking` never suspends, so that `finish` runs a 
 without any loop.
 """
 
+import os
 import time
 from collections.abc import AsyncGenerator, Awaitable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
-from typing import Any, Protocol, TypeVar
+from ssl import SSLContext
+from typing import Any, Generic, Protocol, TypeVar
 from urllib.parse import urlsplit
 
 import httpx
@@ -19,6 +21,7 @@ from econode.errors import NoAnswer, NotRunning
 CONNECT_S_MAX = 3.0
 ANSWER_S_MAX = 60.0
 """Longer than an answer takes; a stream sends a sign of life every 15 s."""
+CONNECTIONS_MAX = 64
 
 T = TypeVar("T")
 
@@ -56,25 +59,56 @@ class Transport(Protocol):
     async def close(self) -> None: ...
 
 
-_OPTIONS: Mapping[str, Any] = {"trust_env": False}
-"""A proxy variable must not carry the token away."""
+Http = TypeVar("Http", httpx.Client, httpx.AsyncClient)
+
+
+class _Pools(Generic[Http]):
+    """The HTTP clients of one transport, made on demand. A forked process makes its own: on its
+    parent's connections it would read the responses to others' requests."""
+
+    def __init__(self, kind: type[Http], verify: SSLContext | bool) -> None:
+        self._kind: type[Http] = kind
+        self._verify = verify
+        self._clients: dict[tuple[int, bool], Http] = {}
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return type(self), (self._kind, self._verify)
+
+    def choose(self, request: Request, is_stream: bool = False) -> Http:
+        """Ordinary requests queue for CONNECTIONS_MAX connections. Streams and waits for a cell
+        would block that queue, and the renewal of a lease must not stand in it."""
+        params = request.params
+        is_apart = is_stream or params.get("changed_from") is not None or params.get("lasts_ms")
+        key = (os.getpid(), bool(is_apart))
+        if (client := self._clients.get(key)) is None:
+            limits = httpx.Limits(
+                max_connections=None if is_apart else CONNECTIONS_MAX, max_keepalive_connections=20
+            )
+            # A proxy variable must not carry the token away.
+            made = self._kind(verify=self._verify, trust_env=False, limits=limits)
+            client = self._clients.setdefault(key, made)
+        return client
+
+    def take_all(self) -> list[Http]:
+        """This process's clients, to be closed."""
+        return [self._clients.pop(key) for key in list(self._clients) if key[0] == os.getpid()]
 
 
 class Waiting:
     """On the event loop that runs, asyncio's or trio's."""
 
-    def __init__(self, verify: bool) -> None:
+    def __init__(self, verify: SSLContext | bool) -> None:
         """`verify`: for https alone, since reading certificates takes 30 ms."""
-        self._http = httpx.AsyncClient(verify=verify, **_OPTIONS)
+        self._pools = _Pools(httpx.AsyncClient, verify)
 
     async def ask(self, request: Request) -> Answer:
         with _explain(request):
-            answer = await self._http.request(**_render(request))
+            answer = await self._pools.choose(request).request(**_render(request))
             return Answer(answer.status_code, answer.content, answer.headers)
 
     async def stream(self, request: Request) -> AsyncGenerator[bytes | Answer, None]:
         with _explain(request):
-            async with self._http.stream(**_render(request)) as answer:
+            async with self._pools.choose(request, True).stream(**_render(request)) as answer:
                 if answer.status_code >= 400:
                     yield Answer(answer.status_code, await answer.aread(), answer.headers)
                     return
@@ -96,22 +130,24 @@ class Waiting:
         await anyio.sleep(seconds)
 
     async def close(self) -> None:
-        await self._http.aclose()
+        for client in self._pools.take_all():
+            await client.aclose()
 
 
 class Blocking:
     """On no event loop: what is awaited here is there at once."""
 
-    def __init__(self, verify: bool) -> None:
-        self._http = httpx.Client(verify=verify, **_OPTIONS)
+    def __init__(self, verify: SSLContext | bool) -> None:
+        self._pools = _Pools(httpx.Client, verify)
 
     async def ask(self, request: Request) -> Answer:
         with _explain(request):
-            answer = self._http.request(**_render(request))
+            answer = self._pools.choose(request).request(**_render(request))
             return Answer(answer.status_code, answer.content, answer.headers)
 
     async def stream(self, request: Request) -> AsyncGenerator[bytes | Answer, None]:
-        with _explain(request), self._http.stream(**_render(request)) as answer:
+        client = self._pools.choose(request, True)
+        with _explain(request), client.stream(**_render(request)) as answer:
             if answer.status_code >= 400:
                 yield Answer(answer.status_code, answer.read(), answer.headers)
                 return
@@ -122,7 +158,8 @@ class Blocking:
         time.sleep(seconds)
 
     async def close(self) -> None:
-        self._http.close()
+        for client in self._pools.take_all():
+            client.close()
 
 
 def finish(work: Awaitable[T]) -> T:
@@ -153,7 +190,9 @@ def _render(request: Request) -> dict[str, Any]:
         "headers": request.headers,
         "params": {key: value for key, value in request.params.items() if value is not None},
         "content": request.content,
-        "timeout": httpx.Timeout(request.answer_s or ANSWER_S_MAX, connect=CONNECT_S_MAX),
+        "timeout": httpx.Timeout(
+            request.answer_s or ANSWER_S_MAX, connect=CONNECT_S_MAX, pool=None
+        ),
     }
 
 
@@ -169,6 +208,8 @@ def _explain(request: Request) -> Iterator[None]:
         yield
     except (httpx.ConnectError, httpx.ConnectTimeout) as error:
         remedy = "see whether it still runs: econode status"
+        if "CERTIFICATE_VERIFY_FAILED" in str(error):
+            remedy = "name its certificate's authority by ca_file=... or SSL_CERT_FILE"
         detail = f"the node cannot be reached: {error}"
         raise NotRunning("not-running", detail, request.url, remedy) from error
     except (httpx.InvalidURL, httpx.UnsupportedProtocol) as error:

@@ -176,6 +176,8 @@ class Guard:
         name = grant.id if grant else "nobody" if _is_free(scope) else "owner"
         if scope["path"] == MCP_PATH:  # it asks again itself, and must find a place for that
             name = f"{name} by MCP"
+        elif scope["method"] == "GET" and b"changed_from=" in scope["query_string"]:
+            name = f"{name} waiting"  # waiters for a lock must not keep its holder from renewing it
         if name not in self._lanes:
             self._lanes[name] = Lane(self._limits)
         return self._lanes[name]

@@ -234,6 +234,9 @@ def environment(folder: Path) -> dict[str, str]:
     """All that user code sees of the node's environment: no tokens, one locale and time zone."""
     return {
         "PATH": os.environ.get("PATH", os.defpath),
+        **{
+            name: os.environ[name] for name in ("SSL_CERT_FILE", "SSL_CERT_DIR") & os.environ.keys()
+        },
         "HOME": str(folder),
         "TMPDIR": str(folder),
         "LANG": "C.UTF-8",

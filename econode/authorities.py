@@ -1,0 +1,26 @@
+"""The certificate authorities that https connections trust."""
+
+import os
+import ssl
+
+import httpx
+
+from econode.errors import Error
+
+VARIABLES = ("SSL_CERT_FILE", "SSL_CERT_DIR")
+
+
+def make_context(ca_file: str | os.PathLike[str] | None = None) -> ssl.SSLContext:
+    """Trusts `ca_file`; without it what SSL_CERT_FILE and SSL_CERT_DIR name; without those the
+    public authorities and the ones installed on this machine. Raises Error."""
+    file, folder = (ca_file, None) if ca_file else (os.environ.get(x) or None for x in VARIABLES)
+    if not file and not folder:
+        context = httpx.create_ssl_context(trust_env=False)
+        context.load_default_certs()
+        return context
+    try:
+        return ssl.create_default_context(cafile=file, capath=folder)
+    except OSError as error:
+        detail = f"the certificate authorities in {file} cannot be read: {error.strerror}"
+        where = "ca_file" if ca_file else VARIABLES[0]
+        raise Error("bad-authority", detail, where, "name a file of PEM certificates") from None
