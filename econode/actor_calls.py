@@ -7,7 +7,7 @@ from typing import Any
 
 from econode.actor import ActorRef
 from econode.caller import Caller
-from econode.errors import ActorFailed, NoAnswer, Refused
+from econode.errors import ActorFailed, Error, NoAnswer, Refused
 
 CALL_S = 30.0
 
@@ -31,8 +31,17 @@ def refer(
 
 
 async def _ask(caller: Caller, verb: str, body: dict[str, Any], key: str) -> Any:
+    from econode.actor_values import encode  # most programs call no actor
+
     try:
-        return (await caller.ask_json("POST", f"/v1/actors/{verb}", body=body, key=key))["reply"]
+        content = encode(body)
+    except (TypeError, ValueError, OverflowError, RecursionError) as error:
+        detail = f"the arguments of {body['method']}() cannot be sent: {error}"
+        remedy = "pass JSON values, dataclasses, sets, dates or bytes"
+        raise Error("invalid-request", detail, f"actor {body['actor']}", remedy) from None
+    try:
+        done = await caller.ask_json("POST", f"/v1/actors/{verb}", content=content, key=key)
+        return done["reply"]
     except Refused as refusal:
         if refusal.type == "actor-failed":
             raise ActorFailed(body["actor"], refusal.detail) from None

@@ -18,6 +18,7 @@ from typing import Any, ClassVar, get_origin, get_type_hints
 import msgspec
 
 from econode.actor import Actor
+from econode.actor_values import encode, find_change, find_dropped
 from identity.keys import compute_peer_id, parse_peer_id
 from protocols.actors.deployment import ActorAddress, split_address
 from protocols.actors.effects import TOPIC_BYTES_MAX
@@ -111,7 +112,7 @@ TURN: ContextVar[Turn | None] = ContextVar("turn", default=None)
 
 
 def _pack(arguments: Any, keywords: Any) -> bytes:
-    return msgspec.json.encode(Arguments(list(arguments), keywords))
+    return encode(Arguments(list(arguments), keywords))
 
 
 def _check(method: str) -> str:
@@ -120,10 +121,18 @@ def _check(method: str) -> str:
     return method
 
 
+def _read_value(given: Any, kind: Any) -> Any:
+    """An argument as its parameter's type. Raises ValidationError or TypeError."""
+    typed = msgspec.convert(given, kind, str_keys=True)
+    if typed is not given and (dropped := find_dropped(given, typed)):
+        raise TypeError(f"its type has no place for `{dropped.lstrip('.')}`")
+    return typed
+
+
 def _read_word(word: str, kind: Any = Any) -> Any:
     """What was typed on a command line: JSON where that fits, else the text."""
     try:
-        return msgspec.convert(word if kind is str else msgspec.json.decode(word), kind)
+        return _read_value(word if kind is str else msgspec.json.decode(word), kind)
     except msgspec.DecodeError:
         return msgspec.convert(word, kind)
 
@@ -167,7 +176,12 @@ class ClassProgram:
         self._dump(self._load({}))
 
     def migrate(self, state: bytes) -> bytes:
-        return self._dump(self._load(self._class.migrate(msgspec.json.decode(state))))
+        fields = self._class.migrate(msgspec.json.decode(state))
+        actor = self._load(fields)
+        for name, given in msgspec.json.decode(encode(fields)).items():
+            if dropped := find_dropped(given, getattr(actor, name), counting=True):
+                raise Mistake(f"the new types have no place for `{name}{dropped}`: write `migrate`")
+        return self._dump(actor)
 
     async def run(self, run: Run, state: bytes, turn: Turn) -> tuple[bytes, bytes]:
         """The reply and the new state."""
@@ -180,12 +194,12 @@ class ClassProgram:
         actor._turn = turn
         reply = await getattr(actor, name)(*arguments, **keywords)
         turn.check_awaited()
-        return msgspec.json.encode(reply), self._dump(actor)
+        return encode(reply), self._dump(actor)
 
     def _bind(self, method: str, given: Arguments) -> tuple[list[Any], dict[str, Any]]:
         """The arguments and keywords, each as the type of its parameter."""
         signature, kinds = self._methods[method]
-        read: Callable[[Any, Any], Any] = _read_word if given.are_words else msgspec.convert
+        read: Callable[[Any, Any], Any] = _read_word if given.are_words else _read_value
         name, arguments, keywords = "", given.arguments, given.keywords
         try:
             for name, place in self._recall_places(method, len(arguments), *keywords):
@@ -223,7 +237,13 @@ class ClassProgram:
     def _dump(self, actor: Actor) -> bytes:
         kept = {name: value for name, value in vars(actor).items() if not name.startswith("_")}
         state = msgspec.json.encode(kept)
-        self._load(msgspec.json.decode(state))  # a state that cannot be loaded is never written
+        loaded = self._load(msgspec.json.decode(state))
+        for name, value in kept.items():  # a state that would come back changed is never written
+            if change := find_change(value, getattr(loaded, name)):
+                raise Mistake(
+                    f"the field {name}{change}: give the field its exact type, such as "
+                    "`dict[int, tuple[str, int]]`, or store a value of the type that it has"
+                )
         return state
 
 
@@ -264,10 +284,12 @@ class UrlProgram:
     def __init__(self, program: Program) -> None:
         import httpx
 
+        from econode.authorities import make_context
+
         url = httpx.URL(program.url)
         if url.scheme not in ("http", "https") or not url.host:
             raise Mistake("a URL begins with http:// or https:// and names a host")
-        self._url, self._trust = url, httpx.create_ssl_context(trust_env=False)
+        self._url, self._trust = url, url.scheme == "https" and make_context()
         self.methods: list[str] = []
 
     def migrate(self, state: bytes) -> bytes:
@@ -276,6 +298,8 @@ class UrlProgram:
     async def run(self, run: Run, state: bytes, turn: Turn) -> tuple[bytes, bytes]:
         import httpx
 
+        if run.message.method.startswith("_") and run.message.caller != run.actor.owner:
+            raise Mistake("only the owner and timers reach methods that begin with `_`")
         given = msgspec.json.decode(run.message.arguments, type=Arguments)
         asked = {
             "key": turn.key,

@@ -11,6 +11,7 @@ from identity.keys import compute_peer_id, parse_peer_id
 from node.actors.driver import Actors
 from node.answers import actors as service
 from node.answers.service import Executed
+from node.grants.purse import ASKER
 from node.owner.orders import order_fact
 from node.place import Means
 from node.problem import Problem, not_found
@@ -36,6 +37,14 @@ class ActorService:
         self, verb: Verb, message: service.ActorMessage, key: str | None
     ) -> service.ActorReply:
         """The same message with the same `key` takes effect once."""
+        if message.method.startswith("_") and ASKER.get() is not None:
+            raise Problem(
+                "not-allowed",
+                f"{message.method} is private: only the owner and timers reach such methods",
+                where="method",
+                remedy="call a method that does not begin with _, or use the owner's api.token",
+                status=403,
+            )
         found, actor = self._find(message.actor)
         given = Arguments(message.arguments, message.keywords, message.are_words)
         arguments = check_size("the arguments", msgspec.json.encode(given))

@@ -2,18 +2,19 @@
 
 import asyncio
 import json
+import re
 import textwrap
 
 import msgspec
 import pytest
 
-from node.actors.programs import Turn, run_message
+from node.actors.programs import ClassProgram, Mistake, Turn, run_message
 from protocols.actors.deployment import ActorAddress, compute_id
 from protocols.actors.records import Arguments, Message, Program, Run
 from tests.actors.one_host import GUEST, OWNER
 
 HEAD = """\
-import dataclasses, datetime, econode
+import collections, dataclasses, datetime, zoneinfo, econode
 @dataclasses.dataclass
 class Item:
     day: datetime.date
@@ -83,3 +84,64 @@ def test_a_mistake_is_named(body, words, said):
 def test_only_the_owner_reaches_private_methods():
     body = "async def m(self): pass\nasync def _p(self): pass"
     assert [run(body, method="_p", caller=x).outcome for x in (OWNER, GUEST)] == ["done", "failed"]
+
+
+@pytest.mark.parametrize(
+    ("kind", "value", "said"),
+    [
+        ("dict", "{1: 2}", "x is the dict {1: 2}, and would come back as the dict {'1': 2}"),
+        ("list", "[(1, 2)]", "x[0] is the tuple (1, 2), and would come back as the list"),
+        ("list", "[{1}]", "x[0] is the set"),
+        ("list", "[b'a']", "x[0] is the bytes"),
+        ("dict", "{'a': Item(datetime.date.min)}", "x['a'] is the Item"),
+        ("float", "float('nan')", "x is the float nan, and would come back as the NoneType"),
+        ("dict[str, int]", "collections.Counter('a')", "x is the Counter"),
+        ("str", "datetime.date.min", "x is the date"),
+        ("Item", "Item(datetime.date.min); self.x.note = 1", "x.note is no field of Item"),
+        ("datetime.datetime", "datetime.datetime.now(zoneinfo.ZoneInfo('UTC'))", "time zone"),
+    ],
+)
+def test_a_state_that_would_come_back_changed_is_refused(kind, value, said):
+    effect = run(f"x: {kind} | None = None\nasync def m(self): self.x = {value}")
+    assert (effect.outcome, said in effect.value.decode()) == ("failed", True), effect.value
+
+
+@pytest.mark.parametrize(
+    ("kind", "value"),
+    [
+        ("dict[int, tuple[str, bytes]]", "{1: ('a', b'b')}"),
+        ("set[datetime.date]", "{datetime.date.min, datetime.date.max}"),
+        ("list[Item]", "[Item(datetime.date.min)]"),
+        ("list[float]", "[1, 0.1]"),
+        ("int", "7**60"),
+        ("datetime.datetime", "datetime.datetime(2030, 1, 2, tzinfo=datetime.UTC)"),
+    ],
+)
+def test_a_typed_state_comes_back_as_it_was(kind, value):
+    body = f"x: {kind} | None = None\nasync def m(self):\n was, self.x = self.x, {value}\n"
+    body += " return was == self.x"
+    assert run(body, state=run(body).state).value == b"true"
+
+
+@pytest.mark.parametrize(
+    ("field", "state", "place"),
+    [
+        ("x: list[Item] = []", {"x": [{"day": "2030-01-01", "paid": 5}]}, "`x[].paid`"),
+        ("x: dict[int, Item] = {}", {"x": {"1": {"day": "2030-01-01", "a": 5}}}, "`x.1.a`"),
+        ("x: set[int] = set()", {"x": [1, 1]}, "`x[]`"),
+    ],
+)
+def test_a_new_program_drops_nothing_unasked(field, state, place):
+    def load(body):
+        source = HEAD + textwrap.indent(f"{field}\nasync def m(self): pass\n{body}", " ")
+        return ClassProgram(Program(source, "a.py", "", ""), compute_id(source.encode()))
+
+    with pytest.raises(Mistake, match=re.escape(place)):
+        load("").migrate(json.dumps(state).encode())
+    assert load("migrate = staticmethod(lambda state: {})").migrate(json.dumps(state).encode())
+
+
+def test_arguments_and_replies_lose_nothing():
+    effect = run("async def m(self, item: Item): pass", '{"day": "2030-01-01", "dya": 1}')
+    assert b"item: its type has no place for `dya`" in effect.value
+    assert b"no NaN" in run("async def m(self): return [float('nan')]").value
