@@ -15,6 +15,7 @@ if TYPE_CHECKING:
 
 def main() -> "NoReturn":
     """Run one verb and end the process."""
+    is_ignored = signal.getsignal(signal.SIGINT) == signal.SIG_IGN  # as in a script's `... &`
     signal.signal(signal.SIGINT, end_at_once)
     try:
         from node.cli import run
@@ -23,6 +24,8 @@ def main() -> "NoReturn":
 
     # Trio guards its own code from an interrupt, if it finds this handler.
     signal.signal(signal.SIGINT, signal.default_int_handler)
+    if is_ignored and sys.argv[1:2] in (["lock"], ["once"], ["elect"]):  # their command inherits it
+        signal.signal(signal.SIGINT, signal.SIG_IGN)
     code = run(sys.argv[1:])
     signal.signal(signal.SIGINT, end_at_once)
     sys.exit(code)

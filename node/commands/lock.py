@@ -6,7 +6,7 @@ import shutil
 import signal
 import subprocess
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -20,7 +20,6 @@ if TYPE_CHECKING:
     from econode.lease import Lease
     from econode.node import Node
 
-ENDING = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 LEAST_MS = 2_000
 LOOK_S = 0.2
 LOST = 75
@@ -100,53 +99,65 @@ def connect(home: Path | None, committee: str) -> Iterator["Node"]:
 def run_under(lease: "Lease", command: list[str]) -> int:
     """The command's exit code. Raises LeaseLost if it was ended because the lease was."""
     from econode import LeaseLost
+    from node.machine.descendants import adopt_orphans, kill_descendants, list_descendants
     from node.machine.guard import UNTIL
-    from node.machine.installation import make_command
 
-    def tell_guard() -> None:
+    def tell_guard(told: float) -> None:
         with contextlib.suppress(BrokenPipeError, BlockingIOError):  # it has ended, or is stopped
-            os.write(writing, UNTIL.pack(time.monotonic() + lease.left_s))
+            os.write(writing, UNTIL.pack(told))
 
     reading, writing = os.pipe()
     os.set_blocking(writing, False)
-    told = os.environ | {"ECONODE_FENCE": str(lease.fence), "ECONODE_LOCK": lease.name}
-    with open(writing, "wb"):  # closes however this process ends
-        tell_guard()
-        process = subprocess.Popen(
-            [*make_command("node.machine.guard"), str(reading), *command],
-            env=told,
-            pass_fds=[reading],
-            start_new_session=True,
-        )
-        os.close(reading)
-        with _pass_on(process):
-            while lease.is_held and process.returncode is None:
-                tell_guard()
-                with contextlib.suppress(subprocess.TimeoutExpired):
-                    process.wait(LOOK_S)
-            _end(process)  # or what it left running
-            code = process.wait()
+    variables = os.environ | {"ECONODE_FENCE": str(lease.fence), "ECONODE_LOCK": lease.name}
+    others = set(list_descendants())
+    with open(writing, "wb"), _pass_on(tell_guard):  # closes however this process ends
+        tell_guard(time.monotonic() + lease.left_s)
+        adopt_orphans()  # in case the guard is killed
+        process = _start_guard(reading, command, variables)
+        while lease.is_held and process.returncode is None:
+            tell_guard(time.monotonic() + lease.left_s)
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                process.wait(LOOK_S)
+        if process.returncode is None or process.returncode < 0:
+            kill_descendants(spared=others)
+        code = process.wait()
+        for orphan in list_descendants(others) if code < 0 else ():
+            with contextlib.suppress(ChildProcessError):
+                os.waitpid(orphan, os.WNOHANG)
+        adopt_orphans(False)
     if code == -signal.SIGKILL:  # of the guard: for the command it says 128 and the signal
         raise LeaseLost(lease.name, "the lock was lost: the command was ended")
     return code if code >= 0 else 128 - code
 
 
+def _start_guard(
+    reading: int, command: list[str], variables: dict[str, str]
+) -> "subprocess.Popen[bytes]":
+    from node.machine.guard import PASSED_ON
+    from node.machine.installation import make_command
+
+    os.set_inheritable(reading, True)
+    former = signal.pthread_sigmask(signal.SIG_BLOCK, PASSED_ON)  # until the guard handles them
+    try:
+        guarded = [*make_command("node.machine.guard"), str(reading), *command]
+        return subprocess.Popen(guarded, env=variables, close_fds=False)
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, former)
+        os.close(reading)
+
+
 @contextlib.contextmanager
-def _pass_on(process: "subprocess.Popen[bytes]") -> Iterator[None]:
-    """Ctrl-C and requests to end reach the command, which decides; this process waits for it."""
+def _pass_on(tell_guard: Callable[[float], None]) -> Iterator[None]:
+    """Signals reach the command, which decides; this process waits for it. Those that were ignored
+    at the start, as SIGHUP is under `nohup`, stay ignored."""
+    from node.machine.guard import PASSED_ON, list_unignored
 
-    def send(number: int, _: object) -> None:
-        with contextlib.suppress(ProcessLookupError):
-            os.killpg(process.pid, number)
-
-    former = {number: signal.signal(number, send) for number in ENDING}
+    former = {
+        number: signal.signal(number, lambda got, _: tell_guard(-got))
+        for number in list_unignored(PASSED_ON)
+    }
     try:
         yield
     finally:
         for number, handler in former.items():
             signal.signal(number, handler)
-
-
-def _end(process: "subprocess.Popen[bytes]") -> None:
-    with contextlib.suppress(ProcessLookupError):
-        os.killpg(process.pid, signal.SIGKILL)

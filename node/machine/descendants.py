@@ -1,0 +1,69 @@
+"""The processes that descend from this one: adopting, listing and killing them."""
+
+import ctypes
+import os
+import signal
+import subprocess
+import sys
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterator
+from contextlib import suppress
+
+_PR_SET_CHILD_SUBREAPER = 36
+
+
+def adopt_orphans(is_wanted: bool = True) -> None:
+    """Become the parent of descendants whose own parent ends. Only Linux can; elsewhere such
+    processes stop being descendants."""
+    if sys.platform == "linux":
+        ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, *map(ctypes.c_ulong, (is_wanted, 0, 0, 0)))
+
+
+def list_descendants(spared: Collection[int] = ()) -> list[int]:
+    """Their ids, parents first, without the `spared` processes and what those have started."""
+    children = defaultdict(list)
+    for pid, parent in _list_processes():
+        if pid not in spared:
+            children[parent].append(pid)
+    found = [os.getpid()]
+    for pid in found:
+        found += children.pop(pid, ())
+    return found[1:]
+
+
+def signal_each(pids: Collection[int], number: int, is_meant: Callable[[int], bool]) -> bool:
+    """Whether any of them was meant, and is not another user's."""
+    is_any = False
+    for pid in pids:
+        try:
+            if is_meant(pid):
+                os.kill(pid, number)
+                is_any = True
+        except ProcessLookupError:  # it may have left a child
+            is_any = True
+        except PermissionError:
+            continue
+    return is_any
+
+
+def kill_descendants(
+    is_meant: Callable[[int], bool] = lambda _: True, spared: Collection[int] = ()
+) -> None:
+    """Kill them, and those that they start meanwhile."""
+    seen: set[int] = set()
+    while new := [pid for pid in list_descendants(spared) if pid not in seen]:
+        seen.update(new)
+        if not signal_each(new, signal.SIGKILL, is_meant):
+            return
+
+
+def _list_processes() -> Iterator[tuple[int, int]]:
+    """(id, parent's id) of all processes."""
+    if sys.platform != "linux":
+        with subprocess.Popen(["ps", "-A", "-o", "pid=,ppid="], stdout=subprocess.PIPE) as ps:
+            rows = [tuple(map(int, line.split())) for line in ps.communicate()[0].splitlines()]
+        yield from ((pid, parent) for pid, parent in rows if pid != ps.pid)
+        return
+    for name in filter(str.isdigit, os.listdir("/proc")):
+        with suppress(OSError, IndexError), open(f"/proc/{name}/stat", "rb") as file:
+            yield int(name), int(file.read().rpartition(b")")[2].split()[1])
