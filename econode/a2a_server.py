@@ -6,10 +6,14 @@ that the server outlives the node, and the token's rights and spending limit hol
 
 import asyncio
 import hashlib
+import json
 import logging
+import re
 import socket
+import time
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping
 from contextlib import aclosing, asynccontextmanager, suppress
+from email.utils import formatdate
 from typing import Any, NoReturn
 
 from a2a.server.context import ServerCallContext
@@ -20,6 +24,7 @@ from a2a.types import a2a_pb2 as a2a
 from a2a.utils.constants import AGENT_CARD_WELL_KNOWN_PATH, DEFAULT_LIST_TASKS_PAGE_SIZE
 from a2a.utils.errors import (
     A2AError,
+    InvalidParamsError,
     InvalidRequestError,
     PushNotificationNotSupportedError,
     TaskNotCancelableError,
@@ -33,7 +38,7 @@ from hypercorn.config import Config
 from starlette.applications import Starlette
 from starlette.datastructures import Headers
 from starlette.requests import Request
-from starlette.responses import JSONResponse
+from starlette.responses import JSONResponse, Response
 from starlette.routing import Route
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
@@ -50,6 +55,7 @@ from econode.a2a_forms import (
     read_order,
     read_states,
 )
+from econode.a2a_tasks import TaskBook
 from econode.async_node import AsyncNode, Document
 from econode.connection import Connection
 from econode.errors import Error, Refused
@@ -60,6 +66,8 @@ logger = logging.getLogger("econode.a2a")
 
 IDLE_S_MAX = 125.0
 """For so long a connection is kept for its next request: longer than proxies do."""
+CARD_S = 60
+"""How long caches may keep the card."""
 STOP_GRACE_S = 0.5
 """Time for answers under way once the server stops."""
 BODY_BYTES_MAX = INPUT_BYTES_MAX * 4 // 3 + (1 << 20)
@@ -71,14 +79,14 @@ Connect = Callable[[str | None], Connection]
 class Door(RequestHandler):
     """Answers the operations of the protocol. `usual` is what messages want that say nothing."""
 
-    def __init__(self, connect: Connect, usual: Order | None) -> None:
-        self._connect, self._usual = connect, usual
+    def __init__(self, connect: Connect, usual: Order | None, book: TaskBook | None = None) -> None:
+        self._connect, self._usual, self._book = connect, usual, book or TaskBook()
 
     async def on_message_send(
         self, params: a2a.SendMessageRequest, context: ServerCallContext
     ) -> a2a.Task:
         async with self._ask(context) as node:
-            name = await _submit(node, params, self._usual)
+            name = await self._submit(node, params, context)
             async with aclosing(_follow(node, name)) as steps:
                 async for found in steps:
                     if params.configuration.return_immediately or found["state"] in FINAL_STATES:
@@ -89,7 +97,7 @@ class Door(RequestHandler):
         self, params: a2a.SendMessageRequest, context: ServerCallContext
     ) -> AsyncGenerator[Event, None]:
         async with self._ask(context) as node:
-            name = await _submit(node, params, self._usual)
+            name = await self._submit(node, params, context)
             async with aclosing(_tell(node, name)) as events:
                 async for event in events:
                     yield event
@@ -97,8 +105,8 @@ class Door(RequestHandler):
     async def on_subscribe_to_task(
         self, params: a2a.SubscribeToTaskRequest, context: ServerCallContext
     ) -> AsyncGenerator[Event, None]:
-        name = read_name(params.id)
         async with self._ask(context) as node:
+            name = await self._read_own(node, params.id, context)
             if (await _find(node, name))["state"] in FINAL_STATES:
                 raise UnsupportedOperationError("the task has ended; get it instead")
             async with aclosing(_tell(node, name)) as events:
@@ -106,8 +114,8 @@ class Door(RequestHandler):
                     yield event
 
     async def on_get_task(self, params: a2a.GetTaskRequest, context: ServerCallContext) -> a2a.Task:
-        name = read_name(params.id)
         async with self._ask(context) as node:
+            name = await self._read_own(node, params.id, context)
             found = await _find(node, name)
             if found["state"] == "delivered":
                 found = await _pay(node, found)
@@ -116,8 +124,8 @@ class Door(RequestHandler):
     async def on_cancel_task(
         self, params: a2a.CancelTaskRequest, context: ServerCallContext
     ) -> a2a.Task:
-        name = read_name(params.id)
         async with self._ask(context) as node:
+            name = await self._read_own(node, params.id, context)
             if (await _find(node, name))["state"] in FINAL_STATES:
                 raise TaskNotCancelableError("the task has ended")
             try:
@@ -130,21 +138,64 @@ class Door(RequestHandler):
     async def on_list_tasks(
         self, params: a2a.ListTasksRequest, context: ServerCallContext
     ) -> a2a.ListTasksResponse:
-        """All that the node's account has opened: the node does not know which came by A2A."""
+        """The tasks that the caller's token has opened here, the last changed first."""
         size = _read_page_size(params)
-        states = read_states(params.status) if params.status else None
         answer = a2a.ListTasksResponse(page_size=size)
-        if states == []:
-            return answer
-        wanted = {"mine": True, "state": states, "limit": size, "cursor": params.page_token or None}
         async with self._ask(context) as node:
-            page = await node.ask("GET", "/v1/history/tasks", params=wanted)
-            for found in page["tasks"]:
-                result = await _fetch(node, found) if params.include_artifacts else None
-                answer.tasks.append(make_task(make_name(found["id"]), found, result))
-        answer.next_page_token = page["next"] or ""
-        answer.total_size = sum(page["counts"].get(state, 0) for state in states or page["counts"])
+            token = _read_token(context.state["headers"])
+            for task in self._book.list_unfinished(token):
+                await self._refresh(node, token, task)
+            rows, answer.total_size = self._book.find(
+                token,
+                context=params.context_id,
+                states=read_states(params.status) if params.status else None,
+                since_ms=params.status_timestamp_after.ToMilliseconds(),
+                before=_read_cursor(params.page_token),
+                limit=size + 1,
+            )
+            for row in rows[:size]:
+                if found := await self._refresh(node, token, row.task):
+                    result = await _fetch(node, found) if params.include_artifacts else None
+                    answer.tasks.append(make_task(TaskName(row.task, row.context), found, result))
+        if len(rows) > size:
+            answer.next_page_token = f"{rows[size - 1].changed_ms}.{rows[size - 1].number}"
         return answer
+
+    async def _refresh(self, node: AsyncNode, token: str, task: str) -> Document | None:
+        """The task, whose state is noted; None for one that the node has pruned."""
+        try:
+            found = await _find(node, make_name(task))
+        except TaskNotFoundError:
+            self._book.forget(token, task)
+            return None
+        self._book.note(token, task, found["state"], found["ended_ms"])
+        return found
+
+    async def _read_own(self, node: AsyncNode, id_: str, context: ServerCallContext) -> TaskName:
+        """Raises TaskNotFoundError for a task of another token, as for one that does not exist.
+        The node's owner reaches all tasks."""
+        name = read_name(id_)
+        if not self._book.has(_read_token(context.state["headers"]), name.task):
+            try:
+                await node.ask("GET", "/v1/tokens", params={"limit": 1})  # only the owner may
+            except Refused as refusal:
+                if refusal.status != 403:
+                    raise
+                raise TaskNotFoundError(f"this token has no task {id_[:100]!r}") from None
+        return name
+
+    async def _submit(
+        self, node: AsyncNode, params: a2a.SendMessageRequest, context: ServerCallContext
+    ) -> TaskName:
+        if params.message.task_id:
+            await _find(node, await self._read_own(node, params.message.task_id, context))
+            raise UnsupportedOperationError(
+                "a task takes one message; send this one without taskId"
+            )
+        name = await _submit(node, params, self._usual)
+        token = _read_token(context.state["headers"])
+        self._book.add(token, name.task, name.context, time.time_ns() // 1_000_000)
+        return name
 
     async def on_get_extended_agent_card(
         self, params: a2a.GetExtendedAgentCardRequest, context: ServerCallContext
@@ -204,27 +255,44 @@ class Gate:
 
 
 def make_app(
-    connect: Connect, version: str, url: str | None, usual: Order | None = None
+    connect: Connect,
+    version: str,
+    url: str | None,
+    usual: Order | None = None,
+    book: TaskBook | None = None,
 ) -> ASGIApp:
     """`url`: where others reach it, unless that is where they ask for the card. `usual`: what
-    messages want that say nothing."""
+    messages want that say nothing. Without a `book`, tokens lose their tasks with this process."""
 
-    async def show_card(request: Request) -> JSONResponse:
+    async def show_card(request: Request) -> Response:
         try:
             async with connect(None) as node:
                 offered = (await node.ask("GET", "/v1/capabilities"))["capabilities"]
         except Error as error:
             return JSONResponse({"error": {"code": 503, "message": error.detail}}, 503)
         place = (url or str(request.base_url)).rstrip("/")
-        return JSONResponse(MessageToDict(make_card(place, version, offered, usual)))
+        return _answer_card(request, MessageToDict(make_card(place, version, offered, usual)))
 
-    door = Door(connect, usual)
+    door = Door(connect, usual, book)
     routes = [
         Route(AGENT_CARD_WELL_KNOWN_PATH, show_card),
         *create_jsonrpc_routes(door, "/"),
         *create_rest_routes(door),
     ]
     return Gate(Starlette(routes=routes), connect)
+
+
+def _answer_card(request: Request, card: Document) -> Response:
+    """With the headers for caches, or 304. The card is made now, from what agents offer."""
+    tag = f'"{hashlib.sha256(json.dumps(card, sort_keys=True).encode()).hexdigest()[:32]}"'
+    headers = {
+        "cache-control": f"max-age={CARD_S}",
+        "etag": f"W/{tag}",
+        "last-modified": formatdate(usegmt=True),
+    }
+    if tag in request.headers.get("if-none-match", ""):
+        return Response(status_code=304, headers=headers)
+    return JSONResponse(card, headers=headers)
 
 
 async def serve(app: ASGIApp, listener: socket.socket) -> None:
@@ -271,15 +339,7 @@ def _limit(receive: Receive) -> Receive:
 
 
 def _read_page_size(params: a2a.ListTasksRequest) -> int:
-    """Raises A2AError for it, and for what tasks cannot be chosen by."""
-    for name, is_given in (
-        ("contextId", bool(params.context_id)),
-        ("statusTimestampAfter", params.HasField("status_timestamp_after")),
-    ):
-        if is_given:
-            raise UnsupportedOperationError(
-                f"the node does not know that of its tasks: list them without {name}"
-            )
+    """Raises A2AError."""
     validate_history_length(params)
     if not params.HasField("page_size"):
         return DEFAULT_LIST_TASKS_PAGE_SIZE
@@ -287,12 +347,18 @@ def _read_page_size(params: a2a.ListTasksRequest) -> int:
     return params.page_size
 
 
+def _read_cursor(page_token: str) -> tuple[int, int]:
+    if not page_token:
+        return 1 << 62, 0
+    if not re.fullmatch(r"[0-9]{1,18}\.[0-9]{1,18}", page_token):
+        raise InvalidParamsError("pageToken is no cursor of this agent: give a nextPageToken")
+    changed_ms, number = map(int, page_token.split("."))
+    return changed_ms, number
+
+
 async def _submit(node: AsyncNode, params: a2a.SendMessageRequest, usual: Order | None) -> TaskName:
     """Have done what a message wants: once, however often it is sent."""
     message = params.message
-    if message.task_id:
-        await _find(node, read_name(message.task_id))
-        raise UnsupportedOperationError("a task takes one message; send this one without taskId")
     if params.configuration.HasField("task_push_notification_config"):
         raise PushNotificationNotSupportedError
     order, data = read_order(message, usual)

@@ -56,14 +56,25 @@ def serve_a2a(
     check_extra("a2a", "a2a", "a2a-sdk[http-server]<2")
     listener = _listen(address, port)
     import asyncio
+    import sqlite3
 
     import econode
     from econode.a2a_forms import Order
     from econode.a2a_server import make_app, serve
+    from econode.a2a_tasks import FILE, TaskBook
 
+    try:
+        book = TaskBook(found.path)
+    except (sqlite3.Error, OSError) as error:
+        raise Problem(
+            "bad-home",
+            f"the list of A2A tasks cannot be opened: {error}",
+            where=str(found.path / FILE),
+            remedy="restore or delete the file; without it only the owner reaches former tasks",
+        ) from None
     usual = None if capability is None else Order(capability=capability, budget=budget)
     app = make_app(
-        lambda token: econode.connect(found.path, token=token), get_version(), url, usual
+        lambda token: econode.connect(found.path, token=token), get_version(), url, usual, book
     )
     host = f"[{address}]" if ":" in address else address
     typer.echo(f"answers A2A at http://{host}:{listener.getsockname()[1]}")

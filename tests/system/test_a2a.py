@@ -225,19 +225,25 @@ async def test_a_task_outlives_the_node_and_the_door(door, buyer, network):
 
 @pytest.mark.parametrize("binding", BINDINGS)
 @on_asyncio
-async def test_tasks_are_listed_page_by_page(door, buyer, network, binding):
-    reader = Holder(network.nodes[0], f"lister-{binding[:4]}", "read")
-    async with connect(door, buyer.secret, binding, streaming=False) as client:
-        sent = [await send(client, ask(text)) for text in ("a", "a b", "a b c")]
-    async with connect(door, reader.secret, binding) as client:
+async def test_tasks_are_listed_page_by_page(door, network, binding):
+    lister = Holder(network.nodes[0], f"lister-{binding[:4]}")
+    async with connect(door, lister.secret, binding, streaming=False) as client:
+        sent = [await send(client, ask("a " * n, context=f"talk{n % 2}")) for n in range(4)]
         listed, request = [], a2a.ListTasksRequest(page_size=2, include_artifacts=True)
         while len(listed) < len(sent):
             page = await client.list_tasks(request)
             assert (len(page.tasks), page.page_size) == (2, 2)
-            assert page.total_size >= len(sent)
+            assert page.total_size == len(sent)
             listed += page.tasks
             request.page_token = page.next_page_token
-        assert listed[:3] == sent[::-1]
+        assert (listed, page.next_page_token) == (sent[::-1], "")
+        talk = await client.list_tasks(a2a.ListTasksRequest(context_id="talk1"))
+        assert ([each.id for each in talk.tasks], talk.total_size) == ([sent[3].id, sent[1].id], 2)
+        since = a2a.ListTasksRequest(status_timestamp_after=sent[2].status.timestamp)
+        assert [each.id for each in (await client.list_tasks(since)).tasks] == [
+            sent[3].id,
+            sent[2].id,
+        ]
         plain = await client.list_tasks(a2a.ListTasksRequest(status=DONE))
         assert plain.tasks[0].id == sent[-1].id
         assert {(each.status.state, len(each.artifacts)) for each in plain.tasks} == {(DONE, 0)}
@@ -246,12 +252,46 @@ async def test_tasks_are_listed_page_by_page(door, buyer, network, binding):
         asked = await client.list_tasks(a2a.ListTasksRequest(status=a2a.TASK_STATE_INPUT_REQUIRED))
         assert (len(asked.tasks), asked.total_size, asked.next_page_token) == (0, 0, "")
         for wrong, error, text in (
-            ({"context_id": "talk"}, errors.UnsupportedOperationError, "without contextId"),
             ({"page_size": 101}, errors.InvalidParamsError, "page size"),
             ({"page_token": "nonsense"}, errors.InvalidParamsError, "cursor"),
         ):
             with pytest.raises(error, match=f"(?i){text}"):
                 await client.list_tasks(a2a.ListTasksRequest(**wrong))
+
+
+@on_asyncio
+async def test_a_token_reaches_only_its_own_tasks(door, buyer, network, held):
+    node, request = network.nodes[0], ask("wait", "hold")
+    async with connect(door, buyer.secret, streaming=False, polling=True) as client:
+        task = await send(client, request)
+    other = Holder(node, "other")
+    async with connect(door, other.secret) as client:
+        assert (await client.list_tasks(a2a.ListTasksRequest())).total_size == 0
+        for reach in (
+            lambda: client.get_task(a2a.GetTaskRequest(id=task.id)),
+            lambda: client.cancel_task(a2a.CancelTaskRequest(id=task.id)),
+            lambda: collect(client.subscribe(a2a.SubscribeToTaskRequest(id=task.id))),
+        ):
+            with pytest.raises(errors.TaskNotFoundError):
+                await reach()
+    async with connect(door, other.secret, streaming=False, polling=True) as client:
+        twin = await send(client, request)  # the same messageId
+        assert twin.id != task.id
+        await client.cancel_task(a2a.CancelTaskRequest(id=twin.id))
+    async with connect(door, (node.home.path / "api.token").read_text().strip()) as client:
+        cancelled = await client.cancel_task(a2a.CancelTaskRequest(id=task.id))
+        assert cancelled.status.state == a2a.TASK_STATE_CANCELED
+
+
+def test_the_card_may_be_cached(door):
+    with httpx.Client(base_url=door.url, trust_env=False) as http:
+        card = http.get("/.well-known/agent-card.json")
+        assert (card.headers["cache-control"], "last-modified" in card.headers) == (
+            "max-age=60",
+            True,
+        )
+        for tag, status in ((card.headers["etag"], 304), ('"other"', 200)):
+            assert http.get(card.url, headers={"if-none-match": tag}).status_code == status
 
 
 @on_asyncio

@@ -1,0 +1,102 @@
+"""Which token opened which A2A task, and in which context: `a2a.sqlite3` in the node's home."""
+
+import hashlib
+import os
+import sqlite3
+from dataclasses import dataclass
+from pathlib import Path
+
+from econode.work import FINAL_STATES
+
+FILE = "a2a.sqlite3"
+TASKS_MAX = 100_000
+"""Of one token; beyond it the ones that it opened first are forgotten."""
+_SCHEMA = """
+CREATE TABLE IF NOT EXISTS tasks (
+    holder BLOB NOT NULL, task TEXT NOT NULL, number INTEGER NOT NULL, context TEXT NOT NULL,
+    state TEXT NOT NULL, changed_ms INTEGER NOT NULL, PRIMARY KEY (holder, task));
+CREATE INDEX IF NOT EXISTS by_change ON tasks (holder, changed_ms, number);
+CREATE INDEX IF NOT EXISTS by_number ON tasks (holder, number);
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class Row:
+    """`changed_ms`: when the task ended; until then, when it was opened."""
+
+    task: str
+    context: str
+    changed_ms: int
+    number: int
+
+
+class TaskBook:
+    """Holds tokens as their digests. Without a home it is in memory. Raises sqlite3.Error and
+    OSError."""
+
+    def __init__(self, home: Path | None = None) -> None:
+        if home is not None:
+            os.close(os.open(home / FILE, os.O_CREAT | os.O_RDWR, 0o600))
+        self._db = sqlite3.connect(home / FILE if home else ":memory:", check_same_thread=False)
+        self._db.executescript(_SCHEMA)
+
+    def add(self, token: str, task: str, context: str, now_ms: int) -> None:
+        """A task that is there already stays as it is."""
+        holder = _digest(token)
+        with self._db:
+            last = "SELECT coalesce(max(number), 0) FROM tasks WHERE holder = ?"
+            number = self._db.execute(last, (holder,)).fetchone()[0] + 1
+            row = (holder, task, number, context, "opened", now_ms)
+            self._db.execute("INSERT OR IGNORE INTO tasks VALUES (?, ?, ?, ?, ?, ?)", row)
+            old = (holder, number - TASKS_MAX)
+            self._db.execute("DELETE FROM tasks WHERE holder = ? AND number <= ?", old)
+
+    def has(self, token: str, task: str) -> bool:
+        query = "SELECT 1 FROM tasks WHERE holder = ? AND task = ?"
+        return self._db.execute(query, (_digest(token), task)).fetchone() is not None
+
+    def note(self, token: str, task: str, state: str, ended_ms: int | None) -> None:
+        with self._db:
+            self._db.execute(
+                "UPDATE tasks SET state = ?1, changed_ms = coalesce(?2, changed_ms)"
+                " WHERE holder = ?3 AND task = ?4 AND state != ?1",
+                (state, ended_ms, _digest(token), task),
+            )
+
+    def forget(self, token: str, task: str) -> None:
+        with self._db:
+            query = "DELETE FROM tasks WHERE holder = ? AND task = ?"
+            self._db.execute(query, (_digest(token), task))
+
+    def list_unfinished(self, token: str) -> list[str]:
+        """Those that had not ended when their state was last noted."""
+        query = "SELECT task FROM tasks WHERE holder = ? AND state NOT IN (?, ?, ?)"
+        return [task for (task,) in self._db.execute(query, (_digest(token), *FINAL_STATES))]
+
+    def find(
+        self,
+        token: str,
+        *,
+        context: str,
+        states: list[str] | None,
+        since_ms: int,
+        before: tuple[int, int],
+        limit: int,
+    ) -> tuple[list[Row], int]:
+        """A page, the last changed first, and how many match in all. `before` is (changed_ms,
+        number) of the former page's last row."""
+        where = "FROM tasks WHERE holder = ? AND changed_ms >= ? AND ? IN ('', context)"
+        values = [_digest(token), since_ms, context, *(states or ())]
+        if states is not None:
+            where += f" AND state IN ({', '.join('?' * len(states))})"
+        (total,) = self._db.execute(f"SELECT count(*) {where}", values).fetchone()
+        rows = self._db.execute(
+            f"SELECT task, context, changed_ms, number {where} AND (changed_ms, number) < (?, ?)"
+            " ORDER BY changed_ms DESC, number DESC LIMIT ?",
+            [*values, *before, limit],
+        )
+        return [Row(*row) for row in rows], total
+
+
+def _digest(token: str) -> bytes:
+    return hashlib.sha256(token.encode()).digest()
