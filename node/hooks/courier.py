@@ -26,6 +26,8 @@ PAUSE_S_MIN, PAUSE_S_MAX = 1.0, 300.0
 """Between two attempts; it doubles each time."""
 FAILURES_MAX = 3
 """Failures in a row before the owner is told."""
+GONE = 410
+"""The status by which a receiver says that it wants no more events."""
 NOTED_S = 60.0
 """How often it is noted how far the log was read without any event to send."""
 END_S_MAX = 2.0
@@ -65,25 +67,28 @@ class Courier:
         self._sending.deadline = trio.current_time() + END_S_MAX
 
     async def run(self, find_log: FindLog) -> None:
-        """Send until stopped."""
+        """Send until stopped, or until the receiver says that it is gone."""
         with self._scope:
             async with Post(self.target.url, self.target.secret) as post:
                 while True:
-                    self._tell_failure(await self._send_all(find_log, post))
+                    failure = await self._send_all(find_log, post)
+                    self._tell_failure(failure)
                     await self._write()
+                    if failure.status == GONE:
+                        return
                     pause_s = min(PAUSE_S_MIN * 2 ** min(self._failures - 1, 16), PAUSE_S_MAX)
-                    await trio.sleep(pause_s * random.uniform(0.5, 1.0))
+                    await trio.sleep(max(failure.wait_s, pause_s * random.uniform(0.5, 1.0)))
 
-    async def _send_all(self, find_log: FindLog, post: Post) -> str:
+    async def _send_all(self, find_log: FindLog, post: Post) -> NotTaken:
         """Send until that fails, and return why."""
         try:
             log = find_log(self.target.committee)
             while True:
                 await self._send_page(log, post)
         except NotTaken as error:
-            return str(error)
+            return error
         except (EconodeError, sqlite3.Error) as error:
-            return f"the log cannot be read: {error}"
+            return NotTaken(f"the log cannot be read: {error}")
 
     async def _send_page(self, log: Log, post: Post) -> None:
         target = self.target
@@ -125,11 +130,14 @@ class Courier:
             )
         self._failures = 0
 
-    def _tell_failure(self, reason: str) -> None:
-        target = self.target
-        target.failed_ms, target.failure = read_clock_ms(), reason
+    def _tell_failure(self, failure: NotTaken) -> None:
+        target, reason, was_failing = self.target, str(failure), self.is_failing
         self._failures += 1
-        if self._failures == FAILURES_MAX:
+        if failure.status == GONE:
+            reason += " (gone), so nothing is sent until the node restarts"
+            self._failures = max(self._failures, FAILURES_MAX)
+        target.failed_ms, target.failure = read_clock_ms(), reason
+        if self.is_failing and not was_failing:
             logger.warning(
                 "hook %s takes no events: %s",
                 target.name,

@@ -2,6 +2,9 @@
 
 import base64
 import hmac
+import ssl
+from datetime import UTC
+from email.utils import parsedate_to_datetime
 from types import TracebackType
 from typing import Self
 
@@ -9,6 +12,8 @@ import httpx
 import msgspec
 import trio
 
+from econode.authorities import make_context
+from econode.errors import Error
 from identity.errors import EconodeError
 from node.answers.events import LogEvent
 from node.machine import open_files
@@ -23,10 +28,16 @@ ANSWER_BYTES_MAX = 64 * 1024
 IDLE_S_MAX = 2.0
 """Shorter than receivers keep a connection, or they would close it under a request."""
 REASON_CHARS_MAX = 200
+RETRY_AFTER_S_MAX = 3_600.0
 
 
 class NotTaken(EconodeError):
-    """The receiver did not say that it has the event; the message says why."""
+    """The receiver did not say that it has the event; the message says why. `status` is its
+    response's, 0 without one; `wait_s` is what its Retry-After asks for."""
+
+    def __init__(self, reason: str, status: int = 0, wait_s: float = 0.0) -> None:
+        super().__init__(reason)
+        self.status, self.wait_s = status, wait_s
 
 
 class Post:
@@ -34,9 +45,15 @@ class Post:
 
     def __init__(self, url: str, secret: bytes) -> None:
         self._url, self._secret = httpx.URL(url), secret
+        self._fault = ""
+        trust: ssl.SSLContext | bool = False  # certificates take 30 ms to read
+        try:
+            trust = self._url.scheme == "https" and make_context()
+        except Error as error:
+            self._fault = str(error)
         # No client: that would log each request.
         self._transport = httpx.AsyncHTTPTransport(
-            verify=self._url.scheme == "https",  # certificates take 30 ms to read
+            verify=trust,
             trust_env=False,  # a proxy variable must not redirect events
             limits=httpx.Limits(max_connections=1, keepalive_expiry=IDLE_S_MAX),
         )
@@ -55,12 +72,15 @@ class Post:
 
     async def send(self, event: LogEvent, id_: str) -> None:
         """Return once the event is taken. Raises NotTaken."""
-        status, reason = 0, f"no answer within {ANSWER_S_MAX:.0f} s"
+        if self._fault:
+            raise NotTaken(self._fault)
+        status, wait_s, reason = 0, 0.0, f"no answer within {ANSWER_S_MAX:.0f} s"
         with trio.move_on_after(ANSWER_S_MAX):
             await open_files.wait_for_room()
             try:
                 response = await self._transport.handle_async_request(self._make(event, id_))
                 status = response.status_code
+                wait_s = read_retry_after(response.headers.get("retry-after", ""), read_clock_ms())
                 await _read_away(response)
             except (
                 httpx.HTTPError,
@@ -69,7 +89,9 @@ class Post:
             ) as error:  # the latter: no name of a host
                 reason = hide_secrets(name_cause(error))[:REASON_CHARS_MAX]
         if not 200 <= status < 300:
-            raise NotTaken(f"it answered with status {status}" if status else reason)
+            raise NotTaken(
+                f"it answered with status {status}" if status else reason, status, wait_s
+            )
 
     def _make(self, event: LogEvent, id_: str) -> httpx.Request:
         body, timestamp = msgspec.json.encode(event.document), read_clock_ms() // 1000
@@ -87,6 +109,19 @@ class Post:
             login = httpx.BasicAuth(self._url.username, self._url.password)
             request = next(login.auth_flow(request))
         return request
+
+
+def read_retry_after(text: str, now_ms: int) -> float:
+    """The seconds that the header asks for, as a number or a date; 0 if it is neither."""
+    try:
+        if text.isascii() and text.isdigit():
+            wait_s = float(text)
+        else:
+            date = parsedate_to_datetime(text)
+            wait_s = date.replace(tzinfo=date.tzinfo or UTC).timestamp() - now_ms / 1000
+    except (ValueError, OverflowError):
+        return 0.0
+    return min(max(wait_s, 0.0), RETRY_AFTER_S_MAX)
 
 
 async def _read_away(response: httpx.Response) -> None:

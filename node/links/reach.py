@@ -3,8 +3,9 @@
 A node asks a few of the members that it is linked to whether they can connect to its addresses. If
 half of them cannot, it asks members for places as relays, and names these in its agent card.
 
-Protocol: the libp2p AutoNAT v1 specification. Asked by a member, a node dials any address, not only
-the one that it sees: members' cards make it do that anyway.
+Protocol: the libp2p AutoNAT v1 specification. Asked by a member over a direct connection, a node
+dials only addresses with the IP address that the request came from, and the one address at which it
+dials that member anyway.
 """
 
 import logging
@@ -164,28 +165,35 @@ class Reach:
         peer = read_public_key(stream.muxed_conn.peer_id)
         told = Message(type=Message.DIAL_RESPONSE)
         told.dialResponse.status = Message.E_DIAL_REFUSED
-        if peer is not None and peer in self._list_members() and peer not in self._asking:
+        is_member = peer is not None and peer in self._list_members()
+        if peer and is_member and peer not in self._asking and not stream.muxed_conn.relay:
             self._asking.add(peer)
             try:
                 with trio.fail_after(ASK_SECONDS_MAX):
                     asked = await receive_message(stream, Message)
                     places = [Multiaddr(each) for each in asked.dial.peer.addrs]
-                    found = await self._find(peer, [str(p) for p in places[:ASKED_ADDRESSES_MAX]])
+                    named = [str(place) for place in places[:ASKED_ADDRESSES_MAX]]
+                    seen = stream.get_remote_address()
+                    found = await self._find(peer, named, seen[0] if seen else "")
             finally:
                 self._asking.discard(peer)
             told.dialResponse.status = Message.OK if found else Message.E_DIAL_ERROR
         await send_message(stream, told)
         await stream.close()
 
-    async def _find(self, peer: bytes, addresses: list[str]) -> bool:
-        """Whether the peer answers at any of these."""
-        found = False
+    async def _find(self, peer: bytes, addresses: list[str], seen: str) -> bool:
+        """Whether the peer, which asks from the IP address `seen`, answers at any of these."""
+        found, usual = False, self._list_members().get(peer)
 
         async def look(address: str, scope: trio.CancelScope) -> None:
             nonlocal found
             with suppress(OSError):  # a name that nobody knows here
                 for place in await resolve(address):
-                    if await self._host.is_at(peer, place):
+                    is_allowed = address == usual or place.split("/")[1:3] in (
+                        ["ip4", seen],
+                        ["ip6", seen],
+                    )
+                    if is_allowed and await self._host.is_at(peer, place):
                         found = True
                         scope.cancel()
 

@@ -23,6 +23,8 @@ from node.links.circuit import (
 from node.links.host import DIAL_SECONDS_MAX, DialError, Host, make_peer_id, read_public_key
 from node.text.causes import name_cause
 
+RENEW_SECONDS_MIN, RENEW_SECONDS_MAX = 30.0, 600.0
+
 
 async def dial(host: Host, peer: bytes, address: str) -> Any:
     """Connect to `peer` at `address`, which may lead through a relay. Raises DialError."""
@@ -52,7 +54,13 @@ async def reserve(host: Host, to_relay: Any) -> float:
     DialError."""
     stream, answer = await _ask(host, to_relay, HopMessage(type=HopMessage.RESERVE), "no place")
     await stream.reset()
-    return max(0.0, answer.reservation.expire - time.time()) / 2
+    return choose_renewal(answer.reservation.expire - time.time())
+
+
+def choose_renewal(left_s: float) -> float:
+    """The seconds until a reservation is renewed. `left_s` compares the relay's wall clock with
+    ours and may be off by any amount, so it counts only within bounds."""
+    return min(max(left_s / 2, RENEW_SECONDS_MIN), RENEW_SECONDS_MAX)
 
 
 async def accept(host: Host, stream: Any) -> None:

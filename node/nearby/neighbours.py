@@ -106,7 +106,8 @@ class Neighbours:
     def _write_answer(self) -> bytes:
         addresses, now_ms = tuple(self._own)[:ADDRESSES_MAX], time.time_ns() // 1_000_000
         presence = Presence(self._network, self._name, addresses, now_ms)
-        return write_answer(self._key.public.hex()[:32], sign_presence(self._key, presence))
+        statement = sign_presence(self._key, presence)
+        return write_answer(self._key.public.hex()[:32], statement, addresses)
 
     async def _listen(self, group: Group) -> None:
         while True:

@@ -3,16 +3,25 @@
 Its text record holds a signed statement (`protocols/presence.py`), cut into strings.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from ipaddress import IPv4Address
 
-from zeroconf import DNSIncoming, DNSOutgoing, DNSPointer, DNSQuestion, DNSText
+from zeroconf import (
+    DNSAddress,
+    DNSIncoming,
+    DNSOutgoing,
+    DNSPointer,
+    DNSQuestion,
+    DNSService,
+    DNSText,
+)
 
 SERVICE = "_econode._udp.local."
 PACKET_BYTES_MAX = 1_500
 KEEP_SECONDS = 180
 """How long others may take an answer for true."""
 _QUERY, _ANSWER = 0, 0x8400
-_PTR, _TXT, _IN = 12, 16, 1
+_A, _PTR, _TXT, _SRV, _IN = 1, 12, 16, 33, 1
 _STRING_BYTES = 200
 
 
@@ -22,8 +31,9 @@ def write_question() -> bytes:
     return packet.packets()[0]
 
 
-def write_answer(node: str, statement: bytes) -> bytes:
-    """`node` tells it from others: up to 63 letters and digits."""
+def write_answer(node: str, statement: bytes, addresses: Iterable[str] = ()) -> bytes:
+    """`node` tells it from others: up to 63 letters and digits. `addresses`, each /ip4/IP/tcp/PORT,
+    become the SRV and A records that browsers of DNS-SD need; nodes believe only the statement."""
     name = f"{node}.{SERVICE}"
     cuts = range(0, len(statement), _STRING_BYTES)
     strings = [b"%d=" % at + statement[at : at + _STRING_BYTES] for at in cuts]
@@ -31,6 +41,11 @@ def write_answer(node: str, statement: bytes) -> bytes:
     packet = DNSOutgoing(_ANSWER)
     packet.add_answer_at_time(DNSPointer(SERVICE, _PTR, _IN, KEEP_SECONDS, name), 0)
     packet.add_answer_at_time(DNSText(name, _TXT, _IN, KEEP_SECONDS, text), 0)
+    host, places = f"{node}.local.", [address.split("/") for address in addresses]
+    for port in dict.fromkeys(int(place[4]) for place in places):
+        packet.add_answer_at_time(DNSService(name, _SRV, _IN, KEEP_SECONDS, 0, 0, port, host), 0)
+    for ip in dict.fromkeys(IPv4Address(place[2]).packed for place in places):
+        packet.add_answer_at_time(DNSAddress(host, _A, _IN, KEEP_SECONDS, ip), 0)
     return packet.packets()[0]
 
 

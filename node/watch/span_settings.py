@@ -20,14 +20,14 @@ PROTOCOL = "http/protobuf"
 def open_sender(peer_id: str) -> "SpanSender | None":
     """None where none is wanted, or none can be had, which is logged: it never keeps a node from
     starting."""
-    if (
-        not _read(*ENDPOINTS)
-        or _read("OTEL_TRACES_EXPORTER") == "none"
-        or _read("OTEL_SDK_DISABLED").lower() == "true"
-    ):
+    named = _read("OTEL_TRACES_EXPORTER").lower() or "otlp"
+    exporters = {each.strip() for each in named.split(",")}
+    if not _read(*ENDPOINTS) or "none" in exporters or _read("OTEL_SDK_DISABLED").lower() == "true":
         return None
-    protocol = _read(*PROTOCOLS) or PROTOCOL
+    protocol = _read(*PROTOCOLS).lower() or PROTOCOL
     try:
+        if "otlp" not in exporters:
+            raise ValueError(f"OTEL_TRACES_EXPORTER is {named}, and nodes have otlp alone")
         if protocol != PROTOCOL:
             raise ValueError(f"{PROTOCOLS[1]} is {protocol}, and nodes speak {PROTOCOL} alone")
         from node.watch.span_sender import SpanSender
@@ -44,4 +44,4 @@ def open_sender(peer_id: str) -> "SpanSender | None":
 
 def _read(*names: str) -> str:
     """The first of these variables that is set."""
-    return next(filter(None, map(os.environ.get, names)), "")
+    return next(filter(None, map(os.environ.get, names)), "").strip()

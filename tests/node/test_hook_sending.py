@@ -6,12 +6,15 @@ import stat
 
 import pytest
 import trio
+from hypothesis import given
+from hypothesis import strategies as st
 
 from node.answers.events import Start, list_events
 from node.answers.hooks import HookOrder
 from node.answers.log import LogEntry, LogPage
 from node.hooks import courier, post
 from node.hooks.book import open_hooks
+from node.hooks.records import Target
 from node.problem import Problem
 from tests.waiting import until
 
@@ -92,6 +95,7 @@ class Receiver:
         if status == 200:
             self.taken.append(headers["econode-event-id"])
         more = "Location: /elsewhere\r\n" if status == 302 else ""
+        more += "Retry-After: 1\r\n" if status == 429 else ""
         await stream.send_all(f"HTTP/1.1 {status} X\r\n{more}Content-Length: 2\r\n\r\nok".encode())
 
 
@@ -300,3 +304,39 @@ def test_a_damaged_file_is_refused_with_what_to_do(path):
         pass
     assert caught.value.where == str(path)
     assert "move the file away" in caught.value.remedy
+
+
+async def test_retry_after_is_waited_for_and_410_ends_the_sending(receiver):
+    async def note(_):
+        pass
+
+    log = FakeLog()
+    log.grow(2)
+    receiver.statuses = [429, 200, 410]
+    known = {"name": "a", "topics": ("tasks",), "committee": "main", "secret": b"s"}
+    one = courier.Courier(Target(url=receiver.url, created_ms=0, position=0, **known), note)
+    begun = trio.current_time()
+    with trio.fail_after(30):
+        await one.run(lambda _: log)
+    assert trio.current_time() - begun >= 1
+    assert (len(receiver.requests), receiver.taken) == (3, log.list_ids()[:1])
+    assert (one.is_failing, "410 (gone)" in one.target.failure) == (True, True)
+
+
+@pytest.mark.parametrize(
+    ("text", "seconds"),
+    [
+        ("120", 120),
+        ("Thu, 01 Jan 1970 00:01:00 GMT", 50),
+        ("Thu Jan  1 00:01:00 1970", 50),
+        ("9" * 400, 3600),
+        *[(wrong, 0) for wrong in ("", "-5", "soon", "Thu, 01 Jan 1970 00:00:01 GMT")],
+    ],
+)
+def test_retry_after_is_a_number_or_a_date(text, seconds):
+    assert post.read_retry_after(text, 10_000) == seconds
+
+
+@given(st.text() | st.from_regex(r"\w{3}, \d+ Jan \d+ \d+:\d+:\d+ [+-]\d+", fullmatch=True))
+def test_any_retry_after_is_within_bounds(text):
+    assert 0 <= post.read_retry_after(text, 10_000) <= post.RETRY_AFTER_S_MAX

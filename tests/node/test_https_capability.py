@@ -78,3 +78,17 @@ async def test_a_hook_with_a_strange_certificate_gets_no_event(stranger, scheme)
         with pytest.raises(NotTaken, match="certificate"):
             await post.send(event, "1")
     assert received == []
+
+
+async def test_a_hook_trusts_the_authority_that_the_owner_names(stranger, tmp_path, monkeypatch):
+    port, received = stranger
+    event = LogEvent("entry", "1", Gap(start=1, end=2), Start(2))
+    for file, said, count in (
+        ("absent.pem", "absent.pem cannot be read", 0),
+        ("service.pem", "", 1),
+    ):
+        monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / file))
+        async with Post(f"https://localhost:{port}/", b"secret") as post:
+            with pytest.raises(NotTaken) as raised:  # the service reads, and does not answer
+                await post.send(event, "1")
+        assert (said in str(raised.value), len(received)) == (True, count)

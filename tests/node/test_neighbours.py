@@ -79,6 +79,12 @@ async def test_a_node_says_where_it_is_and_who_signed_it(near, group):
     assert presence.addresses == ("/ip4/192.168.1.2/tcp/4710",)
 
 
+async def test_a_browser_of_services_finds_port_and_address(near, group):
+    pointer, _, service, address = DNSIncoming(group.said[0]).answers()
+    assert (service.name, service.port, service.server) == (pointer.alias, 4710, address.name)
+    assert address.address == HOME.ip.packed
+
+
 async def test_a_question_is_answered(near, group, autojump_clock):
     await trio.sleep(200)  # it says little by itself then
     before = len(group.said)

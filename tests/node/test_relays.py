@@ -20,8 +20,8 @@ from node.links.circuit import (
     write_circuit,
 )
 from node.links.host import DialError
-from node.links.relay import RelayLimits
-from node.links.relayed import wrap
+from node.links.relay import PLACE_SECONDS, RelayLimits
+from node.links.relayed import choose_renewal, wrap
 from node.links.transport import PeerAddress
 from tests.waiting import until
 
@@ -162,3 +162,25 @@ async def test_only_the_expected_peer_is_met(monkeypatch):
         assert await meet(one, third, other, one) == (None, None)
         assert (await meet(one, other, other, third))[1] is None
         assert None not in await meet(one, other, other, one)
+
+
+async def test_a_member_is_dialled_back_only_where_it_is_seen():
+    dialled = []
+
+    async def is_at(_peer, address):
+        dialled.append(address)
+        return False
+
+    elsewhere = "/ip4/127.0.0.2/tcp/9"
+    asked, asker = make(1), make(2, list_own=lambda: [elsewhere, NOWHERE])
+    asked._host.is_at = is_at
+    async with running(asked, asker):
+        asked.set_peers([address_of(asker)])
+        asker.set_peers([address_of(asked)])
+        await until(lambda: asker.reach.is_dialable is False)
+    assert dialled == [NOWHERE]
+
+
+@pytest.mark.parametrize("skew_s", [-1e9, -7200, -3599, 0, 7200, 1e9])
+def test_a_reservation_is_renewed_in_time_and_seldom_whatever_the_clocks_say(skew_s):
+    assert 30 <= choose_renewal(PLACE_SECONDS + skew_s) <= PLACE_SECONDS / 2

@@ -59,7 +59,12 @@ async def test_a_share_of_the_tasks_is_told_with_all_their_spans(collector, monk
 
 @pytest.mark.parametrize(
     ("variable", "value"),
-    [(ENDPOINTS[1], ""), ("OTEL_TRACES_EXPORTER", "none"), ("OTEL_SDK_DISABLED", "true")],
+    [
+        (ENDPOINTS[1], ""),
+        ("OTEL_TRACES_EXPORTER", "none"),
+        ("OTEL_TRACES_EXPORTER", "NONE"),
+        ("OTEL_SDK_DISABLED", "true"),
+    ],
 )
 def test_nothing_is_sent_unasked(collector, monkeypatch, caplog, variable, value):
     monkeypatch.setenv(variable, value)
@@ -71,6 +76,7 @@ def test_nothing_is_sent_unasked(collector, monkeypatch, caplog, variable, value
     ("variable", "value", "told"),
     [
         ("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc", "OTEL_EXPORTER_OTLP_PROTOCOL is grpc"),
+        ("OTEL_TRACES_EXPORTER", "console", "OTEL_TRACES_EXPORTER is console"),
         ("OTEL_BSP_MAX_QUEUE_SIZE", "0", "max_queue_size must be a positive integer"),
     ],
 )
