@@ -4,14 +4,14 @@ import glob
 import json
 import os
 import tomllib
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from econode.caller import Caller
 from econode.errors import Error, GraphFailed
-from econode.plain_text import NotText, decode
+from econode.plain_text import NotText, decode, normalise_list
 
 Job = str | os.PathLike[str] | Mapping[str, Any]
 """The path of a TOML file, or what such a file says."""
@@ -38,11 +38,14 @@ class Named(NamedTuple):
     where: str
     name: str
     path: Path
+    is_list: bool = False
 
     def read(self) -> bytes:
-        """Its content; of a script the text, however it was saved. Raises Error."""
+        """Its content; of a script or a list the text, however it was saved. Raises Error."""
         try:
             data = self.path.read_bytes()
+            if self.is_list:
+                return normalise_list(data)
             is_text = self.where.endswith(".script") and not self.mention.lower().endswith(".wasm")
             return decode(data).encode() if is_text else data
         except OSError as error:
@@ -52,17 +55,42 @@ class Named(NamedTuple):
 
 
 def list_files(graph: Mapping[str, Any], folder: Path) -> Iterator[Named]:
-    """The files that a graph names. Raises Error for those that are missing; whatever else is wrong
-    with the graph, the node says."""
+    """The files that a graph names. Raises Error for those that are missing or would be taken
+    for each other; whatever else is wrong with the graph, the node says."""
+    found = list(_list_named(graph, folder))
+    whole = {named.mention: named for named in found if not named.is_list}
+    for named in found:
+        if named.is_list and (other := whole.get(named.mention)):  # one content serves both
+            if named.read() != other.read().replace(b"\r\n", b"\n"):  # as the node splits it
+                detail = f"{named.mention!r} is read as a list here, and as it is at {other.where}"
+                remedy = "save it as UTF-8 without a byte order mark, or give one step a copy"
+                raise Error("invalid-graph", detail, named.where, remedy)
+            yield named._replace(is_list=False)
+        else:
+            yield named
+
+
+def check_names(paths: Iterable[Path], where: str) -> None:
+    """Raise Error if two of a script's files have one name: it opens them by name alone."""
+    first: dict[str, Path] = {}
+    for path in paths:
+        if (other := first.setdefault(path.name, path)).resolve() != path.resolve():
+            detail = f"{str(other)!r} and {str(path)!r} would both arrive as {path.name!r}"
+            raise Error("same-name", detail, where, "rename one of them; nothing was submitted")
+
+
+def _list_named(graph: Mapping[str, Any], folder: Path) -> Iterator[Named]:
     steps = graph.get("step")
     for name, step in steps.items() if isinstance(steps, dict) else ():
         for key, value in step.items() if isinstance(step, dict) else ():
             where = f"step.{name}.{key}"
             if key in ("file", "script") and isinstance(value, str):
-                yield _find(value, where, folder)
+                is_list = key == "file" and step.get("each") in ("line", "member")
+                yield _find(value, where, folder)._replace(is_list=is_list)
             elif key == "attach" and isinstance(value, list):
-                for each in filter(lambda item: isinstance(item, str), value):
-                    yield _find(each, where, folder)
+                attached = [_find(each, where, folder) for each in value if isinstance(each, str)]
+                check_names((each.path for each in attached), where)
+                yield from attached
             elif key == "files" and isinstance(value, str):
                 yield from _match(value, where, folder)
 

@@ -134,10 +134,16 @@ def _read_arguments(tool: Tool, data: bytes) -> dict[str, Any]:
 
 
 def _read_answer(answer: CallToolResult) -> bytes:
-    """The texts of an answer, or its only picture or sound."""
+    """The texts of an answer, its only picture or sound, or its structured content as JSON."""
     texts = [part.text for part in answer.content if isinstance(part, TextContent)]
     if answer.is_error:
         raise RunFailed("crashed", "\n".join(texts) or "the tool failed and does not say why")
+    if (
+        answer.structured_content is not None
+        and not any(texts)
+        and len(texts) == len(answer.content)
+    ):
+        return json.dumps(answer.structured_content, ensure_ascii=False, sort_keys=True).encode()
     if len(texts) == len(answer.content):
         return "\n".join(texts).encode()
     match answer.content:

@@ -18,6 +18,7 @@ _UNMARKED = (
     (re.compile(rb"\0[^\0]", re.DOTALL), "utf-16-be"),
 )
 """Our texts begin with an ASCII character, so that its zero bytes tell the width of all."""
+_CONTROLS = re.compile(r"[\x00-\x08\x0e-\x1f]")
 
 
 class NotText(ValueError):
@@ -45,3 +46,16 @@ def decode(data: bytes) -> str:
         line = data.count(b"\n", 0, error.start + len(mark)) + 1
         raise NotText(encoding[:6].upper(), line) from None
     return text.rstrip("\0").replace("\r\n", "\n").replace("\r", "\n")
+
+
+def normalise_list(data: bytes) -> bytes:
+    """A list of lines as UTF-8 with LF, however it was saved. Bytes that are no text, or text in an
+    old code page, stay as they are."""
+    try:
+        text = decode(data)
+    except NotText:
+        return data
+    is_unmarked_wide = b"\0" in data and not data.startswith(tuple(mark for mark, _ in MARKS))
+    if _CONTROLS.search(text) or (is_unmarked_wide and "\n" not in text):
+        return data
+    return text.encode()

@@ -7,8 +7,9 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
+from mcp_types import CallToolResult, TextContent
 
-from econode.mcp_tool import McpTool
+from econode.mcp_tool import McpTool, _read_answer
 from econode.serving import RunFailed
 from node.care.doctor_network import try_connect
 from tests.waiting import wait_until
@@ -66,3 +67,13 @@ def test_a_server_at_a_url_may_go_and_come_back():
         assert (failed.value.reason, failed.value.is_passing) == ("unreachable", True)
         with serving(port):
             assert tool.run(b'{"a": 2, "b": 4}') == b"6"
+
+
+@pytest.mark.parametrize(
+    ("texts", "sold"),
+    [([], b'{"a": 1, "left": 731}'), ([""], b'{"a": 1, "left": 731}'), (["x"], b"x")],
+)
+def test_an_answer_without_text_is_its_structured_content(texts, sold):
+    content = [TextContent(type="text", text=text) for text in texts]
+    answer = CallToolResult(content=content, structured_content={"left": 731, "a": 1})
+    assert _read_answer(answer) == sold
