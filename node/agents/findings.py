@@ -48,17 +48,19 @@ RETRY_SECONDS = 0.05
 
 @dataclass(slots=True)
 class _Beat:
-    """The next heartbeat of a run is due at `due_s`, by trio's clock, and then each `pause_s`."""
+    """The next heartbeat of a run is due at `due_s`, by trio's clock: `pause_s` after the one that
+    the committee heard at the agreed time `heard_ms`. One that came sooner would be refused."""
 
     due_s: float
     pause_s: float
+    heard_ms: int
 
     @classmethod
-    def begin(cls, state: EconomyState, duty: Duty) -> "_Beat":
-        """After a restart, or when this node lags, a part of the interval is over already."""
+    def after(cls, state: EconomyState, duty: Duty) -> "_Beat":
+        """After a restart, or when this node lags, a part of the pause is over already."""
         pause_s = duty.beat_interval_ms / 2000
         over_s = max(0, state.time_ms - duty.beat_ms) / 1000
-        return cls(trio.current_time() + pause_s - over_s, pause_s)
+        return cls(trio.current_time() + pause_s - over_s, pause_s, duty.beat_ms)
 
 
 class Finder:
@@ -126,12 +128,13 @@ class Finder:
             self._runs.start(nursery, duty, self._find_score, self._keep_score)
         for duty in answering:
             self._runs.start(nursery, duty, self._find_answers, self._keep_answers)
-        self._beats = {
-            (duty.task, duty.round): self._beats.get((duty.task, duty.round))
-            or _Beat.begin(state, duty)
-            for duty in duties
-            if duty.kind == "beat"
-        }
+        former, self._beats = self._beats, {}
+        for duty in duties:
+            if duty.kind == "beat":
+                beat = former.get((duty.task, duty.round))
+                if beat is None or beat.heard_ms != duty.beat_ms:
+                    beat = _Beat.after(state, duty)
+                self._beats[duty.task, duty.round] = beat
 
     def get_findings(self) -> Findings:
         """What is known now; heartbeats are due at half of their interval."""
