@@ -90,7 +90,7 @@ class Node(Means):
         self.docket = Docket(self)
         self.bids = BidBook(ledger)
         self.offers = Offers(config, self.executor, key.public, self._list_states)
-        self.card_writer = CardWriter(self, self.offers.costs)
+        self.card_writer = CardWriter(self, self.offers.costs, self.executor.list_specs)
         self.transport.reach.on_change = self.card_writer.look
         self.carrier = Carrier(self.places)
         self.border_guard = BorderGuard(self.places, ledger, self.docket)

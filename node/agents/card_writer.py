@@ -1,9 +1,14 @@
 """Keeps this node's agent card and price list in its own log: what it offers at what prices, where
 it listens, until when."""
 
+from collections.abc import Callable, Iterable
+
+from crdt.directory import Place
 from crdt.facts import Offered, OfferedCapability
 from crdt.items import Card, Data
+from node.agents.specifications import SPECIFICATIONS, encode_specifications
 from node.consensus.driver import read_clock_ms
+from node.home.capability import CapabilitySpec
 from node.machine.beat import await_beat
 from node.machine.clock import read_timer_ms
 from node.place import Means
@@ -24,8 +29,10 @@ class CardWriter:
     """A driver's listener for every committee: a peer has one card for all it is in. `costs` are
     those of what its agents do, by capability."""
 
-    def __init__(self, node: Means, costs: Costs) -> None:
-        self._node, self._costs = node, costs
+    def __init__(
+        self, node: Means, costs: Costs, list_specs: Callable[[], Iterable[CapabilitySpec]] = tuple
+    ) -> None:
+        self._node, self._costs, self._list_specs = node, costs, list_specs
         self._checked_ms = 0
         self._checked_costs: Costs = {}
 
@@ -65,15 +72,22 @@ class CardWriter:
         if now_ms >= self._checked_ms + CARD_CHECK_MS or self._costs != self._checked_costs:
             self._checked_ms, self._checked_costs = now_ms, dict(self._costs)
             self._renew_prices()
+            self._renew_specifications()
             self._renew(read_clock_ms())
 
     def _renew_prices(self) -> None:
+        self._publish(PRICES, encode_prices(self._costs) if self._costs else None)
+
+    def _renew_specifications(self) -> None:
+        sold = [spec for spec in self._list_specs() if spec.id in self._costs]
+        self._publish(SPECIFICATIONS, encode_specifications(sold))
+
+    def _publish(self, place: Place, wanted: bytes | None) -> None:
         me, logs = self._node.key.public, self._node.logs
-        known = logs.directory.get_data(me, *PRICES)
-        wanted = encode_prices(self._costs) if self._costs else None
+        known = logs.directory.get_data(me, *place)
         is_current = wanted == (None if known is None else known.value)
-        if not is_current and logs.directory.has_room(me, PRICES, len(wanted or b"")):
-            logs.append([Data(*PRICES, wanted)])
+        if not is_current and logs.directory.has_room(me, place, len(wanted or b"")):
+            logs.append([Data(*place, wanted)])
 
     def _renew(self, now_ms: int) -> None:
         node = self._node

@@ -344,6 +344,8 @@ class OfferedBy(Answer, frozen=True):
     name: str
     version: str
     agents: tuple[str, ...]
+    specification: str = ""
+    """What it promises, in its sellers' words; empty until one of them has published that."""
 
 
 class Capabilities(Answer, frozen=True):

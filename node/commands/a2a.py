@@ -1,7 +1,8 @@
 """econode a2a: the node as an agent that others reach by A2A."""
 
 import socket
-from typing import Annotated
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -11,6 +12,9 @@ from node.commands.task_words import AMOUNT_MAX
 from node.machine.installation import check_extra
 from node.problem import Problem
 from node.version import get_version
+
+if TYPE_CHECKING:
+    from econode.a2a_tasks import TaskBook
 
 
 def serve_a2a(
@@ -56,30 +60,39 @@ def serve_a2a(
     check_extra("a2a", "a2a", "a2a-sdk[http-server]<2")
     listener = _listen(address, port)
     import asyncio
-    import sqlite3
 
     import econode
     from econode.a2a_forms import Order
     from econode.a2a_server import make_app, serve
-    from econode.a2a_tasks import FILE, TaskBook
 
-    try:
-        book = TaskBook(found.path)
-    except (sqlite3.Error, OSError) as error:
-        raise Problem(
-            "bad-home",
-            f"the list of A2A tasks cannot be opened: {error}",
-            where=str(found.path / FILE),
-            remedy="restore or delete the file; without it only the owner reaches former tasks",
-        ) from None
     usual = None if capability is None else Order(capability=capability, budget=budget)
     app = make_app(
-        lambda token: econode.connect(found.path, token=token), get_version(), url, usual, book
+        lambda token: econode.connect(found.path, token=token),
+        get_version(),
+        url,
+        usual,
+        _open_book(found.path),
     )
     host = f"[{address}]" if ":" in address else address
     typer.echo(f"answers A2A at http://{host}:{listener.getsockname()[1]}")
     hint("each needs a token: econode token new NAME --may trade --spend 500/day", False)
     asyncio.run(serve(app, listener))
+
+
+def _open_book(home: Path) -> "TaskBook":
+    import sqlite3
+
+    from econode.a2a_tasks import FILE, TaskBook
+
+    try:
+        return TaskBook(home)
+    except (sqlite3.Error, OSError) as error:
+        raise Problem(
+            "bad-home",
+            f"the list of A2A tasks cannot be opened: {error}",
+            where=str(home / FILE),
+            remedy="restore or delete the file; without it only the owner reaches former tasks",
+        ) from None
 
 
 def _listen(address: str, port: int) -> socket.socket:

@@ -110,11 +110,16 @@ class CapabilitySpec:
     @property
     def id(self) -> bytes:
         """SHA-256 over what is promised, not over how it is run: two owners may differ in that."""
-        specification = hashlib.sha256(self.specification.encode()).digest()
-        promised = [self.name, self.version, specification, self.verification]
-        if self.form is not None:
-            promised.append(write_form(self.form))
-        return hashlib.sha256(cbor.encode(promised)).digest()
+        return compute_id(self.name, self.version, self.specification, self.verification, self.form)
+
+
+def compute_id(
+    name: str, version: str, specification: str, verification: str, form: AnswerForm | None
+) -> bytes:
+    promised = [name, version, hashlib.sha256(specification.encode()).digest(), verification]
+    if form is not None:
+        promised.append(write_form(form))
+    return hashlib.sha256(cbor.encode(promised)).digest()
 
 
 def make_spec(item: Capability) -> CapabilitySpec:

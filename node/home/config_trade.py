@@ -66,8 +66,8 @@ class Capability(Section, frozen=True, kw_only=True, forbid_unknown_fields=True)
         str,
         Meta(
             max_length=65_536,
-            description="What it promises, in words. Part of its identity: nodes agree on work"
-            " only if this text is the same.",
+            description="What it promises, in words that all peers can read. Part of its identity:"
+            " nodes agree on work only if this text is the same.",
         ),
     ] = ""
     strategy: Annotated[

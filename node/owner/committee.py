@@ -11,6 +11,7 @@ from crdt.log import Entry
 from crdt.tasks import TaskRow
 from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id, parse_peer_id
+from node.agents.specifications import find_specification
 from node.answers import service
 from node.answers.refusals import explain_reason
 from node.answers.task_options import TaskState
@@ -249,14 +250,18 @@ class CommitteeService:
 
     async def capabilities(self) -> service.Capabilities:
         await trio.lowlevel.checkpoint()
-        known: dict[bytes, tuple[facts.OfferedCapability, list[str]]] = {}
+        known: dict[bytes, tuple[facts.OfferedCapability, list[bytes]]] = {}
         for agent, offered in self._place.chain.state.offers():
             for item in offered:
-                known.setdefault(item.id, (item, []))[1].append(compute_peer_id(agent))
+                known.setdefault(item.id, (item, []))[1].append(agent)
         return service.Capabilities(
             capabilities=tuple(
                 service.OfferedBy(
-                    id=item.id.hex(), name=item.name, version=item.version, agents=tuple(agents)
+                    id=item.id.hex(),
+                    name=item.name,
+                    version=item.version,
+                    agents=tuple(map(compute_peer_id, agents)),
+                    specification=find_specification(self._node.logs.directory, item, agents),
                 )
                 for item, agents in known.values()
             )

@@ -209,6 +209,10 @@ class Executor:
         self._lent_slots[spec.id] = trio.CapacityLimiter(jobs)
         self.health.add(spec)
 
+    def list_specs(self) -> list[CapabilitySpec]:
+        """The node's own capabilities, and those that are lent."""
+        return list(self._specs.values())
+
     def take_back(self, capability_id: bytes) -> None:
         """Refuse calls of what was lent."""
         if self._lent_slots.pop(capability_id, None) is not None:

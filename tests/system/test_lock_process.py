@@ -60,7 +60,8 @@ def test_the_command_reads_and_writes_the_terminal(node):
 def test_descriptors_and_ignored_signals_are_inherited_and_nothing_else(node):
     reading, writing = os.pipe()
     ignoring = ("sh", "-c", 'trap "" HUP INT; exec "$@"', "sh")
-    script = "grep -E 'SigIgn|SigBlk' /proc/self/status; ls /proc/self/fd"
+    # The last digits of a mask are signals 1 to 28; the C library keeps some others to itself.
+    script = r"sed -nE 's/^Sig(Ign|Blk).*(.{7})$/\2/p' /proc/self/status; ls /proc/self/fd"
     command, options = ("sh", "-c", script), {"pass_fds": [writing], "stdin": subprocess.DEVNULL}
     plain = subprocess.check_output([*ignoring, *command], **options)
     with lock(node, "inherits", *command, before=ignoring, **options) as process:

@@ -14,6 +14,7 @@ from typing import Any
 import econode
 from devnet.manifest import choose_ports
 from devnet.processes import NodeProcess, build_environment, stop_all
+from econode.connection import Connection
 from econode.node import Node
 from node.machine.installation import make_command
 from node.problem import Problem
@@ -91,7 +92,7 @@ class Lab:
 
         self._wait(name, is_linked, "link to the other nodes")
 
-    def connect(self, name: str | None = None) -> Node:
+    def connect(self, name: str | None = None) -> Connection:
         """A client of this home's node; of the buyer's without a name."""
         return econode.connect(self.folder / (name or self.names[0]))
 

@@ -1,0 +1,49 @@
+"""What capabilities promise, in words. Sellers publish the texts as application data; a
+capability's id commits to its text, so a reader needs to trust no seller."""
+
+from collections.abc import Iterable, Mapping
+from functools import lru_cache
+
+import msgspec
+
+from crdt.directory import Directory, Place
+from crdt.facts import OfferedCapability
+from crdt.items import VALUE_BYTES_MAX
+from node.home.capability import CapabilitySpec, compute_id
+
+SPECIFICATIONS = Place("econode", "specifications")
+"""The namespace and the key of a JSON object: texts by capability id in hex."""
+DECODED_MAX = 256
+
+
+def encode_specifications(specs: Iterable[CapabilitySpec]) -> bytes | None:
+    """As many as fit into one value, the shortest first; None if there is none."""
+    texts: dict[str, str] = {}
+    for spec in sorted(specs, key=lambda spec: (len(spec.specification), spec.id)):
+        more = {**texts, spec.id.hex(): spec.specification}
+        if spec.specification and len(msgspec.json.encode(more)) <= VALUE_BYTES_MAX:
+            texts = more
+    return msgspec.json.encode(texts) if texts else None
+
+
+def find_specification(
+    directory: Directory, offered: OfferedCapability, agents: Iterable[bytes]
+) -> str:
+    """The text that one of `agents` has published and that the id commits to; else empty."""
+    form = offered.answers or None
+    for agent in agents:
+        found = directory.get_data(agent, *SPECIFICATIONS)
+        text = decode_specifications(found.value).get(offered.id.hex()) if found else None
+        promised = (offered.name, offered.version, text or "", offered.verification, form)
+        if compute_id(*promised) == offered.id:
+            return text or ""
+    return ""
+
+
+@lru_cache(DECODED_MAX)
+def decode_specifications(value: bytes) -> Mapping[str, str]:
+    """Empty for a value that is no such object."""
+    try:
+        return msgspec.json.decode(value, type=dict[str, str])
+    except (msgspec.DecodeError, UnicodeError):
+        return {}
