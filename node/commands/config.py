@@ -79,12 +79,12 @@ def offer(
     Example:
       econode config offer python
     """
-    from node.home.built_in import add_offers, list_new_offers
+    from node.home.built_in import add_offers, list_new_offers, price_offers
 
     node_home = open_home(home)
     node_home.check_initialised()
     added = list_new_offers(node_home.config_path, names)
-    add_offers(node_home.config_path, added)
+    add_offers(node_home.config_path, price_offers(added, node_home))
     document = {"file": str(node_home.config_path), "added": [each.name for each in added]}
     show(document, json, lambda: [f"added to {node_home.config_path}: {len(added)}"])
     hint(f"next: {render_command('start', home=node_home.path)}", json)

@@ -17,13 +17,13 @@ from node.commands.common import (
     show,
 )
 from node.commands.reading import read_peer
+from node.home.credits import FOUNDER_BOND, FOUNDER_FREE
 from node.text.quantities import Unclear, read_whole
 
 if TYPE_CHECKING:
     from protocols.genesis import Genesis
 
-BOND_DEFAULT = 10_000
-FREE_DEFAULT = 10_000
+BOND_DEFAULT, FREE_DEFAULT = FOUNDER_BOND, FOUNDER_FREE
 CREDITS_MAX = (1 << 63) - 1
 
 app = make_app("Found a network: members and credits.")
@@ -55,7 +55,7 @@ def new(
 
     \b
     Example:
-      econode genesis new village --bond 10000 --free 10000
+      econode genesis new village
     """
     from protocols.economy.semantics import SUPPORTED
     from protocols.genesis import Genesis, Member

@@ -16,10 +16,12 @@ from node.commands.common import (
     render_table,
     show,
 )
+from node.home.credits import INVITED_MAX, INVITED_PART
 from node.machine.local_time import tell_day
 
 if TYPE_CHECKING:
     from node.answers.invitations import Invitation
+    from protocols.genesis import Genesis
 
 CREDITS_MAX = (1 << 63) - 1
 SPENDABLE = 500
@@ -34,7 +36,7 @@ when you remove it, but for a fee.
 
 \b
 Example:
-  econode invite --credits 500 --expires 7d
+  econode invite --expires 7d
 """)
 
 
@@ -47,7 +49,8 @@ def invite(
             "--credits",
             min=1,
             max=CREDITS_MAX,
-            help="What the newcomer gets. [what an agent must bond to sell work, and 500]",
+            help="What the newcomer gets. [what an agent must bond to sell work, and a "
+            "hundredth of a founder's first credits: 26000 in a new network]",
         ),
     ] = None,
     expires: Annotated[
@@ -66,7 +69,7 @@ def invite(
         return
     duration_ms = parse_duration(expires)
     if credits is None:
-        credits = open_home(home).load_genesis().parameters.bond_min + SPENDABLE
+        credits = choose_credits(open_home(home).load_genesis())
     with open_client(home) as client:
         made = client.invitations.make(credits, duration_ms)
     show(made, json, lambda: [made.line])
@@ -75,6 +78,15 @@ def invite(
         "`econode join LINE` on the other machine",
         json,
     )
+
+
+def choose_credits(genesis: "Genesis") -> int:
+    """The default of `--credits`. Networks founded before version 5 keep the one they had."""
+    from protocols.economy.semantics import WORK_SINCE
+
+    is_new = (genesis.semantics or 0) >= WORK_SINCE
+    share = min(genesis.members[0].free // INVITED_PART, INVITED_MAX) if is_new else 0
+    return genesis.parameters.bond_min + max(SPENDABLE, share)
 
 
 @app.command("list")

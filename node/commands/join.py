@@ -88,7 +88,7 @@ def join(
         return
     if (member or offer) and no_start:
         raise typer.BadParameter("--offer and --member ask the running node: leave --no-start out")
-    from node.home.built_in import add_offers, list_new_offers
+    from node.home.built_in import add_offers, list_new_offers, price_offers
 
     invitation = read_invitation(sys.stdin.read() if line == "-" else line)
     node_home = open_home(home)
@@ -98,7 +98,7 @@ def join(
         node_home.check_key_kept()
         credits = enter(node_home, invitation, listen or [], json)
         if new_offers:
-            add_offers(node_home.config_path, new_offers)
+            add_offers(node_home.config_path, price_offers(new_offers, node_home))
     document = {**describe_home(node_home), "credits": credits}
     if no_start:
         pairs = [*document.items(), ("home", node_home.path)]

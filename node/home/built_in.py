@@ -10,10 +10,12 @@ import msgspec
 from node import file_stats
 from node.home.config import Capability
 from node.home.config_file import CONFIG_BYTES_MAX, load_config, render_table
+from node.home.folder import Home
 from node.machine.files import write_atomic
 from node.problem import Problem
 from node.scripts import python, wasm
 from node.text.files import read_text
+from protocols.economy.semantics import WORK_SINCE
 
 FILE_STATS = Capability(
     name=file_stats.NAME,
@@ -40,13 +42,13 @@ WASM = Capability(
 )
 BUILT_IN = {each.name: each for each in (FILE_STATS, PYTHON, WASM)}
 NEWCOMER_PRICE = 5
-"""Credits for a task, half of what agents ask by default: who has no reputation loses each tie. The
-winner is paid what the second best asked."""
+"""Credits for a task before version 5 of the rules, half of what agents ask by default: there an
+agent without reputation loses each tie."""
 
 
 def list_new_offers(config_path: Path, names: Iterable[str]) -> list[Capability]:
     """The built-in capabilities of these names that config.toml, if there is one, does not offer
-    yet, at a newcomer's price. Raises Problem for a name that neither of them knows."""
+    yet. Raises Problem for a name that neither of them knows."""
     known: set[str] = set()
     if config_path.exists():
         config = load_config(config_path)
@@ -69,7 +71,14 @@ def list_new_offers(config_path: Path, names: Iterable[str]) -> list[Capability]
                 remedy=f"built in: {', '.join(BUILT_IN)}; offer one of your own with `econode "
                 "serve` once the node runs",
             )
-    return [msgspec.structs.replace(BUILT_IN[name], price_base=NEWCOMER_PRICE) for name in wanted]
+    return [BUILT_IN[name] for name in wanted]
+
+
+def price_offers(offers: Iterable[Capability], home: Home) -> list[Capability]:
+    """The offers at the price at which a newcomer wins work in the home's network."""
+    if not home.genesis_path.exists() or (home.load_genesis().semantics or 0) >= WORK_SINCE:
+        return list(offers)
+    return [msgspec.structs.replace(each, price_base=NEWCOMER_PRICE) for each in offers]
 
 
 def add_offers(config_path: Path, offers: Iterable[Capability]) -> None:

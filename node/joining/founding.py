@@ -15,13 +15,13 @@ import trio
 
 from identity.schema import TimeMs
 from node.home.addresses import check_dialable
+from node.home.credits import FOUNDER_BOND, FOUNDER_FREE
 from node.home.folder import Home
 from node.problem import Problem
 from protocols.economy.semantics import SUPPORTED
 from protocols.genesis import Genesis, InvalidGenesis, Member, dump_genesis, parse_genesis
 
-BOND, FREE = 10_000, 1_000_000
-"""Credits of each founder."""
+BOND, FREE = FOUNDER_BOND, FOUNDER_FREE
 ASK_SECONDS_MAX = 2.0
 LOOK_SECONDS = 0.2
 HELLO = b"\x13/multistream/1.0.0\n"

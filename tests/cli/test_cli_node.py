@@ -87,10 +87,10 @@ def test_status_peers_stake_and_reputation(running):
     free = {
         account["peer_id"]: account["free"] for account in running.do("stake", "show")["accounts"]
     }
-    assert free == {me: 9_750, OTHER: 250}
+    assert free == {me: 2_499_750, OTHER: 250}
     assert running.do("stake", "show", OTHER)["accounts"][0]["free"] == 250
     assert running.do("reputation", "show")["scores"][0]["peer_id"] == me
-    running.fail("insufficient-credits", "stake", "transfer", OTHER, "1000000")
+    running.fail("insufficient-credits", "stake", "transfer", OTHER, "10000000")
     assert running.do("stake", "bond", "40")["fact"]["amount"] == 40
     assert running.do("stake", "unbond", "40")["fact"]["kind"] == "unbonding_began"
     assert "1970-01-01" in running.run("stake", "unbond", "1").out
@@ -216,7 +216,7 @@ def test_a_folder_of_files_becomes_tasks_and_results(running, tmp_path):
         (["--input", "README", "--budget", "0"], "usage", 2),
         (["--input", "README", "--deadline", "soon"], "usage", 2),
         (["--input", "README", "--deadline", "0s"], "usage", 2),
-        (["--input", "README", "--budget", "99999"], "insufficient-credits", 1),
+        (["--input", "README", "--budget", "9999999"], "insufficient-credits", 1),
         (["--input", "README", "--capability", "nonsense"], "unknown-capability", 1),
     ],
 )
@@ -245,7 +245,7 @@ def test_an_unknown_task_and_a_file_that_cannot_be_written(running, tmp_path):
 def test_narrow_terminals_get_blocks_instead_of_tables(running):
     text = running.run("stake", "show", COLUMNS="60").out
     assert re.search(r"^account  12D3Koo\w+$", text, re.MULTILINE)
-    assert re.search(r"^free     10000$", text, re.MULTILINE)
+    assert re.search(r"^free     2500000$", text, re.MULTILINE)
 
 
 def test_a_reader_that_goes_away_is_no_error(running):

@@ -4,9 +4,14 @@ import stat
 
 import pytest
 
-from node.home.built_in import FILE_STATS, add_offers, list_new_offers
+from identity.keys import PrivateKey, compute_peer_id
+from node.commands.invite import choose_credits
+from node.home.built_in import FILE_STATS, add_offers, list_new_offers, price_offers
 from node.home.config_file import load_config
+from node.home.credits import FOUNDER_BOND, FOUNDER_FREE
+from node.home.folder import Home
 from node.problem import Problem
+from protocols.genesis import Genesis, Member
 
 OWN = '[[capability]]\nname = "count"\nkind = "command"\ntarget = ["wc"]\n'
 
@@ -35,3 +40,14 @@ def test_a_configuration_that_takes_no_offer_stays_as_it_is(tmp_path, text, type
     with pytest.raises(Problem) as refused:
         add_offers(path, list_new_offers(path, [FILE_STATS.name]))
     assert (refused.value.type, path.read_text()) == (type_, text)
+
+
+@pytest.mark.parametrize(("semantics", "price", "invited"), [(4, 5, 1_500), (5, None, 26_000)])
+def test_what_a_newcomer_asks_and_gets(semantics, price, invited, tmp_path):
+    founder = Member(compute_peer_id(PrivateKey(bytes(32)).public), "", FOUNDER_BOND, FOUNDER_FREE)
+    genesis = Genesis(name="village", created_ms=1, members=(founder,), semantics=semantics)
+    home = Home(tmp_path / "home")
+    home.make_folder()
+    home.write_genesis(genesis)
+    assert [each.price_base for each in price_offers([FILE_STATS], home)] == [price]
+    assert choose_credits(genesis) == invited
