@@ -163,6 +163,7 @@ def make_artifact(found: Document, result: bytes) -> a2a.Artifact:
         artifact_id="result", name="result", parts=[part], extensions=[EXTENSION]
     )
     receipt = {"task": found["id"], "price": found["price"], "executor": found["executor"]}
+    receipt["checked"] = bool(found.get("checked"))
     artifact.metadata.update({EXTENSION: receipt})
     return artifact
 

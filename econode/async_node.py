@@ -62,10 +62,9 @@ class AsyncNode:
         """Have a task done: the checked result. Raises TaskFailed, which says why there is none.
         `accept` decides about results that nobody else checks (verification `accepted`); without it
         they are paid."""
-        ended = work.work_off(self._caller, capability, [data], terms, accept, ahead=1, key=key)
         with trace_call(f"run {capability}") as tell_task:
-            async with aclosing(ended):
-                result = (await anext(ended)).result
+            tasks, start = await work.submit(self._caller, capability, [data], terms, key)
+            result = await work.wait_behind(self._caller, tasks[0], accept, start)
             tell_task(result.task)
             return result
 
@@ -78,8 +77,9 @@ class AsyncNode:
         ahead: int = AHEAD,
         **terms: Unpack[Terms],
     ) -> AsyncGenerator[Done, None]:
-        """The same for each input: how they end, as they do. At most `ahead` are under way, and
-        inputs are read no sooner."""
+        """Run one task per input; yield how they end, as they do. At most `ahead` are under way,
+        and only as many as free credits pay; inputs are read no sooner. An input that cannot be
+        read, or is rejected, fails alone."""
         return trace_each(
             f"map {capability}",
             inputs,

@@ -44,11 +44,21 @@ class Refused(Error):
 
 
 class TaskFailed(Error):
-    """A task ended without a result that counts. `task` is its id."""
+    """A task ended without a result that counts. `task` is its id; empty for an input of `map` that
+    never became a task."""
 
     def __init__(self, task: str, detail: str) -> None:
-        super().__init__("task-failed", detail, where=f"task {task[:16]}")
+        super().__init__("task-failed", detail, where=task and f"task {task[:16]}")
         self.task = task
+
+
+class InputRejected(TaskFailed):
+    """The capability rejected the input, so another attempt would fail, too. `code` is the class of
+    its exception, its exit code or its HTTP status: "KeyError", "exit 2", "http 422"."""
+
+    def __init__(self, task: str, detail: str, code: str) -> None:
+        super().__init__(task, detail)
+        self.code = code
 
 
 class LeaseLost(Error):

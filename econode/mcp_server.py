@@ -68,13 +68,15 @@ class Plan:
 
 @dataclass
 class Outcome:
-    """The checked result: `text`, or `base64` where it is none."""
+    """The result: `text`, or `base64` where it is none. Unless it is `checked`, only its executor
+    vouches for it."""
 
     task: str
     executor: str
     price: int
     text: str | None
     base64: str | None
+    checked: bool = True
 
 
 @dataclass
@@ -134,7 +136,7 @@ class Tools:
         budget: Budget = None,
         seconds: Seconds = None,
     ) -> Outcome:
-        """Have work done by another agent, wait for it, and get the checked result. This pays."""
+        """Have work done by another agent, wait for it, and get the result. This pays."""
         async with self._connect() as node:
             task = await node.submit(capability, text, budget=budget, seconds=seconds)
             await _report(node, task, context)
@@ -200,7 +202,7 @@ async def _report(node: AsyncNode, task: str, context: Context) -> None:
 
 
 def _describe(result: Result) -> Outcome:
-    outcome = Outcome(result.task, result.executor, result.price, None, None)
+    outcome = Outcome(result.task, result.executor, result.price, None, None, result.checked)
     try:
         outcome.text = result.decode()
     except UnicodeDecodeError:

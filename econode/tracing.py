@@ -54,7 +54,8 @@ async def _trace_each(
             span = tracer.start_span(
                 f"econode {name}", kind=api.SpanKind.CLIENT, start_time=start_ns
             )
-            _link(api, span, done.outcome.task)
+            if done.outcome.task:
+                _link(api, span, done.outcome.task)
             if isinstance(done.outcome, TaskFailed):
                 span.set_status(api.Status(api.StatusCode.ERROR, str(done.outcome)))
             span.end()

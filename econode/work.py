@@ -1,21 +1,24 @@
 """Tasks, from an input to its checked result."""
 
+import re
 from collections.abc import AsyncGenerator, Callable, Iterable, Sequence
-from contextlib import aclosing
+from contextlib import AsyncExitStack, aclosing
 from dataclasses import dataclass
-from itertools import islice
 from os import PathLike
 from pathlib import Path
 from typing import Any, Literal, TypedDict
 
-from econode.blobs import put_all
+from econode.batches import AHEAD_BYTES_MAX, Entry, Feeder
+from econode.batches import TASKS_PER_REQUEST as TASKS_PER_REQUEST
 from econode.caller import Caller
-from econode.errors import TaskFailed
+from econode.errors import Error, InputRejected, Refused, TaskFailed
 
 BUDGET = 100
 SECONDS = 60.0
 """The former defaults, for programs that import them. The node chooses both now."""
-TASKS_PER_REQUEST = 64
+WAIT_S = 0.5
+"""Between two attempts to open a task while other tasks hold the credits."""
+REJECTED = "the input was rejected: "
 FINAL_STATES = frozenset({"settled", "failed", "cancelled"})
 
 Input = bytes | str | PathLike[str]
@@ -54,7 +57,7 @@ class Terms(TypedDict, total=False):
 
 
 class Result(bytes):
-    """The checked bytes of a task's result, and what is known of it."""
+    """The bytes of a task's result, and what is known of it."""
 
     task: str
     """Its id: `await node.prove("result", result.task)` proves it to others."""
@@ -63,6 +66,8 @@ class Result(bytes):
     """The PeerId of who did it; empty where several agents voted."""
     sure_ppm: int
     """How much weight is behind what agents voted for, in millionths; a million elsewhere."""
+    checked: bool
+    """False if nobody but the executor vouches for it: it was `accepted`, or not audited."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,15 +99,19 @@ async def submit(
     terms: Terms,
     key: str | None = None,
 ) -> tuple[list[str], int]:
-    """Open a task for each of at most TASKS_PER_REQUEST inputs: their ids in that order, and the
-    position in the log behind which they end. With the same `key` it is done once."""
-    options: dict[str, Any] = {**terms}
-    digests = await put_all(caller, map(read_input, inputs), options.pop("sealed", False))
-    tasks = [{"capability": capability, "input": digest} for digest in digests]
-    limits = name_limits(options.pop("budget", None), options.pop("seconds", None))
-    body = {"tasks": tasks, **limits, "options": options}
-    done = await caller.ask_json("POST", "/v1/tasks", body=body, key=key)
-    return done["tasks"], done["position"]
+    """Open a task for each input, waiting while other tasks hold the credits: their ids in that
+    order, and the position in the log behind which they end. With the same `key` it is done
+    once."""
+    feeder, tasks = _make_feeder(caller, capability, inputs, terms, key), []
+    while feeder.has_more:
+        entries = await feeder.advance(TASKS_PER_REQUEST)
+        if entries is None:
+            await caller.sleep(WAIT_S)
+        for entry in entries or ():
+            if entry.fault is not None:
+                raise entry.fault
+            tasks.append(entry.task)
+    return tasks, feeder.position or 0
 
 
 async def work_off(
@@ -115,34 +124,52 @@ async def work_off(
     ahead: int,
     key: str | None = None,
 ) -> AsyncGenerator[Done, None]:
-    """A task for each input: how they end, as they do. At most `ahead` are under way."""
-    coming = enumerate(inputs)
+    """Run one task per input; yield how they end, as they do. At most `ahead` are under way, and
+    as many as the free credits pay. An Error that keeps further tasks from being opened is raised
+    once those under way have ended."""
+    feeder = _make_feeder(caller, capability, inputs, terms, key)
     under_way: dict[str, _Open] = {}
+    stopped: Error | None = None
+    async with AsyncExitStack() as stack:
+        ended = None
+        while under_way or (feeder.has_more and stopped is None):
+            # Submit more only once there is enough room for a request to be worth it.
+            is_light = sum(each.size_bytes for each in under_way.values()) < AHEAD_BYTES_MAX
+            entries: list[Entry[Input]] | None = None
+            if feeder.has_more and stopped is None and len(under_way) <= ahead // 2 and is_light:
+                try:
+                    entries = await feeder.advance(max(1, ahead - len(under_way)))
+                except Error as error:
+                    stopped = error
+            for entry in entries or ():
+                if entry.fault is None:
+                    under_way[entry.task] = _track(entry)
+                else:
+                    yield Done(entry.number, entry.given, TaskFailed("", str(entry.fault)))
+            if entries is None and under_way:
+                if ended is None:
+                    following = _follow(caller, under_way, feeder.position or 0, accept)
+                    ended = await stack.enter_async_context(aclosing(following))
+                yield await anext(ended)
+            elif entries is None and stopped is None:
+                await caller.sleep(WAIT_S)
+    if stopped is not None:
+        raise stopped
 
-    async def fill() -> int | None:
-        """Submit more, until too little room is left for another request to be worth it. The
-        position behind which the first of these tasks end; None where nothing was left to do."""
-        first = None
-        while len(under_way) <= ahead // 2:
-            part = list(islice(coming, min(ahead - len(under_way), TASKS_PER_REQUEST)))
-            if not part:
-                break
-            once = None if key is None else f"{key}.{part[0][0]}"
-            given = [each for _, each in part]
-            tasks, position = await submit(caller, capability, given, terms, once)
-            under_way.update({t: _Open(t, *each) for t, each in zip(tasks, part, strict=True)})
-            first = position if first is None else first
-        return first
 
-    start = await fill()
-    if start is None:
-        return
-    async with aclosing(_follow(caller, under_way, start, accept)) as ended:
-        async for done in ended:
-            yield done
-            await fill()
-            if not under_way:
-                return
+def _track(entry: Entry[Input]) -> "_Open":
+    known = (entry.task, entry.number, entry.given)
+    return _Open(*known, size_bytes=entry.size_bytes, is_one_of_many=True)
+
+
+def _make_feeder(
+    caller: Caller, capability: str, inputs: Iterable[Input], terms: Terms, key: str | None
+) -> Feeder[Input]:
+    options: dict[str, Any] = {**terms}
+    sealed = options.pop("sealed", False)
+    limits = name_limits(options.pop("budget", None), options.pop("seconds", None))
+    request = {**limits, "options": options}
+    return Feeder(caller, capability, inputs, read_input, request, sealed=sealed, key=key)
 
 
 async def wait(caller: Caller, task: str, accept: Accept | None) -> Result:
@@ -150,6 +177,7 @@ async def wait(caller: Caller, task: str, accept: Accept | None) -> Result:
     start = (await caller.ask_json("GET", "/v1/status"))["position"]
     found = await caller.ask_json("GET", f"/v1/tasks/{task}")
     opened = _Open(found["id"], 0, b"", found["executor"] or "", found["price"] or 0)
+    opened.is_checked = bool(found["verifiers"] or found.get("checked"))
     if found["verification"] == "votes" and found["score"] is not None:
         opened.sure_ppm = 10_000 * found["score"]
     if found["state"] in FINAL_STATES:
@@ -179,9 +207,12 @@ async def _follow(
             match fact["kind"]:
                 case "awarded":
                     opened.executor, opened.price = fact["winner"], fact["price"]
+                    opened.is_checked = False
+                case "verifiers_drawn":
+                    opened.is_checked = True
                 case "answers_counted":
                     opened.price = sum(seat["paid"] for seat in fact["seats"])
-                    opened.sure_ppm = fact["sure_ppm"]
+                    opened.sure_ppm, opened.is_checked = fact["sure_ppm"], True
                 case "output_held" if fact["deadline_ms"] is not None:
                     await opened.answer(caller, accept)
                 case "task_ended":
@@ -200,6 +231,9 @@ class _Open:
     price: int = 0
     is_rejected: bool = False
     sure_ppm: int = 1_000_000
+    is_checked: bool = False
+    size_bytes: int = 0
+    is_one_of_many: bool = False
 
     async def answer(self, caller: Caller, accept: Accept | None) -> None:
         """Pay for a result that nobody else checks, unless `accept` refuses it."""
@@ -214,15 +248,25 @@ class _Open:
             return Done(self.number, self.input, failed)
         if outcome != "settled":
             found = await caller.ask_json("GET", f"/v1/tasks/{self.task}")
-            failed = TaskFailed(self.task, found["reason"] or f"it was {outcome}")
-            return Done(self.number, self.input, failed)
-        result = Result(await self._fetch(caller))
+            return Done(self.number, self.input, _explain(self.task, found["reason"], outcome))
+        try:
+            result = Result(await self._fetch(caller))
+        except Refused as refused:
+            if not self.is_one_of_many:
+                raise
+            return Done(self.number, self.input, TaskFailed(self.task, str(refused)))
         result.task, result.executor, result.price = self.task, self.executor, self.price
-        result.sure_ppm = self.sure_ppm
+        result.sure_ppm, result.checked = self.sure_ppm, self.is_checked
         return Done(self.number, self.input, result)
 
     async def _fetch(self, caller: Caller) -> bytes:
         return (await caller.send("GET", f"/v1/tasks/{self.task}/result")).content
+
+
+def _explain(task: str, reason: str, outcome: str) -> TaskFailed:
+    if reason.startswith(REJECTED):
+        return InputRejected(task, reason, re.split("[;:,(\n]", reason[len(REJECTED) :])[0].strip())
+    return TaskFailed(task, reason or f"it was {outcome}")
 
 
 def read_input(given: Input) -> bytes:

@@ -90,6 +90,12 @@ def name_request(about: bytes) -> bytes:
     return hashlib.sha256(about + asked.key.encode()).digest()
 
 
+def is_repeated() -> bool:
+    """Whether an earlier attempt at the running request has signed an operation."""
+    asked = ASKED.get()
+    return asked is not None and asked.begun is not None
+
+
 def take_begun() -> bytes | None:
     """The digest of the operation that an earlier attempt led to, for whoever keeps notes of such
     operations and so knows what became of it."""

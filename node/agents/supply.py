@@ -18,7 +18,7 @@ from protocols.agents.quotes import (
     TooDear,
     Wanted,
     check_ceiling,
-    make_quote,
+    cut_budget,
 )
 from protocols.agents.strategies import Costs
 from protocols.economy.state import EconomyState
@@ -63,9 +63,11 @@ def read_supply(
     return Supply(sellers, (), is_fuelled)
 
 
-def quote_task(place: Place, supply: Supply, wanted: Wanted) -> Quote:
-    """The complete terms of a task. Problem: too-dear."""
-    quote = make_quote(place.chain.state, supply, wanted)
+def quote_task(place: Place, supply: Supply, wanted: Wanted, *, is_own: bool = True) -> Quote:
+    """The complete terms of a task. `is_own`: the account's credits in this committee pay for it.
+    Problem: too-dear."""
+    payer = place.node.key.public if is_own else None
+    quote = cut_budget(place.chain.state, payer, supply, wanted)
     try:
         check_ceiling(place.chain.state, place.node.key.public, wanted, quote)
     except TooDear as dear:

@@ -47,6 +47,8 @@ class GraphStep(Answer, frozen=True):
     capability: str
     sources: tuple[str, ...]
     tasks: tuple[GraphTask, ...]
+    verification: str = "exact"
+    """How its results are checked; those that are `accepted` are unchecked."""
 
 
 class GraphShown(Answer, frozen=True):

@@ -189,7 +189,10 @@ class TaskRequest(Answer, frozen=True, forbid_unknown_fields=True):
 class TaskBatch(Answer, frozen=True, forbid_unknown_fields=True):
     """Tasks with one budget (credits, each) and one duration from opening to deadline. Without a
     budget the node chooses one for each task from what agents ask for its input; without a
-    duration, a day (an hour before version 5 of the rules)."""
+    duration, a day (an hour before version 5 of the rules).
+
+    A request opens all of its tasks or none. If it is `paced`, it opens as many of the first ones
+    as free credits pay; the problem must-wait says that tasks under way must end first."""
 
     tasks: Annotated[
         tuple[TaskRequest, ...], msgspec.Meta(min_length=1, max_length=TASKS_PER_REQUEST_MAX)
@@ -197,6 +200,7 @@ class TaskBatch(Answer, frozen=True, forbid_unknown_fields=True):
     budget: Positive | None = None
     duration_ms: Positive | None = None
     options: TaskOptions = PLAIN
+    paced: bool = False
 
 
 class TasksSubmitted(Answer, frozen=True):
@@ -263,6 +267,8 @@ class Task(Answer, frozen=True):
     """When that is over, where it is known."""
     paid: int | None = None
     """What a task that has ended cost its requester, verifiers among it; told by the history."""
+    checked: bool | None = None
+    """Whether anybody but its executor has checked the result; None while there is none."""
 
 
 class TaskPage(Answer, frozen=True):

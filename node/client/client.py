@@ -129,9 +129,10 @@ class NodeClient(HttpClient):
         budget: int | None = None,
         duration_ms: int | None = None,
         options: TaskOptions = PLAIN,
+        paced: bool = False,
     ) -> service.TasksSubmitted:
         batch = service.TaskBatch(
-            tasks=tuple(tasks), budget=budget, duration_ms=duration_ms, options=options
+            tasks=tuple(tasks), budget=budget, duration_ms=duration_ms, options=options, paced=paced
         )
         done = self.change("POST", "/v1/tasks", service.TasksSubmitted, batch)
         for note in done.notes:

@@ -332,7 +332,8 @@ def render_graph(graph: "GraphShown", with_tasks: bool = False) -> list[str]:
             only = shorten(step.tasks[0].id) if len(step.tasks) == 1 else ""
             paid = sum(task.paid for task in step.tasks) if step.tasks else ""
             name = f"{branch}{step.name}{others}"
-            rows.append((name, step.capability, _tell_state(step), paid, only))
+            work = step.capability + " (unchecked)" * (step.verification == "accepted")
+            rows.append((name, work, _tell_state(step), paid, only))
             for number, task in enumerate(step.tasks if with_tasks and not only else (), 1):
                 state = task.state + (f": {task.reason}" if task.reason else "")
                 rows.append((f"{below}{number}", "", state, task.paid, shorten(task.id)))

@@ -31,7 +31,7 @@ from node.commands.graph import submit_graph
 from node.commands.task_ends import Saved, plan_saving, show_ended
 from node.commands.task_funding import describe, find, follow, has_ended
 from node.commands.task_inputs import FILES_MAX as FILES_MAX
-from node.commands.task_inputs import Sent, find_files, read_file, tell_part
+from node.commands.task_inputs import Sent, find_files, open_paced, read_file, take_part, tell_part
 from node.commands.task_prices import check_before_paying, tell_unwanted
 from node.commands.task_votes import describe_votes
 from node.commands.task_wait import Progress, tell_goes_on
@@ -233,23 +233,23 @@ def _submit(client: "NodeClient", files: list[Path], terms: Terms) -> Sent:
             return read_file(file)
 
         while sent.count < len(files):
-            part = files[sent.count : sent.count + TASKS_PER_REQUEST_MAX]
+            part = files[sent.count :] if terms.options.pool else take_part(files, sent.count)
             try:
                 digests = client.put_blobs(map(read, part), terms.sealed)
                 requests = [TaskRequest(capability=terms.capability, input=x) for x in digests]
                 _, budget, duration_ms, options, payer, _ = terms
                 if payer in (None, client.committee):
-                    sent.ids += client.submit_tasks(requests, budget, duration_ms, options).tasks
+                    open_paced(client, requests, terms, sent)
                 else:
                     sent.fundings.append(
                         client.fund_tasks(requests, budget, duration_ms, payer, options)
                     )
+                    sent.count += len(part)
             except (Problem, KeyboardInterrupt) as error:
                 if not sent.count:
                     raise
                 sent.stopped = error
                 break
-            sent.count += len(part)
     return sent
 
 

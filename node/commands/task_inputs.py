@@ -2,7 +2,9 @@
 
 import os
 import stat
+import time
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn
@@ -14,9 +16,14 @@ from node.text.shell import repeat_command
 
 if TYPE_CHECKING:
     from node.answers.crossings import Funding
+    from node.answers.service import TaskRequest
+    from node.client.client import NodeClient
+    from node.commands.task_words import Terms
     from node.problem import Problem
 
 FILES_MAX = 10_000
+WAIT_S = 0.5
+"""Between two attempts to open tasks while others hold the credits."""
 _NAMED_MAX = 3
 
 
@@ -118,6 +125,46 @@ class Sent:
     ids: list[str] = field(default_factory=list)
     fundings: "list[Funding]" = field(default_factory=list)
     stopped: "Problem | KeyboardInterrupt | None" = None
+    has_waited: bool = False
+
+
+def take_part(files: Sequence[Path], start: int) -> list[Path]:
+    """The files for the next request, from the `start`th on."""
+    from econode.batches import REQUEST_BYTES_MAX, TASKS_PER_REQUEST
+
+    part, size = [], 0
+    for file in files[start : start + TASKS_PER_REQUEST]:
+        part.append(file)
+        with suppress(OSError):  # reading it says why
+            size += file.stat().st_size
+        if size >= REQUEST_BYTES_MAX:
+            break
+    return part
+
+
+def open_paced(
+    client: "NodeClient", requests: "Sequence[TaskRequest]", terms: "Terms", sent: Sent
+) -> None:
+    """Open the tasks as credits become free, and add them to `sent`. Raises Problem."""
+    from econode.batches import MUST_WAIT
+    from node.problem import Problem
+
+    while requests:
+        try:
+            done = client.submit_tasks(
+                requests, terms.budget, terms.duration_ms, terms.options, True
+            )
+        except Problem as problem:
+            if problem.type != MUST_WAIT:
+                raise
+            if not sent.has_waited:
+                hint(f"waiting: {problem.detail}; the rest is submitted as tasks end", False)
+            sent.has_waited = True
+            time.sleep(WAIT_S)
+        else:
+            sent.ids += done.tasks
+            sent.count += len(done.tasks)
+            requests = requests[len(done.tasks) :]
 
 
 def tell_part(sent: Sent, files: Sequence[Path], skipped: int, json: bool) -> NoReturn:

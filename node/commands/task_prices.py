@@ -18,16 +18,10 @@ def check_before_paying(
     client: "NodeClient", terms: "Terms", count: int, as_json: bool = False
 ) -> None:
     """Say how results will be checked, if nobody runs the work again. Raise Problem for what would
-    be refused after a fee, or after a part of the tasks was paid for: they go in several
-    operations. A plan knows plain terms alone."""
+    be refused after a fee."""
     from node.answers.refusals import explain_reason
-    from node.answers.service import TASKS_PER_REQUEST_MAX
-    from node.answers.task_options import PLAIN, TaskOptions
     from node.problem import Problem
 
-    looked_at = ["too_few_judges", "too_few_voters"]
-    if count > TASKS_PER_REQUEST_MAX and terms.options == PLAIN:
-        looked_at += ["insufficient_credits", "too_many_tasks"]
     try:
         asked = (terms.capability, count, terms.budget, terms.duration_ms, terms.options)
         plan = client.auctions.plan_tasks(*asked)
@@ -36,16 +30,12 @@ def check_before_paying(
     how = terms.options.get_verification() or plan.verification
     if how != "exact":
         hint(f"results are {how}: {HOW_CHECKED[how]}", as_json)
-    is_known = terms.options in (PLAIN, TaskOptions(verification="judged"))
-    if not is_known and how != "votes":
-        return
-    for reason in looked_at:
+    for reason in ("too_few_judges", "too_few_voters"):
         if reason in plan.obstacles:
             problem = explain_reason(reason)
-            known = f"{count} tasks need {plan.escrow + plan.fees} credits: {problem.detail}"
             raise Problem(
                 problem.type,
-                known if reason == "insufficient_credits" else problem.detail,
+                problem.detail,
                 remedy=f"{problem.remedy}; nothing was submitted",
                 status=problem.status,
             )

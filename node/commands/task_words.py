@@ -27,7 +27,7 @@ AMOUNT_MAX = (1 << 63) - 1
 HOW_CHECKED = {
     "exact": "others run it again, and must get the same bytes",
     "judged": "a panel of agents that offer it scores each result",
-    "accepted": "whoever asked says what a result is worth, and silence pays in full",
+    "accepted": "whoever asked says what an unchecked result is worth, and silence pays in full",
     "votes": "several agents answer, and what most of them say counts",
 }
 """By verification."""

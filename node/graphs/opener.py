@@ -23,7 +23,7 @@ from node.place import Means, Place
 from node.problem import Problem
 from node.replication.blob_store import BlobError, StoreFull
 from node.replication.receipts import NotHeld
-from protocols.agents.quotes import Quote, Supply, Wanted, make_quote
+from protocols.agents.quotes import Quote, Supply, Wanted, cut_budget, make_quote
 from protocols.economy.model import compute_task_id
 from protocols.economy.operations.operation import BLOB_BYTES_MAX, OpenTasks, TaskSpec
 from protocols.economy.task_terms import compute_escrow
@@ -68,7 +68,7 @@ class TaskOpener:
             )
         step = run.order.job.graph.step[name]
         wanted = make_wanted(step, work, run.sizes.get(name, 1))
-        quote = make_quote(state, run.supplies[name], wanted)
+        quote = cut_budget(state, self._node.key.public, run.supplies[name], wanted)
         return compute_cost(place, step, work.verification, quote)
 
     async def open(self, run: Run, place: Place, pack: Sequence[At]) -> None:
@@ -156,7 +156,13 @@ class TaskOpener:
         try:
             await ordered.wait()
         except Rejection as refused:
-            run.walk.refuse(opening, explain_refusal(refused).detail)
+            problem = explain_refusal(refused)
+            if problem.type in ("insufficient-credits", "too-many-tasks"):
+                run.walk.defer(opening)
+                run.paused_until = trio.current_time() + PAUSE_SECONDS
+                run.wait(problem.detail)
+            else:
+                run.walk.refuse(opening, problem.detail)
             run.keep()
             self._wake()
         except EconodeError:  # another operation took its nonce, or it was executed unseen

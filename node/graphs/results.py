@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import trio
 
-from crdt.tasks import ENDED_STATES, TaskRow
+from crdt.tasks import ENDED_STATES, REJECTED, TaskRow
 from identity.errors import EconodeError
 from node.grants import purse
 from node.graphs.run import Run
@@ -75,8 +75,9 @@ class ResultTaker:
             if fault is None and row.output is not None:
                 run.walk.end(at, paid, row.output)
             else:
-                # A script does the same wherever it runs, and who cancelled a task wants no other.
-                is_final = row.state in ("settled", "cancelled")
+                # A script, or a rejection, is the same wherever it runs, and who cancelled a task
+                # wants no other.
+                is_final = row.state in ("settled", "cancelled") or row.reason.startswith(REJECTED)
                 run.walk.fail(at, paid, fault or "it has no result", is_final=is_final)
         run.ending.discard(at)
         run.keep()

@@ -168,7 +168,11 @@ class Walker:
         for start in range(0, len(taken), ITEMS_MAX):
             pack = taken[start : start + ITEMS_MAX]
             nursery.start_soon(self._opener.open, run, place, pack)
-        if run.walk.is_working():
+        is_held = run.walk.lacking and any(
+            task.requester == self._node.key.public
+            for task in place.chain.state.books.tasks.values()
+        )
+        if run.walk.is_working() or is_held:  # tasks under way give credits back
             run.waiting_since = trio.current_time()
         elif run.waiting and trio.current_time() - run.waiting_since > PATIENCE_SECONDS:
             run.walk.stop(run.waiting)

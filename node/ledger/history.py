@@ -87,6 +87,17 @@ def read_own_tasks(path: Path, committee: bytes, requester: bytes) -> list[TaskR
     return [TaskRow(*row[1:]) for row in found]
 
 
+def read_offers(path: Path, committee: bytes, capability: bytes, count_max: int) -> list[bytes]:
+    """The newest facts `offered` that name a capability's id."""
+    with open_readonly(path) as connection:
+        found = connection.execute(
+            "SELECT data FROM records INDEXED BY records_by_kind WHERE committee = ? AND "
+            "kind = 'offered' AND instr(data, ?) ORDER BY position DESC LIMIT ?",
+            (committee, capability, count_max),
+        ).fetchall()
+    return [row[0] for row in found]
+
+
 def read_cost(path: Path, committee: bytes, row: TaskRow) -> int:
     """`read_paid` of one task."""
     with open_readonly(path) as connection:

@@ -23,10 +23,9 @@ from node.audit.auction_results import make_result_file
 from node.consensus.account import Ordered
 from node.ledger.ledger import FactRow
 from node.owner.auction_words import Known, describe, describe_summary, parse_bundles
-from node.owner.capability_names import choose_capability
 from node.owner.log_news import LogNews
 from node.owner.orders import explained, finish, order
-from node.owner.task_specs import read_terms
+from node.owner.task_specs import choose_for, read_terms
 from node.place import Place
 from node.problem import Problem, not_found
 from protocols.agents.quotes import Wanted
@@ -233,7 +232,7 @@ class AuctionService:
         """What tasks would come to now. Problems: unknown-capability, too-dear."""
         place = self._place
         way = wanted.options.get_verification()
-        chosen = choose_capability(place.chain.state, wanted.capability, way)
+        chosen = choose_for(place, wanted.capability, way)
         terms = read_terms(place, chosen, wanted.options)
         supply = await gather_supply(place, chosen.id, chosen.verification)
         named = (wanted.budget, wanted.duration_ms, wanted.options.mechanism)

@@ -2,6 +2,9 @@
 
 A name belongs to nobody: any agent may offer something else under it, by mistake or on purpose. So
 a name means what most agents offer by it; for another capability, give the version or the id.
+
+No seller can turn checks off. Built-in capabilities count only as `exact`, a minority's other
+description of an id is ignored, and what enough members verify comes before what is unchecked.
 """
 
 from collections import Counter
@@ -9,8 +12,12 @@ from dataclasses import dataclass
 
 from crdt.facts import OfferedCapability, Verification
 from crdt.facts_votes import AnswerForm
+from node.home.built_in import BUILT_IN
+from node.home.capability import make_spec
 from node.problem import Problem
 from protocols.economy.state import EconomyState
+
+_BUILT_IN_IDS = frozenset(make_spec(item).id for item in BUILT_IN.values())
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,29 +31,35 @@ class Chosen:
     """What answers it gives, where agents vote."""
 
 
+@dataclass(frozen=True, slots=True)
+class _Claim:
+    """A capability as these agents describe it."""
+
+    item: OfferedCapability
+    agents: list[bytes]
+
+
 def choose_capability(
-    state: EconomyState, named: str, verification: Verification | None = None
+    state: EconomyState, named: str, verification: Verification | None = None, buyer: bytes = b""
 ) -> Chosen:
     """What agents offer now as `named`: NAME, NAME@VERSION or an id in hex; of the `verification`,
-    if one is given. Raises Problem where nobody offers it."""
-    found: dict[bytes, list[tuple[bytes, OfferedCapability]]] = {}
-    for agent, items in state.offers():
-        for item in items:
-            if _is_meant(item, named) and verification in (None, item.verification):
-                found.setdefault(item.id, []).append((agent, item))
-    if not found:
+    if one is given. `buyer` verifies no task of its own. Raises Problem where nobody offers it."""
+    claims = [
+        claim
+        for claim in _list_claims(state, buyer)
+        if _is_meant(claim.item, named) and verification in (None, claim.item.verification)
+    ]
+    if not claims:
         raise _explain_absence(state, named, verification)
-    ranks = {id_: _rank(state, [agent for agent, _ in found[id_]]) for id_ in found}
-    best = min(found, key=lambda id_: (tuple(-each for each in ranks[id_]), id_))
-    item = found[best][0][1]
-    note = ""
-    if len(found) > 1:
+    best = _choose_claim(state, claims, buyer)
+    item, note = best.item, ""
+    if len(claims) > 1:
         note = (
-            f"{len(found)} capabilities are called {named!r}; this is {item.name}@{item.version}, "
-            f"id {best.hex()}, which most agents offer ({ranks[best][0]}); name another by its id: "
-            "`econode market prices --json`"
+            f"{len(claims)} capabilities are called {named!r}; this is {item.name}@{item.version} "
+            f"({item.verification}), id {item.id.hex()}, which {len(best.agents)} agents offer; "
+            "name another by its id: `econode market prices --json`"
         )
-    return Chosen(best, item.verification, note, item.answers or None)
+    return Chosen(item.id, item.verification, note, item.answers or None)
 
 
 def list_names(state: EconomyState) -> dict[bytes, str]:
@@ -67,11 +80,47 @@ def _rank(state: EconomyState, agents: list[bytes]) -> tuple[int, int]:
     return len(enough), sum(enough)
 
 
+def _list_claims(state: EconomyState, buyer: bytes = b"") -> list[_Claim]:
+    """For each id that is offered, the one description of it that counts."""
+    agents: dict[OfferedCapability, list[bytes]] = {}
+    for agent, items in state.offers():
+        for item in items:
+            if item.verification == "exact" or not _is_built_in(item):
+                agents.setdefault(item, []).append(agent)
+    by_id: dict[bytes, list[_Claim]] = {}
+    for item, keys in agents.items():
+        by_id.setdefault(item.id, []).append(_Claim(item, keys))
+    return [_choose_claim(state, claims, buyer) for claims in by_id.values()]
+
+
+def _choose_claim(state: EconomyState, claims: list[_Claim], buyer: bytes) -> _Claim:
+    """The one that most agents make; never an unchecked one where enough members can verify."""
+    if len(claims) == 1:
+        return claims[0]
+    checked = [claim for claim in claims if claim.item.verification != "accepted"]
+    if len(checked) < len(claims) and any(_is_verifiable(state, claim, buyer) for claim in checked):
+        claims = checked
+
+    def order(claim: _Claim) -> tuple[int, int, bool, bytes, str]:
+        count, stake = _rank(state, claim.agents)
+        return -count, -stake, claim not in checked, claim.item.id, claim.item.name
+
+    return min(claims, key=order)
+
+
+def _is_verifiable(state: EconomyState, claim: _Claim, buyer: bytes) -> bool:
+    members = [key for key in claim.agents if key != buyer and state.committee.is_member(key)]
+    return claim.item.verification == "exact" and len(members) >= state.books.agreeing_min
+
+
+def _is_built_in(item: OfferedCapability) -> bool:
+    return item.name in BUILT_IN or item.id in _BUILT_IN_IDS
+
+
 def _explain_absence(state: EconomyState, named: str, verification: Verification | None) -> Problem:
-    names = sorted({item.name for _, items in state.offers() for item in items})
-    return Problem(
-        "unknown-capability",
-        f"no agent offers {named!r}" + (f" to be {verification}" if verification else ""),
-        remedy=f"offered now: {', '.join(names) or 'nothing'}",
-        status=404,
-    )
+    names = sorted({claim.item.name for claim in _list_claims(state)})
+    detail = f"no agent offers {named!r}" + (f" to be {verification}" if verification else "")
+    if named in BUILT_IN and named in list_names(state).values() and named not in names:
+        detail = f"no agent offers {named!r} to be checked, and it always is: results are exact"
+    remedy = f"offered now: {', '.join(names) or 'nothing'}"
+    return Problem("unknown-capability", detail, remedy=remedy, status=404)

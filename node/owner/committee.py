@@ -11,6 +11,7 @@ from crdt.log import Entry
 from crdt.tasks import TaskRow
 from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id, parse_peer_id
+from node.agents import once
 from node.answers import service
 from node.answers.refusals import explain_reason
 from node.answers.task_options import TaskState
@@ -28,8 +29,9 @@ from node.owner.history import HistoryService
 from node.owner.log_news import LogNews
 from node.owner.market import MarketService
 from node.owner.orders import order, order_fact, order_transfer, require_rules, tell_fact
+from node.owner.pacing import count_escrow, take_affordable
 from node.owner.proofs import ProofService
-from node.owner.task_specs import list_notes, make_specs
+from node.owner.task_specs import list_cuts, list_notes, make_specs
 from node.owner.task_words import describe_task
 from node.owner.upgrades import UpgradeService
 from node.owner.variables import VariableService
@@ -53,6 +55,7 @@ from protocols.economy.operations.operation import (
     JoinCommittee,
     LeaveCommittee,
     OpenTasks,
+    TaskSpec,
     Transfer,
     Unbond,
 )
@@ -80,6 +83,8 @@ class CommitteeService:
         self._committee = place.id
         self.news = LogNews(place)
         self._waits = Waits(place.chain, place.node.logs.directory)
+        self._promised = 0
+        """Credits for the tasks that are being opened."""
         self.views = ViewsService(place)
         self.auctions = AuctionService(place, staff.bidder, self.news)
         self.market = MarketService(place, staff.anomalies)
@@ -144,10 +149,24 @@ class CommitteeService:
 
     async def submit_tasks(self, wanted: service.TaskBatch) -> service.TasksSubmitted:
         """Open tasks. Problems: unknown-capability, not-found (a blob), too-few-verifiers,
-        insufficient-credits; then none of them was opened."""
+        too-dear, insufficient-credits, must-wait; then none of them was opened."""
+        notes = list_notes(self._place, wanted)
+        specs = await make_specs(self._place, wanted)
+        if wanted.paced and not wanted.options.pool and not once.is_repeated():
+            specs = take_affordable(self._place, specs, self._promised)
+        promised = (
+            count_escrow(self._place, specs) + self._place.chain.state.parameters.operation_fee
+        )
+        self._promised += promised
+        try:
+            return await self._open_tasks(specs, wanted, notes + list_cuts(wanted, specs))
+        finally:
+            self._promised -= promised
+
+    async def _open_tasks(
+        self, specs: Sequence[TaskSpec], wanted: service.TaskBatch, notes: tuple[str, ...]
+    ) -> service.TasksSubmitted:
         node, place = self._node, self._place
-        specs = await make_specs(place, wanted)
-        notes = list_notes(place, wanted)
         others = [key for key in place.committee.members if key != node.key.public]
         try:
             receipts = await place.receipts.gather(
@@ -166,7 +185,7 @@ class CommitteeService:
         nonce = ordered.request.operation.nonce
         ids = [
             compute_task_id(node.network, place.id, node.key.public, nonce, i).hex()
-            for i in range(len(specs))
+            for i in range(len(wanted.tasks))
         ]
         opened = {f.task.hex() for f in ordered.facts if isinstance(f, facts.TaskOpened)}
         return service.TasksSubmitted(
@@ -183,6 +202,7 @@ class CommitteeService:
         rows = await self._node.ledger.read_tasks(
             self._committee, count_max=limit, after=after, state=state
         )
+        await self._waits.recall_names(self._place, rows)
         following = rows[-1].task.hex() if len(rows) == limit else None
         return service.TaskPage(
             tasks=tuple(describe_task(row, self._waits) for row in rows), next=following
@@ -191,7 +211,9 @@ class CommitteeService:
     async def task(self, prefix: str) -> service.Task:
         """The one task whose id begins with `prefix` (PREFIX_MIN or more hex digits).
         Problems: not-found, ambiguous."""
-        return describe_task(await self._find_task(prefix), self._waits)
+        row = await self._find_task(prefix)
+        await self._waits.recall_names(self._place, [row])
+        return describe_task(row, self._waits)
 
     async def result(self, prefix: str) -> bytes:
         """The output of a task, fetched from its holders if this node lacks it. Problems:

@@ -70,7 +70,7 @@ class GraphService:
             raise Problem(
                 "invalid-graph", error.detail, where=error.where, remedy=error.remedy
             ) from None
-        self._check_means(sum(counts[name] * costs[name] for name in costs))
+        self._check_means(max(costs.values()), sum(counts[name] * costs[name] for name in costs))
         for file in (file for found in wanted.files.values() for file in found):
             if not self._place.node.blobs.store.store.has(bytes.fromhex(file.digest)):
                 remedy = "put its content first (PUT /v1/blobs)"
@@ -99,7 +99,7 @@ class GraphService:
         place, where = self._place, f"step.{name}"
         state, me = place.chain.state, place.node.key.public
         try:
-            chosen = choose_capability(state, step.name_work(), step.verification)
+            chosen = choose_capability(state, step.name_work(), step.verification, me)
             work = Work(chosen.id, chosen.verification)
             supply = await gather_supply(place, chosen.id, chosen.verification)
             quote = quote_task(place, supply, make_wanted(step, work, 1))
@@ -116,15 +116,17 @@ class GraphService:
             raise
         return work, quote
 
-    def _check_means(self, needed: int) -> None:
-        """Raise Problem where the account, or the token, has less than the graph can cost."""
+    def _check_means(self, dearest: int, needed: int) -> None:
+        """Raise Problem where the account has less than the `dearest` task puts aside, or the token
+        less than the whole graph can cost. Tasks are opened as credits become free."""
         place, asker = self._place, ASKER.get()
-        free = place.chain.state.stake.get(place.node.key.public, "free")
-        if needed > free:
+        stake, me = place.chain.state.stake, place.node.key.public
+        owned = stake.get(me, "free") + stake.get(me, "escrow")
+        if dearest > owned:
             raise Problem(
                 "insufficient-credits",
-                f"the steps can cost {needed} credits, and {free} are free in {place.name}",
-                remedy="give smaller budgets to the steps, or see `econode stake show`",
+                f"one task can cost {dearest} credits, and the account has {owned} in {place.name}",
+                remedy="have credits sent to this account, or see `econode stake show`",
                 status=409,
             )
         if asker is not None:
@@ -149,6 +151,7 @@ class GraphService:
                 capability=order.job.graph.step[name].name_work(),
                 sources=order.job.graph.step[name].list_sources(),
                 tasks=_describe_items(walk, name),
+                verification=order.works[name].verification,
             )
             for name in order.job.graph.list_order()
         )

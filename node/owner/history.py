@@ -37,6 +37,7 @@ class HistoryService:
     ) -> service.TaskHistory:
         """`mine`: opened by this node's account."""
         found = await self._read(TaskRow, states, limit, cursor, mine)
+        await self._waits.recall_names(self._place, found.rows)
         tasks = tuple(
             replace(describe_task(row, self._waits), paid=found.paid.get(row.task))
             for row in found.rows

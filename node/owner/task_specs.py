@@ -1,5 +1,7 @@
 """Turns the owner's task requests into what a committee orders."""
 
+from collections.abc import Sequence
+
 import msgspec
 
 from crdt.facts import TaskTerms, Verification
@@ -26,9 +28,18 @@ async def make_specs(place: Place, wanted: TaskBatch | FundingRequest) -> list[T
     Raises Problem for an unknown capability or input, and too-dear."""
     found = {}
     for name in dict.fromkeys(task.capability for task in wanted.tasks):
-        chosen = choose_capability(place.chain.state, name, wanted.options.get_verification())
+        chosen = choose_for(place, name, wanted.options.get_verification())
         found[name] = chosen, await gather_supply(place, chosen.id, chosen.verification)
-    return [await _make_spec(place, task, wanted, *found[task.capability]) for task in wanted.tasks]
+    specs: list[TaskSpec] = []
+    for task in wanted.tasks:
+        try:
+            specs.append(await _make_spec(place, task, wanted, *found[task.capability]))
+        except Problem as problem:
+            is_paced = isinstance(wanted, TaskBatch) and wanted.paced and not wanted.options.pool
+            if not (specs and is_paced and problem.type == "too-dear"):
+                raise
+            break  # the next request begins with this task, and is told why
+    return specs
 
 
 async def _make_spec(
@@ -47,7 +58,7 @@ async def _make_spec(
         require_rules(place, SEALED_SINCE, "inputs may be sealed")
         terms = msgspec.structs.replace(terms, sealed=True)
     named = Wanted(size, terms, wanted.budget, wanted.duration_ms, wanted.options.mechanism)
-    quote = quote_task(place, supply, named)
+    quote = quote_task(place, supply, named, is_own=isinstance(wanted, TaskBatch))
     return TaskSpec(chosen.id, digest, size, quote.budget, quote.duration_ms, quote.terms)
 
 
@@ -67,12 +78,17 @@ async def is_sealed_here(place: Place, digest: bytes) -> bool:
     return place.node.seals.open_own(await blobs.get(digest)) is not None
 
 
+def choose_for(place: Place, name: str, wanted: Verification | None) -> Chosen:
+    """What a name means for this node as the buyer. Raises Problem."""
+    return choose_capability(place.chain.state, name, wanted, place.node.key.public)
+
+
 def find_capability(
     place: Place, name: str, wanted: Verification | None = None
 ) -> tuple[bytes, Verification]:
     """What agents offer now by that name, NAME@VERSION or id, and of the verification if one is
     `wanted`. Raises Problem."""
-    chosen = choose_capability(place.chain.state, name, wanted)
+    chosen = choose_for(place, name, wanted)
     return chosen.id, chosen.verification
 
 
@@ -105,9 +121,21 @@ def _read_invited(options: TaskOptions, able: list[bytes]) -> tuple[bytes, ...]:
     return invited
 
 
+def list_cuts(wanted: TaskBatch, specs: Sequence[TaskSpec]) -> tuple[str, ...]:
+    """A note for the requester if the node lowered the budget that it named."""
+    most = max(spec.budget for spec in specs)
+    if wanted.budget is None or most >= wanted.budget:
+        return ()
+    note = (
+        f"the budget is {most}, which pays what agents ask; {wanted.budget} is more than this "
+        "account, or the agents with their deposits, can put aside"
+    )
+    return (note,)
+
+
 def list_notes(place: Place, wanted: TaskBatch) -> tuple[str, ...]:
     """Notes for the requester about which capabilities were chosen for ambiguous names."""
     names = sorted({task.capability for task in wanted.tasks})
-    state, verification = place.chain.state, wanted.options.get_verification()
-    notes = (choose_capability(state, name, verification).note for name in names)
+    verification = wanted.options.get_verification()
+    notes = (choose_for(place, name, verification).note for name in names)
     return tuple(note for note in notes if note)

@@ -40,4 +40,5 @@ def describe_task(row: TaskRow, waits: Waits) -> Task:
         score=row.score,
         waiting=waiting,
         waiting_until_ms=until_ms,
+        checked=None if row.output is None else bool(row.verifiers) or row.verification == "votes",
     )

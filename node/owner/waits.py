@@ -1,18 +1,26 @@
 """Explains why tasks wait although nothing is wrong with this node."""
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import cast
 
+import trio
+
 from crdt.directory import Directory
-from crdt.facts import Verification
+from crdt.facts import Offered, Verification, decode_fact
 from crdt.tasks import TaskRow
 from node.agents.supply import read_supply
 from node.answers.service import HaltedMarket
+from node.ledger.history import read_offers
 from node.owner.capability_names import list_names
+from node.place import Place
 from node.text.amounts import tell_range
+from protocols.bounded import put_newest
 from protocols.economy.chain import Chain
 
+FORMER_NAMES_MAX = 1_024
+OFFERS_READ_MAX = 64
+"""The newest offers of a capability whose names are compared."""
 NO_BID = "no bid that counts"
 """The reason that `crdt.tasks` gives for a round that sold nothing."""
 
@@ -25,12 +33,32 @@ class Waits:
         self._chain, self._directory = chain, directory or Directory()
         self._position = -2
         self._names: dict[bytes, str] = {}
+        self._former: dict[bytes, str] = {}
         self._agents: Counter[bytes] = Counter()
 
     def get_name(self, capability: bytes) -> str:
-        """The name that agents give it now, else its id."""
+        """The name that agents give it now, else the one that `recall_names` found, else its id."""
         self._read()
-        return self._names.get(capability, capability.hex())
+        return self._names.get(capability) or self._former.get(capability) or capability.hex()
+
+    async def recall_names(self, place: Place, rows: Iterable[TaskRow]) -> None:
+        """Look up in the ledger what the tasks' capabilities were called, where nobody offers them
+        any more."""
+        self._read()
+        for id_ in {row.capability for row in rows} - self._names.keys() - self._former.keys():
+            offers = await trio.to_thread.run_sync(
+                read_offers, place.node.home.ledger_path, place.id, id_, OFFERS_READ_MAX
+            )
+            said = {
+                (fact.agent, item.name)
+                for fact in map(decode_fact, offers)
+                if isinstance(fact, Offered)
+                for item in fact.capabilities
+                if item.id == id_
+            }
+            names = Counter(sorted(name for _, name in said))
+            name = max(names, key=names.__getitem__, default="")
+            put_newest(self._former, id_, name, FORMER_NAMES_MAX)
 
     def list_halts(self) -> tuple[HaltedMarket, ...]:
         """Markets that stand still now."""

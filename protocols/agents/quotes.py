@@ -7,6 +7,7 @@ the result is a task that the buyer could have submitted by hand.
 from bisect import bisect_right
 from collections.abc import Sequence
 from dataclasses import dataclass
+from typing import Literal
 
 from msgspec import UNSET
 from msgspec.structs import replace
@@ -17,6 +18,7 @@ from identity.errors import EconodeError
 from identity.schema import U63_MAX
 from protocols.agents import leases
 from protocols.agents.strategies import Cost, compute_ask
+from protocols.economy.model import compute_share
 from protocols.economy.semantics import WORK_SINCE
 from protocols.economy.state import EconomyState
 from protocols.economy.task_terms import DURATION_MS_MAX, compute_escrow, compute_key_ms
@@ -109,6 +111,26 @@ def make_quote(state: EconomyState, supply: Supply, wanted: Wanted) -> Quote:
     return Quote(budget, duration_ms, terms, tuple(asks))
 
 
+def cut_budget(state: EconomyState, payer: bytes | None, supply: Supply, wanted: Wanted) -> Quote:
+    """`make_quote`, with a lower budget if the named one would make the task fail: where `payer`
+    has too few credits for it, or, before version 5, the sellers for their deposits. The lower
+    budget still pays the asks, as far as the payer's credits go."""
+    quote, rules = make_quote(state, supply, wanted), state.parameters
+    owned = U63_MAX if payer is None else _count_owned(state, payer, "escrow")
+    deposits = compute_share(quote.budget, rules.deposit_ppm) * rules.awards_active_max
+    means = sorted(_count_owned(state, each.key, "locked") for each in supply.sellers)[-2:]
+    has_deposits = state.committee.semantics < WORK_SINCE and not quote.terms.votes
+    is_too_large = compute_most(state, quote.terms, quote.budget) > owned
+    if not quote.asks or not (is_too_large or (has_deposits and deposits > means[0])):
+        return quote
+    paid = count_paid(quote.terms)
+    enough = max(quote.asks[-1] * paid, choose_budget(supply, wanted.input_bytes, wanted.terms))
+    budget = min(quote.budget, enough, fit_budget(state, quote.terms, owned))
+    if budget < quote.asks[0] * paid:
+        return quote
+    return Quote(budget, quote.duration_ms, quote.terms, quote.asks)
+
+
 def choose_mechanism(state: EconomyState, supply: Supply) -> Mechanism:
     """The second price, except where the rules would pay a lone seller the whole budget."""
     is_lone = state.committee.semantics < WORK_SINCE and len(supply.sellers) == 1
@@ -155,7 +177,7 @@ def add_check_fee(
 
 def check_ceiling(state: EconomyState, buyer: bytes, wanted: Wanted, quote: Quote) -> None:
     """Raises TooDear if the node chose a budget or a fee that the buyer should agree to first."""
-    owned = sum(state.stake.get(buyer, bucket) for bucket in ("free", "escrow"))
+    owned = _count_owned(state, buyer, "escrow")
     ceiling = max(CEILING_MIN, owned // CEILING_SHARE, _add_tenth(wanted.budget or 0))
     chosen = [] if wanted.budget else [quote.budget // count_paid(quote.terms)]
     if wanted.terms.check_fee is UNSET:
@@ -178,6 +200,11 @@ def compute_most(state: EconomyState, terms: TaskTerms, budget: int) -> int:
 def fit_budget(state: EconomyState, terms: TaskTerms, total: int) -> int:
     """The largest budget of a task that cannot cost more than `total` in all, perhaps 0."""
     return bisect_right(range(1, total + 1), total, key=lambda n: compute_most(state, terms, n))
+
+
+def _count_owned(state: EconomyState, key: bytes, held: Literal["escrow", "locked"]) -> int:
+    """An account's free credits, and those that it gets back from the bucket `held`."""
+    return min(state.stake.get(key, "free") + state.stake.get(key, held), U63_MAX)
 
 
 def _cover(

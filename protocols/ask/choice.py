@@ -161,8 +161,9 @@ def _follow(rule: Rule, request: Request, way: Way, ways: Sequence[Way]) -> Choi
     if bound is not None and is_telling and 100 * bad > bound * known:
         raise Unfit(f"{bad} of the last {known} ended badly")
     # Verifiers, judges and voters are paid shares of the budget: so no more is offered than needed.
-    if price is not None and not any(map(is_unwanted, way.past)):
-        each = max(price, *way.agents.values()) * rule.offer_percent // 100
+    is_priced = price is not None or bool(way.supply and supply.list_asks(request.input_bytes))
+    if is_priced and not any(map(is_unwanted, way.past)):
+        each = max(price or 0, *way.agents.values()) * rule.offer_percent // 100
         budget = min(budget, each * count_paid(terms))
     try:
         check_terms(state.parameters, terms, request.duration_ms, budget)
@@ -176,7 +177,9 @@ def _follow(rule: Rule, request: Request, way: Way, ways: Sequence[Way]) -> Choi
 
 def _check_way(request: Request, way: Way, beside: Sequence[Way]) -> None:
     # A name belongs to nobody: a few agents must not get its requests by offering another mode.
-    most = max(len(each.agents) for each in beside)
+    # Nor may many that nobody checks turn off the checks of members.
+    rivals = [each for each in beside if (_get_mode(way), _get_mode(each)) != ("exact", "accepted")]
+    most = max(len(each.agents) for each in rivals)
     if 2 * len(way.agents) < most:
         raise Unfit(f"offered so by only {len(way.agents)}, otherwise by {most}")
     if is_halted(way.state.books, way.offered.id):

@@ -3,7 +3,7 @@ can make its own tasks fail, or pay itself any price."""
 
 from collections.abc import Iterable, Sequence
 
-from crdt.tasks import TaskRow
+from crdt.tasks import REJECTED, TaskRow
 from protocols.agents.strategies import KIB
 
 REMEMBERED = 10
@@ -14,12 +14,14 @@ UNSURE_PERCENT = 50
 
 
 def select_recent(rows: Iterable[TaskRow], capability: bytes, now_ms: int) -> list[TaskRow]:
-    """The last tasks of the capability that came to an end by themselves, the newest first."""
+    """The last tasks of the capability that came to an end by themselves, the newest first. A
+    rejected input says nothing of the next one."""
     found = [
         row
         for row in rows
         if row.capability == capability
         and row.state in ("settled", "failed")
+        and not row.reason.startswith(REJECTED)
         and (row.ended_ms or 0) > now_ms - REMEMBERED_MS
     ]
     return sorted(found, key=lambda row: (-(row.ended_ms or 0), row.task))[:REMEMBERED]
@@ -37,7 +39,7 @@ def is_unrepeatable(row: TaskRow) -> bool:
 
 def deserves_another(row: TaskRow) -> bool:
     """Whether it failed in a way that another choice may avoid."""
-    return is_unwanted(row) or is_unrepeatable(row)
+    return not row.reason.startswith(REJECTED) and (is_unwanted(row) or is_unrepeatable(row))
 
 
 def count_bad(rows: Iterable[TaskRow], budget: int) -> tuple[int, int]:

@@ -236,6 +236,12 @@ class Walk:
             self.get(place).tries += 1
             self._fail(place, reason, is_final=False)
 
+    def defer(self, opening: Opening) -> None:
+        """The committee had no room for the operation's tasks, or the account no free credits: its
+        fee is gone, and the tasks wait without having used an attempt."""
+        self.progress.openings.remove(opening)
+        self.put_back(opening.places)
+
     def lose(self, opening: Opening) -> None:
         """The operation never took effect, and never will."""
         self.progress.openings.remove(opening)

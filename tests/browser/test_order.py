@@ -70,7 +70,7 @@ def test_it_is_said_why_there_is_no_result(network, scene, open_page):
     page = open_page()
     fill(page, "cheap", budget=1)
     start(page)
-    page.get_by_text("no agent asked for 1 credits or less").first.wait_for()
+    page.get_by_text("and the budget is 1; leave the budget out").first.wait_for()
     shoot(page, "order-failed")
 
 

@@ -47,7 +47,7 @@ SUBJECTS = ("task", "auction", "variable", "capability")
 
 def list_by_names(fact):
     """The accounts that the first ledgers filed a fact under."""
-    found = {key for field in ONE if (key := getattr(fact, field, None)) is not None}
+    found = {key for field in ONE if isinstance(key := getattr(fact, field, None), bytes)}
     for field in SEVERAL:
         named = getattr(fact, field, ())
         found.update(each.bidder if isinstance(each, ChosenBundle) else each for each in named)

@@ -3,9 +3,11 @@
 from types import SimpleNamespace
 
 import pytest
+from msgspec.structs import replace
 
 from crdt.facts import OfferedCapability
-from node.home.capability import CapabilitySpec
+from node.home.built_in import BUILT_IN
+from node.home.capability import CapabilitySpec, make_spec
 from node.owner.capability_names import choose_capability, list_names
 from node.problem import Problem
 
@@ -28,6 +30,8 @@ def _state(*offers, bonds=None):
         offers=lambda: zip(agents, [(offer,) for offer in offers], strict=True),
         get_standing_bond=held.get,
         parameters=SimpleNamespace(bond_min=BOND),
+        committee=SimpleNamespace(is_member=lambda _: True),
+        books=SimpleNamespace(agreeing_min=2),
     )
 
 
@@ -64,3 +68,33 @@ def test_nobody_renames_what_others_offer():
     renamed = OfferedCapability(USUAL.id, "junk", "1", USUAL.verification)
     for offers in ((USUAL, USUAL, renamed), (renamed, USUAL, USUAL)):
         assert list_names(_state(*offers)) == {USUAL.id: "word-count"}
+
+
+def _unchecked(item):
+    return replace(item, verification="accepted")
+
+
+def test_a_minoritys_claim_for_an_id_turns_no_checks_off():
+    state = _state(_unchecked(USUAL), USUAL, USUAL)
+    assert choose_capability(state, "word-count").verification == "exact"
+    with pytest.raises(Problem):
+        choose_capability(state, "word-count", "accepted")
+    renamed = _state(replace(USUAL, name="other"), USUAL, USUAL)
+    with pytest.raises(Problem):
+        choose_capability(renamed, "other")
+
+
+@pytest.mark.parametrize("other", [USUAL, ODD])
+def test_what_members_verify_comes_before_what_many_leave_unchecked(other):
+    state = _state(USUAL, USUAL, *[_unchecked(other)] * 5)
+    assert choose_capability(state, "word-count").verification == "exact"
+    assert choose_capability(state, "word-count", buyer=bytes(32)).verification == "accepted"
+
+
+@pytest.mark.parametrize("name", BUILT_IN)
+def test_what_is_built_in_is_always_exact(name):
+    disguised = OfferedCapability(make_spec(BUILT_IN[name]).id, "other", "1", "accepted")
+    for item in (_unchecked(_offer(name=name)), disguised):
+        for named in (item.name, item.id.hex()):
+            with pytest.raises(Problem, match="no agent offers"):
+                choose_capability(_state(item), named)

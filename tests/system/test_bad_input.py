@@ -57,7 +57,7 @@ def test_work_that_cannot_be_done(unchanged: Network, tmp_path):
     fail(node, "usage", *submit, "words", "--budget", "-5", code=2)
     fail(node, "usage", *submit, "words", "--deadline", "soon", code=2)
     fail(node, "duration-too-short", *submit, "words", "--deadline", "10ms")
-    fail(node, "insufficient-credits", *submit, "words", "--budget", "999999999")
+    fail(node, "insufficient-credits", *submit, "words", "--check-fee", "999999999")
     absent = ("task", "submit", "--capability", "words", "--input", file, "--input", "absent.txt")
     assert "absent.txt" in fail(node, "no-file", *absent)["where"]
     people = node.econode(*absent)

@@ -137,7 +137,8 @@ def test_a_task_is_funded_in_one_committee_and_done_in_another(town):
     # What the task cost went to its executor and verifiers; nothing stays behind, but for the fee
     # of carrying own credits, which the account pays from what it had there before.
     pay = task["price"] + task["price"] * 50_000 // 1_000_000
-    fees = 100 * len(task["verifiers"])
+    plan = node.client.at("work").auctions.plan_tasks("count", 1, 1_000, input_bytes=8)
+    fees = plan.check_fee * len(task["verifiers"])
     assert funding["amount"] - funding["returned"] == pay + fees + 2
     assert before - get_free(node, "main") in (pay + fees + 3, pay + fees + 4)
     assert there - get_free(node, "work") in (0, 1)
@@ -175,7 +176,7 @@ def test_refused_tasks_send_the_credits_home(town):
 
 def test_a_limit_covers_tasks_that_another_committee_pays(town):
     node, request = town.nodes[0], prepare_task(town)
-    holder, where = Holder(node, "funder", limit=2_000), {"params": {"committee": "work"}}
+    holder, where = Holder(node, "funder", limit=3_000), {"params": {"committee": "work"}}
     task = {"capability": request.capability, "input": request.input}
     order = {"tasks": [task], "budget": 1_000, "duration_ms": 60_000, "funded_by": "main"}
     funding = holder.ask("POST", "/v1/fundings", json=order, **where).json()
