@@ -13,6 +13,7 @@ import msgspec
 
 from devnet.byzantine.extras import render_tables
 from devnet.roles import BYZANTINE, LEADERS, LYING_TARGET, Byzantine, Role, assign_roles
+from devnet.word_count import WORD_COUNT
 from identity import keys
 from node.home.built_in import FILE_STATS, PYTHON, WASM
 from node.home.config_file import load_config, render_config, render_table
@@ -296,7 +297,7 @@ def _make_home(
     home.write_genesis(genesis)
     is_liar = plan.role == "liar"
     offer = msgspec.structs.replace(FILE_STATS, target=LYING_TARGET) if is_liar else FILE_STATS
-    offers = [offer, *([PYTHON, WASM] if can_run_scripts() else [])]
+    offers = [offer, WORD_COUNT, *([PYTHON, WASM] if can_run_scripts() else [])]
     texts = [render_table("capability", each) for each in offers]
     text = "".join([render_config(_get_overrides(plan, port) | others), *texts, tables])
     write_atomic(home.config_path, text.encode())

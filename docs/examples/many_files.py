@@ -8,7 +8,7 @@ import econode
 with econode.connect() as node:
     files = sorted(path for path in Path(sys.argv[1]).rglob("*") if path.is_file())
     failed = 0
-    for done in node.map("word-count", files, budget=100):  # as they end, 128 under way at most
+    for done in node.map("word-count", files):  # as they end, 128 under way at most
         try:
             print(done.input, done.result.decode())
         except econode.TaskFailed as error:

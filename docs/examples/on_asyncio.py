@@ -9,7 +9,7 @@ TEXTS = ["to be", "or not", "to be, that is the question"]
 
 async def main() -> None:
     async with econode.connect() as node:
-        tasks = [node.run("word-count", text, budget=100) for text in TEXTS]
+        tasks = [node.run("word-count", text) for text in TEXTS]
         for text, result in zip(TEXTS, await asyncio.gather(*tasks), strict=True):
             print(text, "->", result.decode())
         try:

@@ -7,7 +7,7 @@ import econode
 
 async def main() -> None:
     async with econode.connect() as node:
-        task = await node.submit("word-count", "to be or not to be", budget=100)
+        task = await node.submit("word-count", "to be or not to be")
         with trio.move_on_after(30) as scope:
             print((await node.wait(task)).decode())
         if scope.cancelled_caught:

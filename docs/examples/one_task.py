@@ -3,5 +3,5 @@
 import econode
 
 with econode.connect() as node:
-    result = node.run("word-count", "to be or not to be", budget=100)
+    result = node.run("word-count", "to be or not to be")
     print(result.decode(), "for", result.price, "credits")

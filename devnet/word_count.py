@@ -1,0 +1,14 @@
+"""The capability `word-count` that a devnet's agents offer, for the README's first program."""
+
+from node.home.config import Capability
+
+WORD_COUNT = Capability(
+    name="word-count",
+    kind="python",
+    target="devnet.word_count:count",
+    specification="The number of words in the input, in decimal. ASCII whitespace separates them.",
+)
+
+
+def count(data: bytes) -> bytes:
+    return b"%d" % len(data.split())

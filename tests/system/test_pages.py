@@ -1,0 +1,116 @@
+"""Every command and program that the README and the pages show runs as written, page by page.
+
+Only what a reader has to fill in is replaced: ids, peers, ports and absolute paths. A new line in a
+page is run unless NOT_RUN says why it cannot be.
+"""
+
+import re
+import tomllib
+from contextlib import ExitStack
+
+import pytest
+
+from devnet.word_count import WORD_COUNT
+from node.home.built_in import BUILT_IN
+from node.home.config import Capability
+from tests.system.network import ROOT, wait_until
+from tests.system.page_steps import EXAMPLES, STEPS, lay_out
+from tests.system.pages import BLOCK, PAGES, Desk, list_shown
+from tests.system.town import Town
+
+NOT_RUN = {
+    "make setup": "it installs what the tests run on",
+    "make test": "it runs these tests",
+    "make devnet": "it wants the project's folder; test_devnet_runs.py runs the program behind it",
+    "python3 -m venv": "it begins an installation from a package index",
+    "eco/bin/": "it needs that installation",
+    "docker ": "it needs a container engine; `make image-test` runs the image",
+    "kubectl ": "it needs a cluster; tests/deploy checks the manifests",
+    **dict.fromkeys(
+        ("useradd ", "cp /opt/", "install -D ", "systemctl ", "sudo "), "it changes the machine"
+    ),
+    "ssh ": "it needs another machine",
+    "clang ": "it needs a compiler for WASI; the test brings the module",
+    "OTEL_": "it needs a collector; test_spans.py starts nodes with one",
+    "econode variable set": "the right is sold after a minute; test_market.py has shorter terms",
+    "econode variable report": "the term lasts an hour; test_market.py has shorter ones",
+    "econode ledger prune": "it needs an old or long log; test_pruned_network.py has one",
+    "econode bench ": "it takes minutes; tests/bench runs short forms",
+    "econode sim ": "it takes minutes to hours; tests/sim runs fewer seeds",
+    "python -m devnet.experiments": "it takes minutes",
+}
+"""By the beginning of a command."""
+QUICK = "programs.md"
+"""The page that `make test` goes through beside the README; `make test-full` takes all."""
+MOOD = Capability(
+    name="mood", kind="python", target="mood:find", verification="votes", answers="glad,sad,angry"
+)
+
+
+def list_run(page):
+    return [shown for shown in list_shown(page) if not shown.startswith(tuple(NOT_RUN))]
+
+
+@pytest.fixture
+def town(tmp_path):
+    """Five members and one more account; all but the first, the reader's, sell what pages name."""
+    town = Town(tmp_path / "town", 5, 1)
+    for node in (*town.nodes[1:], *town.outside):
+        source = "def find(data):\n    return b'glad\\n' * len(data.splitlines())\n"
+        (node.home.path / "mood.py").write_text(source)
+        town.configure(node, {}, [WORD_COUNT, MOOD, *BUILT_IN.values()])
+    try:
+        town.start()
+        wait_until(lambda: town.outside[0].client.bond(1_000), "the last agent's bond")
+        offered = town.nodes[0].client.capabilities
+        wait_until(lambda: sum(len(c.agents) for c in offered().capabilities) == 25, "all offers")
+        yield town
+    finally:
+        town.end()
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize(
+    "page",
+    [
+        pytest.param(page, id=page.name, marks=() if page.name == QUICK else pytest.mark.full)
+        for page in PAGES
+        if list_run(page) and page.name != "README.md"
+    ],
+)
+def test_a_page(page, town, tmp_path):
+    (tmp_path / "desk").mkdir()
+    with ExitStack() as stack:
+        desk = Desk(tmp_path / "desk", stack)
+        lay_out(desk, town)
+        for shown in list_run(page):
+            for text, step in STEPS:
+                if text in shown:
+                    step(desk, town)
+            desk.type(shown)
+            if "curl " in shown:  # it ends with 0 whatever the answer is
+                assert re.search(r'"position": ?\d+', desk.out), desk.out
+                assert "urn:econode:problem" not in desk.out
+
+
+def test_the_first_program_prints_on_a_devnet_what_the_readme_says(tmp_path):
+    program, command = list_run(ROOT / "README.md")
+    (tmp_path / ".venv").symlink_to(ROOT / ".venv")
+    with ExitStack() as stack:
+        desk = Desk(tmp_path, stack)
+        desk.write("first.py", program)
+        desk.type(command)
+    assert program.rstrip().endswith("# 6")
+    assert "6" in desk.out.splitlines()
+
+
+def test_the_graph_that_is_shown_is_the_one_that_is_run():
+    blocks = BLOCK.findall((ROOT / "docs" / "programs.md").read_text())
+    (shown,) = (text for language, text in blocks if language == "toml")
+    assert tomllib.loads(shown) == tomllib.loads((EXAMPLES / "words.toml").read_text())
+
+
+def test_each_exception_and_step_is_still_needed():
+    shown = [each for page in PAGES for each in list_shown(page)]
+    assert [text for text in NOT_RUN if not any(each.startswith(text) for each in shown)] == []
+    assert [text for text, _ in STEPS if not any(text in each for each in shown)] == []
