@@ -4,7 +4,7 @@ from typing import Any, Literal, TypedDict
 
 from econode.caller import Caller
 from econode.errors import Refused, TaskFailed
-from econode.work import Accept, Input, Result, name_limits, read_input, wait_behind
+from econode.work import Accept, Input, Result, name_limits, read_input, read_questions, wait_behind
 
 
 class Wishes(TypedDict, total=False):
@@ -45,7 +45,8 @@ async def ask_for(
 ) -> Explained:
     params, body = _make_request(caller, capability, wishes)
     sealed = {"sealed": "true"} if body.pop("sealed", False) else None
-    stored = await caller.ask_json("PUT", "/v1/blobs", sealed, content=read_input(data))
+    read = read_questions if wishes.get("questions", 1) > 1 else read_input
+    stored = await caller.ask_json("PUT", "/v1/blobs", sealed, content=read(data))
     body["input"] = stored["digest"]
     asked = await caller.ask_json("POST", "/v1/ask", params, body=body, key=key)
     try:

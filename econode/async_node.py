@@ -12,7 +12,7 @@ from econode.asking import Explained, Wishes
 from econode.barrier import Barrier
 from econode.caller import Caller
 from econode.cell import PATH as CELL
-from econode.cell import Cell, split_owner
+from econode.cell import Cell, Patience, split_owner
 from econode.counter import Count
 from econode.election import Leader
 from econode.graphs import GraphResult, Job
@@ -80,6 +80,10 @@ class AsyncNode:
         """Run one task per input; yield how they end, as they do. At most `ahead` are under way,
         and only as many as free credits pay; inputs are read no sooner. An input that cannot be
         read, or is rejected, fails alone."""
+        if isinstance(inputs, str | bytes):
+            raise TypeError(
+                "`map` takes a list of inputs, not one text or bytes: for that use `run`"
+            )
         return trace_each(
             f"map {capability}",
             inputs,
@@ -269,13 +273,13 @@ class AsyncNode:
         self, name: str, owner: str | None = None
     ) -> AsyncGenerator[Document, None]:
         """What a cell holds, and again whenever that changes; without end."""
-        revision = None
+        cell = Cell(self._caller, name, owner)
+        found = await cell.read()
         while True:
-            wanted = {"name": name, "owner": owner, "changed_from": revision}
-            found = await self.ask("GET", CELL, params=wanted)
-            if found["revision"] != revision:
-                revision = found["revision"]
-                yield found
+            revision = found["revision"]
+            yield found
+            while found["revision"] == revision:
+                found = await cell.watch(revision, Patience(None))
 
     def lock(
         self,

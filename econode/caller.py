@@ -19,6 +19,7 @@ from econode.transport import CONNECT_S_MAX, Answer, Request, Transport, tell_la
 PATIENCE_S = 60.0
 """For so long a request is repeated while the node is away, busy or still at it."""
 REPEAT_S = 0.2
+NO_STREAM = "too-many-streams"
 _CHANGES = frozenset({"POST", "PUT", "DELETE"})
 
 
@@ -100,21 +101,22 @@ class Caller:
         return json.loads((await self.send(method, path, params, content=content, key=key)).content)
 
     async def follow(
-        self, path: str, params: Mapping[str, Any], after: str | None = None
+        self, path: str, params: Mapping[str, Any], after: str | None = None, *, queues: bool = True
     ) -> AsyncGenerator[tuple[str, Any], None]:
         """(name, data) of an event stream's events, without end. After a lost connection it goes
         on behind the last event that had an id. `after`: the id to begin behind."""
         while True:
             given = params if after is None else {**params, "from": None}
-            async with aclosing(self.read_stream(path, given, after)) as events:
+            async with aclosing(self.read_stream(path, given, after, queues=queues)) as events:
                 async for id_, name, data in events:
                     after = id_ or after
                     yield name, json.loads(data)
 
     async def read_stream(
-        self, path: str, params: Mapping[str, Any], after: str | None = None
+        self, path: str, params: Mapping[str, Any], after: str | None = None, *, queues: bool = True
     ) -> AsyncGenerator[tuple[str, str, bytes], None]:
-        """(id, name, data) of the events of one connection, until that is lost."""
+        """(id, name, data) of the events of one connection, until that is lost. Unless it `queues`,
+        the refusal NO_STREAM is raised at once."""
         headers = {} if after is None else {"last-event-id": after}
         begun = time.monotonic()
         while True:
@@ -127,6 +129,8 @@ class Caller:
             except NoAnswer:
                 break
             except (NotRunning, Refused) as failure:
+                if failure.type == NO_STREAM and not queues:
+                    raise
                 await self._pause(failure, begun)
         self._address = None  # a node that hangs or has gone is noticed when it is looked for
         await self._transport.sleep(REPEAT_S)

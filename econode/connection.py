@@ -1,5 +1,6 @@
 """What `econode.connect` returns: a blocking node, which also opens `with` and `async with`."""
 
+import hashlib
 import os
 from collections.abc import Generator
 from functools import cached_property
@@ -37,6 +38,11 @@ class Connection(Node):
     @cached_property
     def _node(self) -> AsyncNode:  # type: ignore[override]
         return AsyncNode(self._caller)
+
+    @property
+    def asker(self) -> bytes:
+        """Tells connections with different tokens apart, without showing a token."""
+        return hashlib.sha256((self._place.token or "").encode()).digest()
 
     def close(self) -> None:
         """Close the connections that calls outside a block have opened."""

@@ -40,13 +40,24 @@ def pack(
     fuel: int | None = None,
 ) -> bytes:
     """The input of a task that runs `source`: a script's text, or a module's bytes."""
+    if isinstance(arguments, str):
+        raise TypeError(f"`arguments` is a list of texts: write [{arguments!r}]")
     code = {"script": source} if isinstance(source, str) else {"module": _encode(source)}
     request: dict[str, Any] = {**code, "arguments": list(arguments)}
-    request["input"] = spell(data.encode() if isinstance(data, str) else data)
-    request["files"] = {name: spell(content) for name, content in (files or {}).items()}
+    request["input"] = spell(_read_content(data, "the input"))
+    request["files"] = {
+        name: spell(_read_content(content, f"the file {name!r}"))
+        for name, content in (files or {}).items()
+    }
     if fuel is not None:
         request["fuel"] = fuel
     return json.dumps(request, ensure_ascii=False).encode()
+
+
+def _read_content(given: bytes | str, what: str) -> bytes:
+    if not isinstance(given, bytes | bytearray | memoryview | str):
+        raise TypeError(f"{what} of a script is bytes or a text, not {type(given).__name__}")
+    return given.encode() if isinstance(given, str) else bytes(given)
 
 
 def unpack(result: "Result") -> ScriptResult:

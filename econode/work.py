@@ -1,8 +1,10 @@
 """Tasks, from an input to its checked result."""
 
 import re
+import threading
+import time
 from collections.abc import AsyncGenerator, Callable, Iterable, Sequence
-from contextlib import AsyncExitStack, aclosing
+from contextlib import AsyncExitStack, aclosing, suppress
 from dataclasses import dataclass
 from os import PathLike
 from pathlib import Path
@@ -10,14 +12,19 @@ from typing import Any, Literal, TypedDict
 
 from econode.batches import AHEAD_BYTES_MAX, Entry, Feeder
 from econode.batches import TASKS_PER_REQUEST as TASKS_PER_REQUEST
-from econode.caller import Caller
+from econode.caller import NO_STREAM, Caller
 from econode.errors import Error, InputRejected, Refused, TaskFailed
+from econode.plain_text import normalise_list
 
 BUDGET = 100
 SECONDS = 60.0
 """The former defaults, for programs that import them. The node chooses both now."""
 WAIT_S = 0.5
 """Between two attempts to open a task while other tasks hold the credits."""
+STREAMS_MAX = 8
+"""Event streams with which one process waits for tasks."""
+POLL_S_MAX = 5.0
+_streams = threading.Semaphore(STREAMS_MAX)
 REJECTED = "the input was rejected: "
 FINAL_STATES = frozenset({"settled", "failed", "cancelled"})
 
@@ -169,17 +176,16 @@ def _make_feeder(
     sealed = options.pop("sealed", False)
     limits = name_limits(options.pop("budget", None), options.pop("seconds", None))
     request = {**limits, "options": options}
-    return Feeder(caller, capability, inputs, read_input, request, sealed=sealed, key=key)
+    read = read_questions if terms.get("questions", 1) > 1 else read_input
+    return Feeder(caller, capability, inputs, read, request, sealed=sealed, key=key)
 
 
 async def wait(caller: Caller, task: str, accept: Accept | None) -> Result:
     """The result of a task of this node that was submitted before. Raises TaskFailed."""
     start = (await caller.ask_json("GET", "/v1/status"))["position"]
     found = await caller.ask_json("GET", f"/v1/tasks/{task}")
-    opened = _Open(found["id"], 0, b"", found["executor"] or "", found["price"] or 0)
-    opened.is_checked = bool(found["verifiers"] or found.get("checked"))
-    if found["verification"] == "votes" and found["score"] is not None:
-        opened.sure_ppm = 10_000 * found["score"]
+    opened = _Open(found["id"], 0, b"")
+    opened.update(found)
     if found["state"] in FINAL_STATES:
         return (await opened.end(caller, found["state"])).result
     if found["state"] == "delivered":
@@ -197,8 +203,36 @@ async def wait_behind(caller: Caller, task: str, accept: Accept | None, start: i
 async def _follow(
     caller: Caller, under_way: "dict[str, _Open]", start: int, accept: Accept | None
 ) -> AsyncGenerator[Done, None]:
+    """How the tasks `under_way` end; without end. A token has few event streams, so any number of
+    further calls poll their tasks."""
+    if _streams.acquire(blocking=False):
+        try:
+            async with aclosing(_listen(caller, under_way, start, accept)) as ended:
+                async for done in ended:
+                    yield done
+        except Refused as refused:
+            if refused.type != NO_STREAM:
+                raise
+        finally:
+            _streams.release()
+    begun = time.monotonic()
+    while True:
+        for opened in list(under_way.values()):
+            found = await caller.ask_json("GET", f"/v1/tasks/{opened.task}")
+            opened.update(found)
+            if found["state"] in FINAL_STATES:
+                del under_way[opened.task]
+                yield await opened.end(caller, found["state"])
+            elif found["state"] == "delivered" and not opened.is_answered:
+                await opened.answer(caller, accept)
+        await caller.sleep(min(WAIT_S + (time.monotonic() - begun) / 20, POLL_S_MAX))
+
+
+async def _listen(
+    caller: Caller, under_way: "dict[str, _Open]", start: int, accept: Accept | None
+) -> AsyncGenerator[Done, None]:
     """How the tasks `under_way` end, told by the log behind the position `start`; without end."""
-    events = caller.follow("/v1/events", {"topic": "tasks", "from": start + 1})
+    events = caller.follow("/v1/events", {"topic": "tasks", "from": start + 1}, queues=False)
     async with aclosing(events):
         async for _, event in events:
             opened, fact = under_way.get(event["id"]), event["fact"]
@@ -234,6 +268,15 @@ class _Open:
     is_checked: bool = False
     size_bytes: int = 0
     is_one_of_many: bool = False
+    is_answered: bool = False
+
+    def update(self, found: Any) -> None:
+        """Take over what the node says of the task."""
+        self.executor, self.price = found["executor"] or "", found["price"] or 0
+        self.is_checked = bool(found["verifiers"] or found.get("checked"))
+        self.is_answered &= found["state"] == "delivered"
+        if found["verification"] == "votes" and found["score"] is not None:
+            self.sure_ppm = 10_000 * found["score"]
 
     async def answer(self, caller: Caller, accept: Accept | None) -> None:
         """Pay for a result that nobody else checks, unless `accept` refuses it."""
@@ -241,6 +284,7 @@ class _Open:
             self.is_rejected = not accept(await self._fetch(caller))
         body = {"paid_ppm": 0 if self.is_rejected else 1_000_000}
         await caller.ask_json("POST", f"/v1/tasks/{self.task}/answer", body=body)
+        self.is_answered = True
 
     async def end(self, caller: Caller, outcome: str) -> Done:
         if self.is_rejected:
@@ -274,4 +318,18 @@ def read_input(given: Input) -> bytes:
         return given.encode()
     if isinstance(given, PathLike):
         return Path(given).read_bytes()
-    return bytes(given)
+    if not isinstance(given, int):  # of which `bytes` would make so many zeros
+        with suppress(TypeError):
+            return bytes(memoryview(given))
+        if hasattr(given, "__bytes__"):
+            return bytes(given)
+    raise TypeError(
+        f"an input is bytes, a text or a pathlib.Path, not {type(given).__name__}: "
+        "for data write json.dumps(data), and for an open file file.read()"
+    )
+
+
+def read_questions(given: Input) -> bytes:
+    """An input that holds a question on each line. Bytes are sent as they are."""
+    data = read_input(given)
+    return normalise_list(data) if isinstance(given, str | PathLike) else data

@@ -1,9 +1,11 @@
 """The routes of a node's local API, for the commands and the devnet. Synchronous."""
 
 import base64
+import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
+from econode.caller import NO_STREAM, REPEAT_S
 from node.answers import data as service_data
 from node.answers import service
 from node.answers import upgrades as service_upgrades
@@ -64,6 +66,9 @@ def not_running(home: Home) -> Problem:
         remedy=f"start it: {render_command('start', home=home.path)}",
         status=503,
     )
+
+
+POLL_S = 1.0
 
 
 class NodeClient(HttpClient):
@@ -382,6 +387,19 @@ class NodeClient(HttpClient):
         if position is None:  # said once, so that a connection lost before the first costs none
             position = self.status().position + 1
         while True:
-            for entry in self._stream("/v1/events", {"from": position}, service.LogEntry):
+            for entry in self._read_entries(position):
                 yield entry
                 position = entry.position + 1
+
+    def _read_entries(self, position: int) -> Iterator[service.LogEntry]:
+        """Those of one stream; while the token has no stream left, those of one page."""
+        try:
+            yield from self._stream(
+                "/v1/events", {"from": position}, service.LogEntry, queues=False
+            )
+        except Problem as problem:
+            if problem.type != NO_STREAM:
+                raise
+            entries = self.facts(position).entries
+            yield from entries
+            time.sleep(REPEAT_S if entries else POLL_S)

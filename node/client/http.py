@@ -86,11 +86,13 @@ class HttpClient:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def _stream(self, path: str, params: Mapping[str, Any], kind: type[T]) -> Iterator[T]:
+    def _stream(
+        self, path: str, params: Mapping[str, Any], kind: type[T], *, queues: bool = True
+    ) -> Iterator[T]:
         """The events of one connection, until that is lost. Raises Problem where no node is."""
         given = {**params, "committee": self.committee}
         with _explain():
-            for *_, data in iterate(self._caller.read_stream(path, given)):
+            for *_, data in iterate(self._caller.read_stream(path, given, queues=queues)):
                 yield decode_json(data, kind)
 
     def ask(self, path: str, kind: type[T], /, **params: Any) -> T:

@@ -23,7 +23,7 @@ from node.commands.reading import read_id
 from node.commands.task_ends import DONE, show_result
 from node.commands.task_inputs import find_files, read_file
 from node.commands.task_prices import tell_prices
-from node.commands.task_wait import tell_goes_on, wait
+from node.commands.task_wait import tell_goes_on, tell_unsure, wait
 from node.commands.task_words import (
     AMOUNT_MAX,
     DeadlineOption,
@@ -105,7 +105,7 @@ def ask(
     if plan and output is not None:
         raise typer.BadParameter("--plan gives no result for --output")
     terms = (budget, read_deadline(deadline), stakes, questions)
-    data = b"" if plan and text is None and file is None else _read_input(text, file)
+    data = b"" if plan and text is None and file is None else _read_input(text, file, questions)
     with open_client(home) as client:
         if plan:
             wanted = AskPlanOrder(capability, *terms, len(data), sealed)
@@ -139,14 +139,14 @@ def _show_rules(flag: Path | None, output: Path | None, json: bool) -> None:
     hint(f"from {path}" if path.exists() else f"built in; to change them, begin with: {copy}", json)
 
 
-def _read_input(text: str | None, file: Path | None) -> bytes:
+def _read_input(text: str | None, file: Path | None, questions: int) -> bytes:
     if text is not None and file is None:
         return os.fsencode(text)
     if text is not None or file is None:
         raise typer.BadParameter("give the input either as TEXT or by --input FILE")
     if str(file) == "-":
         return sys.stdin.buffer.read()
-    return read_file(find_files([file], None, 0, False)[0])
+    return read_file(find_files([file], None, 0, False)[0], questions)
 
 
 def _check_output(output: Path | None) -> None:
@@ -164,7 +164,11 @@ def _attempt(
     """Have a task opened, tell how, and wait for its end or its delivery."""
     from node.answers.ask import Asked
 
-    asked = client.change("POST", "/v1/ask", Asked, order, committee=committee)
+    try:
+        asked = client.change("POST", "/v1/ask", Asked, order, committee=committee)
+    except KeyboardInterrupt:
+        tell_unsure()
+        raise
     hint("no result; once more, " * bool(order.after) + asked.plan.why, json)
     there = client.at(asked.plan.committee)
     if committee is None and there.committee != MAIN:

@@ -6,12 +6,22 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from node.commands.common import MAIN, CommitteeOption, HomeOption, hint, open_home, show_bytes
+from node.commands.common import (
+    MAIN,
+    CommitteeOption,
+    HomeOption,
+    hint,
+    open_home,
+    shorten,
+    show_bytes,
+)
 from node.commands.reading import App, parse_duration
+from node.commands.task_wait import tell_goes_on, tell_unsure
 from node.commands.task_words import AMOUNT_MAX, DeadlineOption, SealedOption
 from node.problem import Problem
 
 if TYPE_CHECKING:
+    from econode.node import Node
     from econode.script import ScriptResult
     from econode.work import Terms
 
@@ -27,6 +37,7 @@ InputOption = Annotated[
         show_default=False,
     ),
 ]
+ForceOption = Annotated[bool, typer.Option("--force", help="Replace files in the folder of --out.")]
 FuelOption = Annotated[
     int | None,
     typer.Option(
@@ -65,6 +76,7 @@ def run(
             "--out", metavar="DIR", help="Save the files that it writes here.", show_default=False
         ),
     ] = None,
+    force: ForceOption = False,
     fuel: FuelOption = None,
     budget: BudgetOption = None,
     deadline: DeadlineOption = None,
@@ -84,16 +96,20 @@ def run(
       econode run program.wasm --fuel 10_000_000_000
     """
     import econode
+    from econode.graphs import check_names
+    from econode.script import pack
+    from econode.script_terms import choose_terms
     from node.scripts.python import OUT_OF_FUEL
 
     source = _read_script(script)
     given = b"" if data is None else _read(data)
     held = {path.name: _read(path) for path in files or ()}
-    terms = _make_terms(budget, deadline, sealed)
+    capability, terms = choose_terms(source, fuel, _make_terms(budget, deadline, sealed))
     try:
+        check_names(files or (), "--file")
         with econode.connect(open_home(home).path, committee=committee) as node:
-            done = node.run_script(
-                source, given, arguments=arguments or (), files=held, fuel=fuel, **terms
+            done = _have_run(
+                node, capability, pack(source, given, arguments or (), held, fuel), terms
             )
     except econode.Error as error:
         remedy = CRASH_REMEDY if error.detail.endswith("crashed") else error.remedy
@@ -102,8 +118,24 @@ def run(
     typer.echo(done.errors, nl=False, err=True)
     if done.exit_code == OUT_OF_FUEL:
         hint("--fuel buys more", False)
-    _save(done, out)
+    _save(done, out, force)
     raise typer.Exit(done.exit_code)
+
+
+def _have_run(node: "Node", capability: str, request: bytes, terms: "Terms") -> "ScriptResult":
+    from econode.script import unpack
+
+    task = None
+    try:
+        task = node.submit(capability, request, **terms)
+        return unpack(node.wait(task))
+    except KeyboardInterrupt:
+        if task is None:
+            tell_unsure()
+        else:
+            tell_goes_on([task], False)
+            hint(f"to take it back: `econode task cancel {shorten(task)}`", False)
+        raise
 
 
 def _make_terms(budget: int | None, deadline: str | None, sealed: bool) -> "Terms":
@@ -146,20 +178,28 @@ def _read(path: Path | str) -> bytes:
         raise Problem("no-file", f"cannot read: {error.strerror}", where=str(path)) from None
 
 
-def _save(done: "ScriptResult", out: Path | None) -> None:
-    """Write its files below `out`, and nowhere else."""
-    from node.text.outputs import write_output
+def _save(done: "ScriptResult", out: Path | None, force: bool) -> None:
+    """Write its files below `out`, and nowhere else. They are paid: where one cannot take its
+    place, all go into a new folder named after the task."""
+    from node.text.outputs import OutputFolder
 
     if out is None:
         if done.files:
             hint(f"it wrote {', '.join(done.files)}: --out DIR saves them", False)
         return
-    for name, content in done.files.items():
-        path = (out / name).resolve()
-        if not path.is_relative_to(out.resolve()):
-            raise Problem("unsafe-name", f"the script named a file {name!r}", where=str(out))
-        path.parent.mkdir(parents=True, exist_ok=True)
-        write_output(path, content)
+    folder, refusal = OutputFolder(out, replaces=force), None
+    files = {Path(name): content for name, content in done.files.items()}
+    try:
+        for name in files:
+            folder.check(name)
+    except Problem as problem:
+        aside = out / f"task-{shorten(done.task)}"
+        folder, refusal = OutputFolder(aside, replaces=False), problem
+        problem.remedy = f"the script's files are in {aside} instead; --force replaces files"
+    for name, content in files.items():
+        folder.write(name, content)
+    if refusal is not None:
+        raise refusal
 
 
 def register(app: App) -> None:

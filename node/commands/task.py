@@ -34,7 +34,7 @@ from node.commands.task_inputs import FILES_MAX as FILES_MAX
 from node.commands.task_inputs import Sent, find_files, open_paced, read_file, take_part, tell_part
 from node.commands.task_prices import check_before_paying, tell_unwanted
 from node.commands.task_votes import describe_votes
-from node.commands.task_wait import Progress, tell_goes_on
+from node.commands.task_wait import Progress, tell_goes_on, tell_unsure
 from node.commands.task_wait import wait as _wait
 from node.commands.task_words import (
     PPM,
@@ -230,7 +230,7 @@ def _submit(client: "NodeClient", files: list[Path], terms: Terms) -> Sent:
 
         def read(file: Path) -> bytes:
             progress.advance(1)
-            return read_file(file)
+            return read_file(file, terms.options.questions)
 
         while sent.count < len(files):
             part = files[sent.count :] if terms.options.pool else take_part(files, sent.count)
@@ -247,6 +247,8 @@ def _submit(client: "NodeClient", files: list[Path], terms: Terms) -> Sent:
                     sent.count += len(part)
             except (Problem, KeyboardInterrupt) as error:
                 if not sent.count:
+                    if isinstance(error, KeyboardInterrupt):
+                        tell_unsure()
                     raise
                 sent.stopped = error
                 break

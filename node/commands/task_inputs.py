@@ -47,12 +47,13 @@ def find_files(inputs: Sequence[Path], folder: Path | None, skip: int, json: boo
     return files[skip:]
 
 
-def read_file(file: Path) -> bytes:
-    """Raises Problem where it cannot be read."""
+def read_file(file: Path, questions: int = 1) -> bytes:
+    """Several `questions` read the same however they were saved. Raises Problem."""
+    from econode.plain_text import normalise_list
     from node.problem import Problem
 
     try:
-        return file.read_bytes()
+        return normalise_list(file.read_bytes()) if questions > 1 else file.read_bytes()
     except OSError as error:
         raise Problem("no-file", f"cannot read: {error.strerror}", where=str(file)) from None
 

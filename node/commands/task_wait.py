@@ -38,6 +38,11 @@ def tell_goes_on(ids: list[str], json: bool) -> None:
         hint(f"{len(ids)} tasks go on without you; see them: `econode task list`", json)
 
 
+def tell_unsure() -> None:
+    """Tell whoever interrupts a submission that its request may have been sent."""
+    hint("what was being submitted may go on without you; see `econode task list`", False)
+
+
 class Progress:
     """A bar on standard error when that is a terminal, else nothing."""
 

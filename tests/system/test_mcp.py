@@ -76,7 +76,7 @@ async def do_the_main_job(client):
     tools = {tool.name for tool in (await client.list_tools()).tools}
     assert {"find_agents", "plan_work", "delegate", "fetch_result", "cancel_task"} <= tools
     offered = (await call(client, "find_agents"))["capabilities"]
-    assert {"name": "word-count", "version": "1", "agents": 4} in offered
+    assert ("word-count", "1", 4) in [(c["name"], c["version"], c["agents"]) for c in offered]
     plan = await call(client, "plan_work", capability="word-count")
     assert (plan["agents"], plan["obstacles"]) == (3, [])
     told = []
