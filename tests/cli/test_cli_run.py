@@ -35,7 +35,7 @@ def test_results_replace_files_only_when_asked_and_are_never_lost(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("during", "said"), [("submit", "task list"), ("wait", "task cancel 3f9a")]
+    ("during", "said"), [("submit", "task list"), ("wait", f"task {TASK[:12]} goes on")]
 )
 def test_ctrl_c_says_what_goes_on(capsys, during, said):
     def interrupt(*_):

@@ -2,9 +2,10 @@
 
 import asyncio
 import threading
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from functools import partial
 
+import anyio
 import httpx
 import pytest
 from mcp import Client
@@ -99,11 +100,12 @@ def test_an_agent_pays_once_however_often_it_calls(node):
             delegate = partial(
                 call, client, "delegate", capability="patient", text="wait", budget=5
             )
-            given_up = asyncio.create_task(delegate())
-            await asyncio.to_thread(wait_until, lambda: len(list_states(node)) > before, "a task")
-            given_up.cancel()
-            with suppress(asyncio.CancelledError):
-                await given_up
+            async with anyio.create_task_group() as given_up:
+                given_up.start_soon(delegate)
+                await asyncio.to_thread(
+                    wait_until, lambda: len(list_states(node)) > before, "a task"
+                )
+                given_up.cancel_scope.cancel()
             is_ended = lambda: list_states(node)[0] == "cancelled"  # noqa: E731
             await asyncio.to_thread(wait_until, is_ended, "it is taken back")
             first, again = [await delegate(wait_seconds=0) for _ in range(2)]
