@@ -69,7 +69,7 @@ class Calls:
 
     def find(self, *arguments: object) -> Call:
         name = hashlib.sha256(ascii(arguments).encode()).digest()
-        call = self._calls[name] = self._calls.pop(name, None) or Call()
+        call = self._calls[name] = self._calls.pop(name) if name in self._calls else Call()
         if len(self._calls) > CALLS_MAX:
             del self._calls[next(iter(self._calls))]
         return call
