@@ -11,6 +11,8 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import cache
 from typing import Any, Protocol
 
+import msgspec
+
 from crdt.accounts import list_naming
 from crdt.facts import Fact
 from node.answers.facts import name_account
@@ -104,7 +106,7 @@ def describe(fact: Fact) -> dict[str, Any]:
     fields: dict[str, Any] = {}
     for name, names_accounts in _list_told(type(fact)):
         value = getattr(fact, name)
-        if value is not None and value != ():
+        if value not in (None, (), msgspec.UNSET):
             fields[name] = _name(value) if names_accounts else value
     return fields
 

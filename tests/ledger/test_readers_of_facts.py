@@ -11,6 +11,7 @@ from unittest.mock import MagicMock
 
 import msgspec
 import pytest
+from msgspec import UNSET
 
 from crdt import log
 from crdt.facts import AuctionBegan, Awarded, BiddingOpened, TaskOpened
@@ -63,6 +64,17 @@ def live(samples):
 @pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.__name__)
 def test_a_node_lives_with_every_kind_of_fact(kind):
     assert live(make_facts(kind)) == []
+
+
+def test_a_node_lives_with_fields_that_are_left_out():
+    """An executor's heartbeat names no party, for example."""
+    samples = []
+    for kind in KINDS:
+        left_out = {f.name: f.default for f in msgspec.structs.fields(kind) if f.default is UNSET}
+        if left_out:
+            samples.append(msgspec.structs.replace(make_facts(kind)[1], **left_out))
+    assert len(samples) >= 5
+    assert live(samples) == []
 
 
 TRIED_ELSEWHERE = {
