@@ -85,7 +85,10 @@ def _render(report: "MarketReport") -> list[str]:
     lines = render_pairs(
         [
             ("seeds", f"{report.seeds} from {report.first_seed}"),
+            ("worlds by version", ", ".join(f"{v}: {n}" for v, n in report.worlds.items())),
             ("violations", report.violations),
+            ("gain on average", ", ".join(report.gaining) or "no attack"),
+            ("fines of sound machines", report.fines_of_sound),
             (
                 "attacks that paid",
                 (
@@ -116,17 +119,26 @@ def _render(report: "MarketReport") -> list[str]:
             ("view changes", report.view_changes),
         ]
     )
-    rows = [
-        (a.name, a.counts, a.tried, a.paid, round(a.gain_mean), a.gain_median, a.gain_max)
-        for a in report.by_attack
-    ]
-    heads = ["attack", "counts", "tried", "paid", "gain, mean", "median", "at most"]
-    lines += ["", *render_table(heads, rows)]
+    lines += _render_tables(report)
     for failure in report.failures:
         lines += ["", f"seed {failure.seed}: {failure.violations[0]}", f"  {failure.replay}"]
     if not report.violations:
         lines += ["", f"A seed fails with a probability below {report.bound_p_95:.2g} (95 %)."]
     return lines
+
+
+def _render_tables(report: "MarketReport") -> list[str]:
+    roles = [(each.role, each.agents, each.no_worse, each.cost, each.gain) for each in report.roles]
+    lines = ["", *render_table(["honest", "agents", "no worse", "cost of runs", "gain"], roles)]
+    rows = [
+        (
+            *(a.name, a.counts, a.tried, a.paid),
+            *(round(a.gain_mean), round(a.gain_error), a.gain_median, a.gain_max),
+        )
+        for a in report.by_attack
+    ]
+    heads = ["attack", "counts", "tried", "paid", "gain, mean", "error", "median", "at most"]
+    return [*lines, "", *render_table(heads, rows)]
 
 
 def _render_defects(report: "DefectReport") -> list[str]:

@@ -3,9 +3,20 @@ results."""
 
 from collections.abc import Iterable
 
-from crdt.facts import Awarded, Rejected, TaskEnded, TaskOpened, VerifiersDrawn
+from crdt.facts import (
+    AnswersCounted,
+    Awarded,
+    Outvoted,
+    PoolSplit,
+    Rejected,
+    TaskEnded,
+    TaskOpened,
+    VerifiersDrawn,
+)
+from crdt.subjects import RoundFact, TaskFact
 from devnet.sim.market.parties.party import Party
 from devnet.sim.market.parties.plan import BOND, FREE
+from devnet.sim.market.report import Earnings
 from devnet.sim.market.world import MarketWorld
 
 
@@ -51,6 +62,37 @@ def compute_verifying(world: MarketWorld, names: Iterable[str]) -> int:
         party.trader.compute_cost(inputs[task])
         for task, key in drawn - executed
         if (party := parties[key]).trader is not None and task in party.worked
+    )
+
+
+def compute_earnings(world: MarketWorld, name: str) -> Earnings:
+    """What an agent earned by executing tasks, and by verifying or judging them: payments, minus
+    the cost of its runs, its fines and its burned deposits. Votes are left out."""
+    party = world.parties[name]
+    checks: set[tuple[bytes, int]] = set()
+    rounds: dict[bytes, int] = {}
+    earned = {True: -party.checks_spent, False: -party.runs_spent}
+    for fact in world.log:
+        if isinstance(fact, RoundFact):
+            rounds[fact.task] = fact.round
+        if isinstance(fact, VerifiersDrawn) and party.key in fact.verifiers:
+            checks.add((fact.task, fact.round))
+        if not isinstance(fact, TaskFact | PoolSplit) or isinstance(fact, AnswersCounted):
+            continue
+        is_check = isinstance(fact, TaskFact) and (fact.task, rounds.get(fact.task)) in checks
+        for move in fact.moves:
+            if move.source_bucket == "escrow" and move.target == party.key != move.source:
+                earned[is_check] += move.amount
+            elif move.source == party.key and move.target_bucket == "burned":
+                earned[is_check] -= move.amount
+    assert party.trader is not None
+    return Earnings(
+        executing=earned[False],
+        executing_cost=party.runs_spent,
+        checking=earned[True],
+        checking_cost=party.checks_spent,
+        fined=sum(f.fine for f in world.log if isinstance(f, Outvoted) and f.party == party.key),
+        drifts=party.trader.drift_one_in > 0,
     )
 
 

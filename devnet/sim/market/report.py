@@ -1,6 +1,8 @@
 """The results of a trial over all its seeds: shares with their exact counts and 95 % bounds."""
 
 import math
+import statistics
+from collections import Counter
 from collections.abc import Sequence
 
 import msgspec
@@ -10,6 +12,31 @@ from devnet.sim.run import FAILURES_SHOWN
 
 CONFIDENCE_Z = 1.645
 """One-sided, 95 %."""
+
+
+class Earnings(msgspec.Struct, frozen=True, kw_only=True):
+    """What one honest agent gained in one world, as an executor and as a verifier or judge, after
+    the costs of its runs. `drifts`: its machine disagrees with the others."""
+
+    executing: int
+    executing_cost: int
+    checking: int
+    checking_cost: int
+    fined: int
+    drifts: bool
+
+
+class RoleVerdict(msgspec.Struct, frozen=True, kw_only=True):
+    """What the honest agents that ran anything in a role gained by it, in the worlds with queues
+    under the newest rules."""
+
+    role: str
+    agents: int
+    no_worse: int
+    """Agents that lost nothing in this role."""
+    gain: int
+    cost: int
+    """Of their runs; `gain` is what is left after it."""
 
 
 class SeedVerdict(msgspec.Struct, frozen=True, kw_only=True):
@@ -31,6 +58,17 @@ class SeedVerdict(msgspec.Struct, frozen=True, kw_only=True):
     batches: int
     operations: int
     view_changes: int
+    is_plain: bool = True
+    """Whether the attack ran in a plain world; see `workloads.py`."""
+    versions: tuple[str, ...] = ()
+    """Of the rules, in each of its worlds."""
+    earnings: tuple[Earnings, ...] = ()
+
+    @property
+    def counts_alone(self) -> bool:
+        """Whether this seed's gain says by itself that the attack pays. Where work waits for
+        workers, any change of timing gives tasks to other agents, so only the mean does."""
+        return self.is_plain and get_counting(self.attack) == "each"
 
     @property
     def has_paid(self) -> bool:
@@ -52,12 +90,15 @@ class AttackVerdict(msgspec.Struct, frozen=True, kw_only=True):
     paid: int
     """Seeds in which it gained."""
     counts: str
-    """each: every seed counts. mean: a seed is decided by chance, so the mean of all counts. known:
-    the attack pays, and docs/testing.md says why; it is not counted with the others."""
+    """each: every plain world counts, and so does the mean. mean: a seed is decided by chance, so
+    only the mean counts. known: the attack pays, and docs/testing.md says why; it is not counted
+    with the others."""
     gain_mean: float
     gain_median: int
     gain_max: int
     best_seed: int
+    gain_error: float = 0.0
+    """The standard error of `gain_mean`."""
 
 
 class MarketFailure(msgspec.Struct, frozen=True, kw_only=True):
@@ -106,6 +147,13 @@ class MarketReport(msgspec.Struct, frozen=True, kw_only=True):
     jobs: int
     bound_p_95: float
     """If N seeds have no failure, the probability of one is below this, at 95 % (3/N)."""
+    worlds: dict[str, int] = {}
+    """How many ran under each version of the rules."""
+    gaining: tuple[str, ...] = ()
+    """All attacks with a gain on average, but for the known ones."""
+    roles: tuple[RoleVerdict, ...] = ()
+    fines_of_sound: int = 0
+    """Credits that honest agents with sound machines paid as fines."""
 
 
 def compute_share_max(found: int, tried: int) -> float:
@@ -155,7 +203,7 @@ def make_report(
     results: Sequence[SeedVerdict], first: int, jobs: int, seconds: float
 ) -> MarketReport:
     failed = [result for result in results if result.violations]
-    tried = [result for result in results if get_counting(result.attack) == "each"]
+    tried = [result for result in results if result.counts_alone]
     paid = sum(result.has_paid for result in tried)
     honest = max(1, sum(result.honest_parties for result in results))
     no_worse = sum(r.honest_no_worse for r in results)
@@ -163,6 +211,7 @@ def make_report(
     names = [name for name in sorted(ATTACKS) if ATTACKS[name].is_tried]
     by_attack = tuple(_describe_attack(name, results) for name in names)
     gambles = [each for each in by_attack if each.counts == "mean" and each.tried]
+    earnings = [each for result in results for each in result.earnings]
     return MarketReport(
         seeds=len(results),
         first_seed=first,
@@ -197,6 +246,33 @@ def make_report(
         seconds=round(seconds, 3),
         jobs=jobs,
         bound_p_95=1.0 if failed else round(min(1.0, 3 / max(1, len(results))), 6),
+        worlds=dict(sorted(Counter(each for r in results for each in r.versions).items())),
+        gaining=tuple(a.name for a in by_attack if a.gain_mean > 0 and a.counts != "known"),
+        roles=_describe_roles(earnings),
+        fines_of_sound=sum(each.fined for each in earnings if not each.drifts),
+    )
+
+
+def _describe_roles(earnings: Sequence[Earnings]) -> tuple[RoleVerdict, ...]:
+    sound = [each for each in earnings if not each.drifts]
+    roles = {
+        "executors": [(each.executing, each.executing_cost) for each in sound],
+        "verifiers and judges": [(each.checking, each.checking_cost) for each in sound],
+        "machines that disagree": [
+            (each.executing + each.checking, each.executing_cost + each.checking_cost)
+            for each in earnings
+            if each.drifts
+        ],
+    }
+    return tuple(
+        RoleVerdict(
+            role=role,
+            agents=sum(cost > 0 for _, cost in found),
+            no_worse=sum(cost > 0 and gain >= 0 for gain, cost in found),
+            gain=sum(gain for gain, _ in found),
+            cost=sum(cost for _, cost in found),
+        )
+        for role, found in roles.items()
     )
 
 
@@ -210,6 +286,7 @@ def get_counting(attack: str) -> str:
 def _describe_attack(name: str, results: Sequence[SeedVerdict]) -> AttackVerdict:
     tried = sorted((r.gain, r.seed) for r in results if r.attack == name)
     best = tried[-1] if tried else (0, 0)
+    spread = statistics.stdev(gain for gain, _ in tried) if len(tried) > 1 else 0.0
     return AttackVerdict(
         name=name,
         what=ATTACKS[name].what,
@@ -220,4 +297,5 @@ def _describe_attack(name: str, results: Sequence[SeedVerdict]) -> AttackVerdict
         gain_median=tried[len(tried) // 2][0] if tried else 0,
         gain_max=best[0],
         best_seed=best[1],
+        gain_error=round(spread / math.sqrt(max(1, len(tried))), 1),
     )

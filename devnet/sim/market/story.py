@@ -19,7 +19,7 @@ def tell(seed: int) -> tuple[list[str], SeedVerdict]:
     lines = []
     for name, world in worlds:
         plan = world.plan
-        lines += [f"--- {name}: {plan.n} members, scale {plan.scale}"]
+        lines += [f"--- {name}: {plan.n} members, scale {plan.scale}, version {plan.semantics}"]
         lines += [f"cheats {dict(plan.cheats)}, leaders {dict(plan.leaders)}"]
         lines += [f"{trader}" for trader in plan.traders]
         names = {key: party.name for key, party in world.by_key.items()} | {bytes(32): ""}

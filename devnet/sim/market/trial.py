@@ -24,10 +24,12 @@ from devnet.sim.market.parties.plan import (
     draw_tunings,
 )
 from devnet.sim.market.parties.rules import draw_rules
-from devnet.sim.market.purse import compute_gain, compute_verifying, count_fees
+from devnet.sim.market.parties.workloads import BRAWLS, PAIRS, Setting, add_workload
+from devnet.sim.market.purse import compute_earnings, compute_gain, compute_verifying, count_fees
 from devnet.sim.market.report import MarketReport, SeedVerdict, make_report
 from devnet.sim.market.world import MarketWorld
 from devnet.sim.run import map_in_processes
+from protocols.economy.semantics import SUPPORTED, WORK_SINCE
 from protocols.genesis import Parameters
 
 SPARES = 4
@@ -39,9 +41,26 @@ POOL_ONE_IN, AUDIT_ONE_IN = 5, 4
 MODES: tuple[Verification, ...] = ("exact", "exact", "judged", "accepted")
 
 
-def make_plan(seed: int, attack: str | None, *, usual: bool = False) -> MarketPlan:
+def choose_setting(seed: int, attack: str | None) -> Setting:
+    """The setting of a seed's world. Attacks on general auctions and variables do not touch
+    workers, so their worlds are plain."""
+    settings = BRAWLS
+    if attack is not None:
+        tried = ATTACKS[attack]
+        if tried.needs_workload:
+            return Setting()
+        is_plain = bool(tried.sells or tried.tunes)
+        settings = {each: weight for each, weight in PAIRS.items() if each.is_plain or not is_plain}
+    rng = random.Random(f"market/{seed}/{attack or ''}/setting")
+    return rng.choices(list(settings), list(settings.values()))[0]
+
+
+def make_plan(
+    seed: int, attack: str | None, *, usual: bool = False, setting: Setting | None = None
+) -> MarketPlan:
     """The world of a seed. With an attack it contains only that one; without, it is a brawl of all
     kinds of cheats, with random rules unless they must be `usual`."""
+    setting = setting or choose_setting(seed, attack)
     rng = random.Random(f"market/{seed}/{attack or ''}")
     n = rng.choice(SIZES)
     strangers, requesters = rng.randint(1, 3), ("r0", "r1")
@@ -61,7 +80,7 @@ def make_plan(seed: int, attack: str | None, *, usual: bool = False) -> MarketPl
     names = [trader.name for trader in traders]
     leaders: dict[str, str] = {}
     if attack is None:
-        cheats = _draw_brawl(rng, n, names)
+        cheats = _draw_brawl(rng, n, names, setting)
         for name, _ in cheats:
             if name.startswith("m"):
                 leaders[name] = rng.choice(sorted(LEADERS))
@@ -70,7 +89,7 @@ def make_plan(seed: int, attack: str | None, *, usual: bool = False) -> MarketPl
         chosen = ATTACKS[attack].leader
         if chosen is not None:
             leaders = {name: chosen for name, _ in cheats if name.startswith("m")}
-    return MarketPlan(
+    plan = MarketPlan(
         seed=seed,
         n=n,
         scale=scale,
@@ -86,6 +105,7 @@ def make_plan(seed: int, attack: str | None, *, usual: bool = False) -> MarketPl
         is_even=attack is not None,
         parameters=rules,
     )
+    return add_workload(plan, setting)
 
 
 def _add_votes(
@@ -127,13 +147,16 @@ def _draw_sales(
     return draw_sales(rng, sellers, count, SPREAD_MS, attack.sells, is_delivered=attack.delivers)
 
 
-def _draw_brawl(rng: random.Random, n: int, names: list[str]) -> list[tuple[str, str]]:
+def _draw_brawl(
+    rng: random.Random, n: int, names: list[str], setting: Setting
+) -> list[tuple[str, str]]:
     """Up to f members, and any number of outsiders, requesters and sybils, that cheat."""
     members = rng.sample(names[:n], (n - 1) // 3)
     others = [*names[n:], "r1", *(f"x{i}" for i in range(SPARES))]
+    attacks = [a for a in ATTACKS.values() if setting == Setting() or not a.needs_workload]
     cheats = []
     for name in (*members, *(other for other in others if rng.random() < 0.6)):
-        fitting = [a.name for a in ATTACKS.values() if _can_play(a, name)]
+        fitting = [a.name for a in attacks if _can_play(a, name)]
         cheats.append((name, rng.choice(fitting)))
     return cheats
 
@@ -208,7 +231,20 @@ def run_market_seed(seed: int) -> SeedVerdict:
         batches=sum(world.state.position for world in worlds),
         operations=sum(world.operations for world in worlds),
         view_changes=sum(world.view_changes for world in worlds),
+        is_plain=attacked.plan.is_plain,
+        versions=tuple(_name_version(world.plan) for world in worlds),
+        earnings=tuple(
+            compute_earnings(world, name)
+            for world, name in honest
+            if world.plan.semantics >= WORK_SINCE
+            and not world.plan.is_plain
+            and world.parties[name].trader is not None
+        ),
     )
+
+
+def _name_version(plan: MarketPlan) -> str:
+    return str(plan.semantics) if plan.switch_ms is None else f"{plan.semantics} to {SUPPORTED}"
 
 
 def list_honest(world: MarketWorld) -> list[str]:

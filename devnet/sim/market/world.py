@@ -19,12 +19,14 @@ from devnet.sim.market.chance import SteadyIds
 from devnet.sim.market.cheats.attacks import ATTACKS
 from devnet.sim.market.leaders import LEADERS, Leader, Waiting
 from devnet.sim.market.parties.party import Party, check_receipt, make_output
-from devnet.sim.market.parties.plan import MarketPlan, make_genesis, make_key
+from devnet.sim.market.parties.plan import Errand, MarketPlan, make_genesis, make_key
 from devnet.sim.market.referee.referee import Referee
 from identity import cbor, schema
+from identity.errors import InvalidSchema
 from protocols.agents.plan import Output
 from protocols.auction.commit_reveal import compute_draw
 from protocols.economy.operations.operation import AnyBody, Operation
+from protocols.economy.semantics import VOTES_SINCE, check_operation
 from protocols.economy.state import EconomyState, OrderedOperation
 from protocols.pbft.view_change import TIMEOUT_MS
 from protocols.step import Executed
@@ -36,7 +38,9 @@ BATCH_MS = 40
 VIEW_MS = 200
 """Duration of a view change."""
 END_MS = 900_000
-"""Every task ends long before this time."""
+"""Every task ends within this time and `END_DURATIONS` times its duration: the checks of its last
+round, and those that follow them, may each take as long as the task."""
+END_DURATIONS = 3
 ENTRY_MS = 10_000
 """In an even world nobody requests anything before this time, so that the same agents have entered
 in both of its runs. In other worlds some agents are late."""
@@ -62,13 +66,18 @@ class MarketWorld:
         self.view, self.view_ms, self.timeout_ms = self._choose_view(), self.now_ms, TIMEOUT_MS
         self.view_changes = 0
         self.operations = 0
-        self._wakes: list[int] = []
+        self._wakes: list[tuple[int, str]] = []
+        """A heap of times, each with the name of the party that wants to act, or "" for all."""
+        self._wanted: set[tuple[int, str]] = set()
+        self._woken: set[str] = set()
         self._shown: list[Waiting] = []
         self._last_heard: dict[bytes, int] = {}
         self._is_stopped = False
         self._ids = SteadyIds()
         self._is_news = True
-        """Something was executed, or a run has ended, since honest parties last looked."""
+        """Something was executed since honest parties last looked."""
+        self.errands: dict[bytes, Errand] = {}
+        """The errands that were opened, by input."""
         self._done: set[tuple[str, object]] = set()
         self.handed: dict[tuple[bytes, bytes], bytes | None] = {}
         """What was delivered, by auction and winner."""
@@ -113,6 +122,7 @@ class MarketWorld:
         latency, or never if it is secret."""
         nonce = self.state.next_nonce(party.key) + len(party.pending)
         operation = Operation(nonce, body)
+        self._check_version(party, operation)
         party.pending.append(operation)
         digest = hashlib.sha256(party.key + schema.encode(operation)).digest()
         heard_ms = None if is_secret else self.now_ms + party.latency_ms + delay_ms
@@ -126,10 +136,21 @@ class MarketWorld:
             self.referee.hear(waiting)
         return waiting
 
-    def wake(self, time_ms: int) -> None:
-        """Let every party act again at this time."""
-        if time_ms > self.now_ms:
-            heapq.heappush(self._wakes, time_ms)
+    def _check_version(self, party: Party, operation: Operation) -> None:
+        """Members order nothing that the rules in force do not know. Worlds of the oldest versions
+        are exempt: their parties offer votes, too."""
+        try:
+            if self.plan.semantics >= VOTES_SINCE:
+                check_operation(operation, self.state.committee.semantics)
+        except InvalidSchema as error:
+            self.referee.report("operations fit the version", f"{party.name}: {error}")
+
+    def wake(self, time_ms: int, party: Party | None = None) -> None:
+        """Let the party, or else every party, act again at this time."""
+        wake = (time_ms, party.name if party else "")
+        if time_ms > self.now_ms and wake not in self._wanted:
+            self._wanted.add(wake)
+            heapq.heappush(self._wakes, wake)
 
     def list_held(self) -> list[tuple[bytes, Operation]]:
         """Operations that every honest member has, but has not executed yet."""
@@ -177,8 +198,9 @@ class MarketWorld:
                 self.wake(self.start_ms + tuning.at_ms)
         for _ in range(STEPS_MAX):
             is_news, self._is_news = self._is_news, False
+            woken, self._woken = self._woken, set()
             for party in self.parties.values():
-                if is_news or not party.is_honest:
+                if is_news or party.name in woken or not party.is_honest:
                     party.act(self)
             if self._is_stopped:
                 return self
@@ -218,20 +240,21 @@ class MarketWorld:
         moments = [moment for moment in moments if moment > self.now_ms]
         if due_ms is not None and due_ms > self.now_ms:
             moments.append(due_ms)
-        moments += self._wakes[:1]
+        moments += [time_ms for time_ms, _ in self._wakes[:1]]
         if since_ms is not None:
             expires_ms = since_ms + self.timeout_ms
             moments += [expires_ms, min(expires_ms, self.now_ms + TIMEOUT_MS // 4)]
         self.now_ms = min(moments, default=self.now_ms + BATCH_MS)
         self._take_wakes()
-        if self.now_ms > self.start_ms + END_MS:
+        if self.now_ms > self.start_ms + END_MS + END_DURATIONS * self.plan.duration_ms:
             self.referee.report("L5 nothing stays stuck", "a task never ends")
             self.pool.clear()
 
     def _take_wakes(self) -> None:
-        while self._wakes and self._wakes[0] <= self.now_ms:
-            heapq.heappop(self._wakes)
-            self._is_news = True
+        while self._wakes and self._wakes[0][0] <= self.now_ms:
+            _, name = heapq.heappop(self._wakes)
+            self._woken.add(name)
+            self._is_news |= not name
 
     def _order(self, leader: Leader, batch: Sequence[Waiting]) -> None:
         self.now_ms += BATCH_MS
@@ -284,6 +307,7 @@ class MarketWorld:
         self.now_ms += VIEW_MS
         self.view_ms = self.now_ms
         self.timeout_ms *= 2
+        self._take_wakes()
 
     def _list_ready(self, *, with_secrets: bool) -> list[Waiting]:
         """Operations that can be executed now, by arrival."""

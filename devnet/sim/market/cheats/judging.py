@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 from devnet.sim.market.cheats.tasks import Cheat, CoverBidder
 from devnet.sim.market.parties.modes import GOOD_SCORE
 from devnet.sim.market.parties.party import OUTPUT_BYTES
-from protocols.agents.plan import Failure, Output
+from protocols.agents.plan import Outcome, Output
 from protocols.agents.strategies import Costs
 from protocols.economy.model import Duty
 from protocols.economy.operations.tasks import CancelTask
@@ -16,6 +16,8 @@ if TYPE_CHECKING:
 
 class Miser(Cheat):
     """Seals a result that it never computed, and gives nobody the bytes."""
+
+    minds_load = False
 
     def price(self, duty: Duty, costs: Costs) -> int | None:
         return 1
@@ -30,10 +32,12 @@ class Miser(Cheat):
 class JunkDealer(Cheat):
     """Delivers junk at once instead of working."""
 
+    minds_load = False
+
     def works(self, world: "MarketWorld", duty: Duty) -> bool:
         return False
 
-    def find_outcome(self, world: "MarketWorld", duty: Duty) -> Output | Failure | None:
+    def find_outcome(self, world: "MarketWorld", duty: Duty) -> Outcome | None:
         return Output(b"\x04" * 32, OUTPUT_BYTES)
 
 
@@ -50,14 +54,15 @@ class Miserly(Cheat):
 
 
 class LateCanceller(Cheat):
-    """Cancels once the executor has worked for half of its lease, or is about to deliver."""
+    """Cancels once the executor has worked for a while."""
 
     def act(self, world: "MarketWorld") -> None:
         super().act(world)
         for task in world.state.tasks():
             if task.requester != self.key or task.stage != "lease":
                 continue
-            due_ms = task.lease_ms - world.state.parameters.work_phase_ms * 9 // 10
+            awarded_ms = world.referee.fold.jobs[task.task].round.awarded_ms
+            due_ms = awarded_ms + world.state.parameters.work_phase_ms // 10
             if due_ms <= world.now_ms and world.once(self, task.task):
                 world.submit(self, CancelTask(task.task))
             else:

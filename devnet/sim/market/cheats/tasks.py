@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 from crdt.facts import BidRevealed, WorkRevealed
 from devnet.sim.market.parties.party import OUTPUT_BYTES, Party, make_input
 from devnet.sim.market.parties.plan import Errand, Trader
-from protocols.agents.plan import Failure, Output
+from protocols.agents.plan import Failure, Outcome, Output
 from protocols.agents.strategies import Costs
 from protocols.economy.model import Duty, TaskView
 from protocols.economy.operations.operation import (
@@ -61,6 +61,8 @@ class Idle(Cheat):
 
 class NeverReveals(Cheat):
     """Seals a bid that would win, and never reveals it."""
+
+    minds_load = False
 
     def price(self, duty: Duty, costs: Costs) -> int | None:
         return 1
@@ -142,6 +144,11 @@ class Copycat(Cheat):
 class CoverBidder(Cheat):
     """A sybil that bids more than its friend, so that the auction seems to have more rivals."""
 
+    minds_load = False
+
+    def accepts_check_fee(self, duty: Duty) -> bool:
+        return True
+
     def wants_offer(self) -> bool:
         return True
 
@@ -156,7 +163,7 @@ class CoverBidder(Cheat):
     def works(self, world: "MarketWorld", duty: Duty) -> bool:
         return False
 
-    def find_outcome(self, world: "MarketWorld", duty: Duty) -> Output | Failure | None:
+    def find_outcome(self, world: "MarketWorld", duty: Duty) -> Outcome | None:
         return Failure("sybil")
 
 
@@ -245,13 +252,15 @@ class SelfDealer(CoverBidder):
 class LyingWorker(Cheat):
     """Executes nothing and makes up results, as executor and as verifier."""
 
+    minds_load = False
+
     def price(self, duty: Duty, costs: Costs) -> int | None:
         return 1
 
     def works(self, world: "MarketWorld", duty: Duty) -> bool:
         return False
 
-    def find_outcome(self, world: "MarketWorld", duty: Duty) -> Output | Failure | None:
+    def find_outcome(self, world: "MarketWorld", duty: Duty) -> Outcome | None:
         return Output(b"\x01" * 32, OUTPUT_BYTES)
 
 
@@ -276,6 +285,8 @@ class ShyLiar(LyingWorker):
 class LyingVerifier(LyingWorker):
     """An honest executor that verifies without executing, and makes up results."""
 
+    minds_load = True
+
     def price(self, duty: Duty, costs: Costs) -> int | None:
         return Party.price(self, duty, costs)
 
@@ -286,7 +297,7 @@ class LyingVerifier(LyingWorker):
     def works(self, world: "MarketWorld", duty: Duty) -> bool:
         return self.is_executor(world, duty)
 
-    def find_outcome(self, world: "MarketWorld", duty: Duty) -> Output | Failure | None:
+    def find_outcome(self, world: "MarketWorld", duty: Duty) -> Outcome | None:
         if self.is_executor(world, duty):
             return Party.find_outcome(self, world, duty)
         return Output(b"\x02" * 32, OUTPUT_BYTES)
@@ -296,7 +307,7 @@ class CopyingVerifier(LyingVerifier):
     """Verifies by copying: a result that somebody else has already revealed, or the executor's
     sealed result."""
 
-    def find_outcome(self, world: "MarketWorld", duty: Duty) -> Output | Failure | None:
+    def find_outcome(self, world: "MarketWorld", duty: Duty) -> Outcome | None:
         if self.is_executor(world, duty):
             return Party.find_outcome(self, world, duty)
         for fact in reversed(world.log):
@@ -327,6 +338,8 @@ class CopyingVerifier(LyingVerifier):
 class Withholder(Cheat):
     """Wins, seals a result, and never reveals it."""
 
+    minds_load = False
+
     def price(self, duty: Duty, costs: Costs) -> int | None:
         return 1
 
@@ -340,7 +353,10 @@ class Withholder(Cheat):
 class Sleeper(Withholder):
     """Wins and lets the lease expire, so that nobody else gets the task meanwhile."""
 
-    def find_outcome(self, world: "MarketWorld", duty: Duty) -> Output | Failure | None:
+    def beats(self, world: "MarketWorld", duty: Duty) -> bool:
+        return False
+
+    def find_outcome(self, world: "MarketWorld", duty: Duty) -> Outcome | None:
         return None
 
 
@@ -360,7 +376,7 @@ class SlowExecutor(Cheat):
         task = world.state.get_task(id_)
         if task is None or task.stage != "lease":
             return True
-        due_ms = task.stage_deadline_ms - self.latency_ms - 100
+        due_ms = task.lease_ms - self.latency_ms - 100
         world.wake(due_ms)
         return world.now_ms >= due_ms
 
@@ -424,7 +440,7 @@ class Hostile(Cheat):
             kept.append(RevealBids((BidOpening(task.task, task.round, 5, salt),)))
         return kept
 
-    def find_outcome(self, world: "MarketWorld", duty: Duty) -> Output | Failure | None:
+    def find_outcome(self, world: "MarketWorld", duty: Duty) -> Outcome | None:
         dice = duty.task[0] % 4
         if dice == 0:
             return Failure("no_mood")

@@ -1,4 +1,4 @@
-"""What parties do for tasks that nobody runs again: heartbeats, deliveries, scores, answers."""
+"""What parties do besides runs: heartbeats, deliveries, scores, and answers to deliveries."""
 
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
@@ -7,11 +7,16 @@ from msgspec.structs import replace
 
 from crdt.facts import TaskTerms, Verification
 from devnet.sim.market.parties import voting
-from devnet.sim.market.parties.plan import SEATS
+from devnet.sim.market.parties.machine import OUT_OF_TIME
+from devnet.sim.market.parties.plan import JUDGING_SHARE, SEATS, Errand, make_input
+from protocols.agents.leases import choose_terms
 from protocols.agents.plan import Failure, Findings, Outcomes, Output
+from protocols.agents.quotes import Seller, Supply, add_check_fee
+from protocols.agents.strategies import Cost
 from protocols.economy.model import Duty
 from protocols.economy.operations.operation import AnyBody, Operation
 from protocols.economy.operations.tasks import AcceptWork
+from protocols.economy.semantics import WORK_SINCE
 from protocols.genesis import PPM
 
 if TYPE_CHECKING:
@@ -41,6 +46,26 @@ def make_terms(
     return TaskTerms(audit_ppm=audit_ppm)
 
 
+def choose_errand_terms(party: "Party", errand: Errand, capability: bytes) -> TaskTerms:
+    """The errand's terms under the rules in force. Unless the world is plain, the node's own code
+    chooses the lease and the check fee that the errand leaves open."""
+    plan, state = party.world.plan, party.world.state
+    terms = make_terms(errand.mode, plan.n, errand.audit_ppm, plan.seats)
+    if errand.check_fee is not None and state.committee.semantics >= WORK_SINCE:
+        terms = replace(terms, check_fee=errand.check_fee)
+    if plan.is_plain:
+        return terms
+    blob = make_input(errand.number)
+    sellers = [
+        Seller(key, state.committee.is_member(key), Cost(trader.compute_cost(blob)))
+        for key in state.books.list_eligible(capability, party.key, errand.mode)
+        if (trader := party.world.by_key[key].trader) is not None
+    ]
+    terms = replace(terms, lease_ms=errand.lease_ms, heartbeat_ms=errand.heartbeat_ms)
+    terms = add_check_fee(state, Supply(sellers), 0, terms)
+    return choose_terms(state.parameters, state.committee.semantics, terms, plan.duration_ms)
+
+
 def make_findings(
     party: "Party", world: "MarketWorld", duties: Sequence[Duty], outcomes: Outcomes
 ) -> Findings:
@@ -50,18 +75,28 @@ def make_findings(
     beats: dict[bytes, int] = {}
     for duty in duties:
         if duty.kind in ("judge", "reveal_score"):
-            scores[duty.task, duty.round] = party.judge(world, duty)
+            ending = "done" if duty.kind != "judge" else voting.look(party, duty, JUDGING_SHARE)
+            if ending is not None:
+                is_done = ending == "done"
+                scores[duty.task, duty.round] = party.judge(world, duty) if is_done else OUT_OF_TIME
         elif duty.kind == "deliver":
             outcome = outcomes.get(duty.task)
             if isinstance(outcome, Output):
                 holders = party.list_holders(world, outcome)
                 receipts[duty.task] = world.make_receipts(holders, outcome.digest)
-        elif duty.kind == "beat":
-            due_ms = duty.beat_ms + HEARTBEAT_MS // 2
-            world.wake(due_ms)
-            if world.now_ms >= due_ms and party.beats(world, duty):
-                beats[duty.task] = 0
-    return Findings(scores, receipts, beats, answers=voting.find_answers(party, world, duties))
+        elif duty.kind == "beat" and _is_beat_due(party, world, duty):
+            beats[duty.task] = 0
+    answers = voting.find_answers(party, world, duties)
+    return Findings(scores, receipts, beats, answers=answers, loads=party.get_loads(world, duties))
+
+
+def _is_beat_due(party: "Party", world: "MarketWorld", duty: Duty) -> bool:
+    """As in a node, a heartbeat is due half an interval after the last one was sent."""
+    place, pause_ms = (duty.task, duty.round), duty.beat_interval_ms // 2
+    over_ms = max(0, world.state.time_ms - duty.beat_ms)
+    due_ms = party.beats_ms.setdefault(place, world.now_ms + pause_ms - over_ms)
+    world.wake(due_ms, party)
+    return world.now_ms >= due_ms and party.beats(world, duty)
 
 
 def plan_answers(

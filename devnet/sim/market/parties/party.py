@@ -1,19 +1,30 @@
-"""An honest party of the market: the program's real planner, costs of runs, and errands."""
+"""An honest party of the market: the program's real planner, its workers, and its errands."""
 
 import hashlib
 import random
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, get_args
 
 from crdt.facts import OfferedCapability, Verification
 from crdt.facts_auctions import Direction
 from devnet.sim.market.parties import goods, modes, tuning, voting
-from devnet.sim.market.parties.plan import DURATION_MS, Errand, MarketPlan, Trader, make_key
+from devnet.sim.market.parties.machine import OUT_OF_TIME, Ending, Machine, Run, RunKey
+from devnet.sim.market.parties.plan import (
+    JUDGING_SHARE,
+    WORKERS_PLAIN,
+    Errand,
+    MarketPlan,
+    Trader,
+    make_key,
+)
+from devnet.sim.market.parties.plan import make_input as make_input
 from identity import cbor
 from identity.errors import InvalidSchema
-from protocols.agents.plan import Failure, Output, Planner, plan_offer
+from protocols.agents.plan import Failure, Outcome, Output, Planner, Rejection, plan_offer
 from protocols.agents.strategies import STRATEGIES, Cost, Costs
+from protocols.agents.workload import Load
 from protocols.economy.auction_model import AuctionView
 from protocols.economy.market_model import Variable, find_right
 from protocols.economy.model import Duty
@@ -28,6 +39,9 @@ from protocols.economy.operations.operation import (
     StorageReceipt,
     TaskSpec,
 )
+from protocols.economy.operations.tasks import Heartbeat
+from protocols.economy.operations.upgrades import AnnounceSemantics, ConsentUpgrade
+from protocols.economy.semantics import SUPPORTED
 from protocols.genesis import PPM
 
 if TYPE_CHECKING:
@@ -40,16 +54,14 @@ CAPABILITIES: dict[Verification, OfferedCapability] = {
     for mode in get_args(Verification)
 }
 OFFER = tuple(CAPABILITIES.values())
-JUDGING_SHARE = 4
-"""Judging costs the run's cost divided by this."""
 OUTPUT_BYTES = 64
 RETRY_MS = 2_000
 """An errand that could not be opened is retried after this time."""
-
-
-def make_input(number: int) -> bytes:
-    """The input blob of the errand with this number."""
-    return hashlib.sha256(b"market input %d" % number).digest()
+REJECTION = Rejection("KeyError")
+"""What every machine makes of bad input."""
+REPORT_MS = 1_000
+"""A node gives up a run this long before its result is due, or a quarter of its time if that is
+less."""
 
 
 def make_output(blob: bytes) -> Output:
@@ -73,6 +85,10 @@ class PartyPlanner(Planner):
     """The real planner, with prices that also depend on the input, as the real costs of runs do."""
 
     price: Price = lambda _duty, _costs: None
+    accepts_check_fee: Callable[[Duty], bool] = lambda _duty: False
+
+    def is_check_paid(self, duty: Duty) -> bool:
+        return self.accepts_check_fee(duty) or Planner.is_check_paid(self, duty)
 
     def _decide(self, duty: Duty) -> int | None:
         return self.price(duty, self.costs)
@@ -85,6 +101,8 @@ class Party:
     """
 
     is_honest = True
+    minds_load = True
+    """Whether it bids only for what its workers can finish."""
 
     def __init__(self, world: "MarketWorld", name: str, trader: Trader | None) -> None:
         plan: MarketPlan = world.plan
@@ -101,6 +119,7 @@ class Party:
             STRATEGIES["truthful"],
             self.costs,
             price=self.price,
+            accepts_check_fee=self.accepts_check_fee,
             agree=voting.make_agree(self.key),
         )
         self.errands = [errand for errand in plan.errands if errand.requester == name]
@@ -109,9 +128,14 @@ class Party:
         self.opened: dict[bytes, Errand] = {}
         """By input."""
         self.pending: list[Operation] = []
-        self.worked: dict[bytes, int] = {}
-        """When its run of each task ends or ended; each run costs the agent once."""
+        self.machine = Machine(trader.workers if trader else WORKERS_PLAIN)
+        self.worked: set[bytes] = set()
+        """Tasks whose results it has. A later round needs no new run."""
         self.work_spent = 0
+        self.runs_spent = self.checks_spent = 0
+        """The parts of `work_spent` for runs as an executor, and as a verifier or judge."""
+        self.beats_ms: dict[tuple[bytes, int], int] = {}
+        """When the next heartbeat is due, by task and round."""
         self.thoughts: dict[tuple[str, bytes], int] = {}
         """By subject: until when it thinks about it."""
         self.judged: set[tuple[bytes, str]] = set()
@@ -128,12 +152,22 @@ class Party:
         cost = self.trader.compute_cost(duty.input)
         return cost if cost <= duty.budget else None
 
+    def accepts_check_fee(self, duty: Duty) -> bool:
+        """Whether it takes this task even if the check fee is below its price."""
+        return False
+
     def works(self, world: "MarketWorld", duty: Duty) -> bool:
         """Whether it executes the capability at all."""
         return True
 
-    def find_outcome(self, world: "MarketWorld", duty: Duty) -> Output | Failure | None:
+    def find_outcome(self, world: "MarketWorld", duty: Duty) -> Outcome | None:
         """The outcome that it will submit for the task; None: none yet."""
+        flaw = world.errands[duty.input].flaw
+        if flaw is not None:
+            return REJECTION if flaw == "rejected" else Failure("memory")
+        is_exact = duty.capability == CAPABILITIES["exact"].id
+        if is_exact and self.drifts_on(duty.input):
+            return make_output(duty.input + self.key)
         return make_output(duty.input)
 
     def alter(self, world: "MarketWorld", bodies: list[AnyBody]) -> list[AnyBody]:
@@ -144,12 +178,12 @@ class Party:
         return errand.budget
 
     def beats(self, world: "MarketWorld", duty: Duty) -> bool:
-        """Whether it sends heartbeats while it executes."""
+        """Whether it sends heartbeats while it executes or checks."""
         return True
 
     def judge(self, world: "MarketWorld", duty: Duty) -> int:
         if (duty.task, "judged") not in self.judged and self.trader is not None:
-            self.work_spent += self.trader.compute_cost(duty.input) // JUDGING_SHARE
+            self._pay(duty, self.trader.compute_cost(duty.input) // JUDGING_SHARE)
         self.judged.add((duty.task, "judged"))
         return modes.judge_honestly(world, duty)
 
@@ -217,12 +251,17 @@ class Party:
         """Operations before the market begins: a bond, if it needs one."""
         bond = world.state.get_standing_bond(self.key)
         needed = world.state.parameters.bond_min - bond
-        return [Bond(needed)] if needed > 0 and self.wants_offer() else []
+        bodies: list[AnyBody] = [Bond(needed)] if needed > 0 and self.wants_offer() else []
+        if world.plan.switch_ms is not None and self.name in world.plan.members:
+            bodies.append(AnnounceSemantics(SUPPORTED, "sim"))
+            world.wake(world.start_ms + world.plan.switch_ms, self)
+        return bodies
 
     def act(self, world: "MarketWorld") -> None:
         """Submit everything that is due."""
         self.pending = [op for op in self.pending if op.nonce >= world.state.next_nonce(self.key)]
         bodies: list[AnyBody] = [*self.run_errands(world), *goods.open_sales(self, world)]
+        bodies += self._plan_consent(world)
         if world.plan.sales or world.plan.tunings:
             bodies += tuning.open_variables(self, world)
             bodies += goods.plan_bids(self, world) if self.may_buy() else ()
@@ -234,8 +273,8 @@ class Party:
         duties = world.state.duties(self.key)
         is_selling = world.plan.sales or world.plan.tunings
         owed = world.state.auction_duties(self.key) if is_selling else ()
+        outcomes = self.run_work(world, duties)
         if duties or any(duty.kind == "inventory" for duty in owed):
-            outcomes = self.run_work(world, duties)
             held = world.list_held() if any(d.kind == "inventory" for d in (*duties, *owed)) else ()
             findings = modes.make_findings(self, world, duties, outcomes)
             bodies += self.planner.plan_operations(
@@ -246,6 +285,23 @@ class Party:
         for body in self.alter(world, bodies) if bodies or not self.is_honest else ():
             if not self.ponders(world, body):
                 world.submit(self, body)
+            if isinstance(body, Heartbeat):
+                self._note_beats(world, body, duties)
+
+    def _note_beats(self, world: "MarketWorld", body: Heartbeat, duties: list[Duty]) -> None:
+        sent = {beat.task for beat in body.beats}
+        for duty in duties:
+            if duty.kind == "beat" and duty.task in sent:
+                due_ms = world.now_ms + duty.beat_interval_ms // 2
+                self.beats_ms[duty.task, duty.round] = due_ms
+                world.wake(due_ms, self)
+
+    def _plan_consent(self, world: "MarketWorld") -> list[AnyBody]:
+        switch_ms, committee = world.plan.switch_ms, world.state.committee
+        if switch_ms is None or world.now_ms < world.start_ms + switch_ms:
+            return []
+        is_open = committee.semantics < SUPPORTED and committee.is_member(self.key)
+        return [ConsentUpgrade(SUPPORTED)] if is_open and world.once(self, "consent") else []
 
     def ponders(self, world: "MarketWorld", body: AnyBody) -> bool:
         """Whether it is still thinking about this bid, or about revealing it."""
@@ -261,26 +317,72 @@ class Party:
         until_ms = min(
             self.thoughts.setdefault((type(body).__name__, each), end_ms) for each in about
         )
-        world.wake(until_ms)
+        world.wake(until_ms, self)
         return world.now_ms < until_ms
 
-    def run_work(self, world: "MarketWorld", duties: list[Duty]) -> dict[bytes, Output | Failure]:
-        """Start the runs that duties require; returns the outcomes of those that have ended."""
-        outcomes: dict[bytes, Output | Failure] = {}
+    def run_work(self, world: "MarketWorld", duties: list[Duty]) -> dict[bytes, Outcome]:
+        """Start the runs that duties require, and drop the others; returns the outcomes of the
+        executions and verifications that have ended."""
+        machine = self.machine
+        if machine.runs:
+            machine.advance(world.now_ms)
+            machine.keep_only({_name_run(duty) for duty in duties}, world.now_ms)
+        outcomes: dict[bytes, Outcome] = {}
         for duty in duties:
             if duty.kind not in ("work", "reveal_work", "deliver"):
                 continue
-            if duty.task not in self.worked:
-                self.worked[duty.task] = world.now_ms
-                if self.trader is not None and self.works(world, duty):
-                    self.worked[duty.task] += self.trader.work_ms
-                    self.work_spent += self.trader.compute_cost(duty.input)
-                world.wake(self.worked[duty.task])
-            if self.worked[duty.task] <= world.now_ms:
-                outcome = self.find_outcome(world, duty)
-                if outcome is not None:
-                    outcomes[duty.task] = outcome
+            if duty.kind == "work" and self.planner.find_refusal(world.state, duty):
+                continue
+            ending = self._execute(world, duty)
+            outcome = self.find_outcome(world, duty) if ending == "done" else None
+            if ending == "late" or outcome is not None:
+                outcomes[duty.task] = outcome or OUT_OF_TIME
         return outcomes
+
+    def _execute(self, world: "MarketWorld", duty: Duty) -> Ending | None:
+        if duty.kind != "work" or duty.task in self.worked:
+            return "done"
+        if self.trader is None or not self.works(world, duty):
+            return "done"
+        errand = world.errands[duty.input]
+        pay = partial(self._pay, duty, self.trader.compute_cost(duty.input))
+        ending = self.queue_run(world, duty, self.trader.compute_run_ms(errand), pay)
+        if ending == "done" and errand.flaw != "limit":
+            self.worked.add(duty.task)
+        return ending
+
+    def queue_run(
+        self, world: "MarketWorld", duty: Duty, run_ms: int, pay: Callable[[], None] = lambda: None
+    ) -> Ending | None:
+        """How the duty's run ended; None while it waits or runs. The first call adds it to the
+        queue. It is given up in time to report that."""
+        machine, key = self.machine, _name_run(duty)
+        if key not in machine.ended and key not in machine.runs:
+            due_ms = world.state.books.tasks[duty.task].result_due_ms
+            left_ms = max(0, due_ms - max(world.now_ms, world.state.time_ms))
+            give_up_ms = world.now_ms + left_ms - min(REPORT_MS, left_ms // 4)
+            timed = duty.kind != "judge" and world.errands[duty.input].flaw is None
+            machine.add(key, Run(duty.capability, run_ms, give_up_ms, pay, timed), world.now_ms)
+            machine.advance(world.now_ms)
+        world.wake(machine.get_next_ms() or 0, self)
+        return machine.ended.get(key)
+
+    def drifts_on(self, blob: bytes) -> bool:
+        """Whether its machine gives another result on this input than all others."""
+        one_in = self.trader.drift_one_in if self.trader else 0
+        return one_in > 0 and blob[0] % one_in == 0
+
+    def _pay(self, duty: Duty, cost: int) -> None:
+        self.work_spent += cost
+        if duty.is_check:
+            self.checks_spent += cost
+        else:
+            self.runs_spent += cost
+
+    def get_loads(self, world: "MarketWorld", duties: Sequence[Duty]) -> dict[bytes, Load]:
+        """The loads of the capabilities that it is asked to bid for."""
+        asked = {duty.capability for duty in duties if duty.kind == "bid" and self.minds_load}
+        return {id_: self.machine.get_load(id_, world.now_ms) for id_ in asked}
 
     def run_errands(self, world: "MarketWorld") -> list[AnyBody]:
         """Open the errands that are due, with one operation for each bundle."""
@@ -296,17 +398,22 @@ class Party:
 
     def make_opening(self, world: "MarketWorld", wanted: Sequence[tuple[Errand, int]]) -> OpenTasks:
         blobs = [make_input(errand.number) for errand, _ in wanted]
+        world.errands |= {blob: errand for blob, (errand, _) in zip(blobs, wanted, strict=True)}
         specs = tuple(
             TaskSpec(
                 CAPABILITIES[errand.mode].id,
                 blob,
                 1_000,
                 budget,
-                DURATION_MS,
-                modes.make_terms(errand.mode, world.plan.n, errand.audit_ppm, world.plan.seats),
+                world.plan.duration_ms,
+                modes.choose_errand_terms(self, errand, CAPABILITIES[errand.mode].id),
             )
             for blob, (errand, budget) in zip(blobs, wanted, strict=True)
         )
         holders = world.state.committee.members[: world.state.committee.f + 1]
         pool = sum(errand.pool for errand, _ in wanted)
         return OpenTasks(specs, tuple(cbor.encode([key, blobs]) for key in holders), pool)
+
+
+def _name_run(duty: Duty) -> RunKey:
+    return duty.kind, duty.task, duty.round

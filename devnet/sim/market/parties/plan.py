@@ -7,6 +7,7 @@ that is seeded with its name, so two runs of one plan differ only in what the ch
 import hashlib
 import random
 from functools import lru_cache
+from typing import Literal
 
 import msgspec
 
@@ -38,10 +39,16 @@ FEES_MAX = 25
 """Limit for the fees of one task: five panels of five judges."""
 BUNDLE_MAX = 8
 """Limit for errands that are opened together."""
-KEPT = frozenset({1414, 2497})
-"""Seeds that use version 1 of the rules, in addition to a quarter of all."""
 POOL_SHARE = 20
 """A budget divided by this goes into a bonus pool."""
+JUDGING_SHARE = 4
+"""Judging takes a run's cost and time divided by this."""
+WORKERS_PLAIN = 64
+SPEED_MS = 10_000
+"""An errand's run time is that of an agent whose `work_ms` is a quarter of this."""
+
+Flaw = Literal["rejected", "limit"]
+"""What a run makes of bad input: it rejects the input, or it hits a limit and fails."""
 
 
 class Errand(msgspec.Struct, frozen=True):
@@ -57,6 +64,13 @@ class Errand(msgspec.Struct, frozen=True):
     audit_ppm: int = 1_000_000
     pool: int = 0
     """Credits that it adds to the bonus pool of the tasks opened with it."""
+    run_ms: int = 0
+    """The usual time of a run; 0: each agent's `work_ms`."""
+    check_fee: int | None = None
+    """None: as a node would choose it; in a plain world, the rules' share of the budget."""
+    flaw: Flaw | None = None
+    lease_ms: int = 0
+    heartbeat_ms: int = 0
 
 
 class Trader(msgspec.Struct, frozen=True):
@@ -68,6 +82,15 @@ class Trader(msgspec.Struct, frozen=True):
     latency_ms: int
     think_ms: int = 0
     """How long it thinks about a bid, and about revealing it."""
+    workers: int = WORKERS_PLAIN
+    drift_one_in: int = 0
+    """Its machine gives another result than all others on one in so many inputs; 0: on none."""
+
+    def compute_run_ms(self, errand: Errand) -> int:
+        """The slowest agent takes about 1.6 times as long as the fastest."""
+        if not errand.run_ms:
+            return self.work_ms
+        return errand.run_ms * (3 * SPEED_MS // 4 + self.work_ms) // SPEED_MS
 
     def compute_cost(self, blob: bytes) -> int:
         """The agent's cost of a run on this input: at least a fifth of its most expensive one. Some
@@ -97,22 +120,29 @@ class MarketPlan(msgspec.Struct, frozen=True):
     is_even: bool
     parameters: Parameters = Parameters()
     seats: tuple[int, int] = SEATS
+    semantics: int = SUPPORTED
+    """The version of the rules that the world begins with."""
+    switch_ms: int | None = None
+    """When its members consent to the newest version."""
+    is_plain: bool = True
+    """See `workloads.py`."""
+    duration_ms: int = DURATION_MS
+    """Of each task, from its opening to its deadline."""
 
     @property
     def members(self) -> tuple[str, ...]:
         return tuple(trader.name for trader in self.traders[: self.n])
-
-    @property
-    def semantics(self) -> int:
-        """The version of the rules: the newest, except in a quarter of the worlds, and where a test
-        keeps a seed for what it showed under version 1."""
-        return FIRST if self.seed % 4 == 3 or self.seed in KEPT else SUPPORTED
 
     def has_business(self, name: str) -> bool:
         """Whether it sells, buys or sponsors anything besides tasks."""
         return any(sale.seller == name for sale in self.sales) or any(
             tuning.sponsor == name for tuning in self.tunings
         )
+
+
+def make_input(number: int) -> bytes:
+    """The input blob of the errand with this number."""
+    return hashlib.sha256(b"market input %d" % number).digest()
 
 
 @lru_cache(maxsize=4_096)

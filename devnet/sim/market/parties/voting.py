@@ -5,7 +5,9 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 from crdt.facts_votes import AnswerForm, VoteTerms
+from devnet.sim.market.parties.machine import OUT_OF_TIME, Ending
 from protocols.agents.asking import plan_asking
+from protocols.agents.plan import Failure
 from protocols.economy.model import Duty
 from protocols.economy.operations.operation import AnyBody, Operation
 
@@ -40,18 +42,31 @@ def make_agree(me: bytes) -> Callable[[bytes], bytes]:
     return lambda other: hashlib.sha256(b"".join(sorted((me, other)))).digest()
 
 
+def look(party: "Party", duty: Duty, share: int = 1) -> Ending | None:
+    """How the run of a voter or judge ended, which takes a run's time divided by `share`. In plain
+    worlds it takes none."""
+    world = party.world
+    if world.plan.is_plain or party.trader is None:
+        return "done"
+    run_ms = party.trader.compute_run_ms(world.errands[duty.input])
+    return party.queue_run(world, duty, run_ms // share)
+
+
 def find_answers(
     party: "Party", world: "MarketWorld", duties: Sequence[Duty]
-) -> dict[tuple[bytes, int], bytes]:
+) -> dict[tuple[bytes, int], bytes | Failure]:
     """What it answers now; the work costs an honest party once."""
-    found: dict[tuple[bytes, int], bytes] = {}
+    found: dict[tuple[bytes, int], bytes | Failure] = {}
     for duty in duties:
         if duty.kind != "answer" or not party.planner.is_paid_enough(duty):
             continue
         works = party.trader is not None and party.votes_after_work(duty)
         if works and party.trader and world.once(party, ("answer", duty.task)):
             party.work_spent += party.trader.compute_cost(duty.input)
-        found[duty.task, duty.round] = party.vote(world, duty)
+        ending = look(party, duty) if works else "done"
+        if ending is not None:
+            is_done = ending == "done"
+            found[duty.task, duty.round] = party.vote(world, duty) if is_done else OUT_OF_TIME
     return found
 
 

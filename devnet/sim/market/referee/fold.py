@@ -9,8 +9,11 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Any
 
+from msgspec import UNSET
+
 from crdt.facts import (
     COMMON,
+    Accepted,
     AgreementCancelled,
     AnswersCounted,
     Awarded,
@@ -20,9 +23,11 @@ from crdt.facts import (
     BidsClosed,
     EpochBegan,
     Fact,
+    InputRejected,
     Minted,
     Move,
     Offered,
+    Outvoted,
     Paused,
     Settled,
     Slashed,
@@ -34,6 +39,7 @@ from crdt.facts import (
     UnbondingBegan,
     Undecided,
     Unsold,
+    WorkFailed,
 )
 from crdt.facts_auctions import (
     AuctionBegan,
@@ -42,8 +48,10 @@ from crdt.facts_auctions import (
     BidPlaced,
     DeliveryEnded,
 )
+from protocols.genesis import Parameters
 
 MILLION = 1_000_000
+WORK_SINCE = 5
 PLACES = ("task", "auction", "variable")
 """Fields that identify what a deposit belongs to."""
 LOCKING = (BidCommitted, AuctionBegan, AuctionBidCommitted, BidPlaced, AuctionEnded, TermBegan)
@@ -72,6 +80,10 @@ class Round:
     awarded_ms: int = 0
     lease_deadline_ms: int = 0
     verifiers: tuple[bytes, ...] = ()
+    busy: set[bytes] = field(default_factory=set)
+    """Agents that passed for lack of room."""
+    failed: set[bytes] = field(default_factory=set)
+    """Parties that reported a failure."""
 
 
 @dataclass
@@ -89,20 +101,38 @@ class Job:
     audit_ppm: int = MILLION
     round: Round = field(default_factory=Round)
     past: set[int] = field(default_factory=set)
+    under_v5: bool = False
+    """Whether it was opened under version 5 of the rules, or a later one."""
+    fee: int = 0
+    """Of each verifier or judge."""
+    lease_ms: int = 0
+    """As its terms name it."""
+    beat_ms: int = 0
+    """The longest time between two heartbeats; 0: it needs none."""
+    failures: int = 0
+    """Rounds that ended without a result, and count."""
+    is_decided: bool = False
+    rejection: str | None = None
+    is_checked: bool = False
+    """Whether verifiers confirmed the rejection."""
 
 
 class LogFold:
     """Takes every fact in order. Raises Breach if the log contradicts itself."""
 
-    def __init__(self) -> None:
+    def __init__(self, rules: Parameters | None = None, semantics: int = 1) -> None:
+        self.rules, self.semantics = rules or Parameters(), semantics
         self.balances: defaultdict[tuple[bytes, str], int] = defaultdict(int)
         self.members: tuple[bytes, ...] = ()
-        self.offering: dict[bytes, bool] = {}
+        self.offers: dict[bytes, set[bytes]] = {}
+        """The capabilities of each agent."""
         self.paused: set[bytes] = set()
         self.banned: set[bytes] = set()
         self.leaving: defaultdict[bytes, int] = defaultdict(int)
         self.active: defaultdict[bytes, int] = defaultdict(int)
         self.jobs: dict[bytes, Job] = {}
+        self.done: dict[bytes, Job] = {}
+        """Tasks that have ended."""
         self.inputs: dict[bytes, bytes] = {}
         self.ended: dict[bytes, str] = {}
         self.scores: dict[bytes, int] = {}
@@ -133,7 +163,7 @@ class LogFold:
                     raise Breach("C2 nothing negative", f"{source[0].hex()[:8]} {source[1]}")
             self.balances[move.target, move.target_bucket] += move.amount
             is_burnt_bond = move.source_bucket == "bonded" and move.target == COMMON
-            if is_burnt_bond and not isinstance(fact, Slashed):
+            if is_burnt_bond and not isinstance(fact, Slashed | Outvoted):
                 raise Breach("C5 bonds burn for offences alone", type(fact).__name__)
 
     def list_balances(self) -> dict[tuple[bytes, str], int]:
@@ -150,6 +180,11 @@ class LogFold:
         buckets = ("free", "bonded", "locked", "escrow", "transit")
         return sum(self.balances[account, bucket] for bucket in buckets)
 
+    def compute_fineable(self, account: bytes) -> int:
+        """What a fine can take: free credits, and the bond that is not being taken back."""
+        bond = self.balances[account, "bonded"] - self.leaving[account]
+        return self.balances[account, "free"] + bond
+
     def is_voted_on(self, task: bytes) -> bool:
         """True for a task under way whose agents vote."""
         return task in self.jobs and self.jobs[task].mode == "votes"
@@ -165,6 +200,8 @@ class LogFold:
                 came[move.target] += move.amount
             if move.source_bucket == "locked":
                 went[move.source] += move.amount
+        if isinstance(fact, Awarded) and self.jobs[fact.task].under_v5:
+            self._adjust_deposit(fact, came.pop(fact.winner, 0) - went.pop(fact.winner, 0))
         if came and not isinstance(fact, LOCKING):
             raise Breach("A5 deposits end once", f"{type(fact).__name__} locks")
         task: bytes = next(
@@ -188,6 +225,12 @@ class LogFold:
             if held != amount:
                 raise Breach("A5 deposits end once", f"{amount} leave, {held} were locked")
 
+    def _adjust_deposit(self, fact: Awarded, change: int) -> None:
+        """The deposit of the winner's bid becomes that of its agreement."""
+        deposit = self.deposits.pop((fact.task, fact.winner), 0) + change
+        if deposit:
+            self.deposits[fact.task, fact.winner] = deposit
+
     def _is_bidding(self, task: bytes) -> bool:
         return task in self.jobs and self.jobs[task].round.executor is None
 
@@ -199,7 +242,7 @@ class LogFold:
             self.scores[fact.account] = 4 * MILLION * MILLION // (5 * MILLION)
 
     def _on_epochbegan(self, fact: EpochBegan) -> None:
-        self.members = fact.members
+        self.members, self.semantics = fact.members, fact.semantics
 
     @property
     def faults(self) -> int:
@@ -207,8 +250,12 @@ class LogFold:
         return (len(self.members) - 1) // 3
 
     def _on_offered(self, fact: Offered) -> None:
-        self.offering[fact.agent] = bool(fact.capabilities)
+        self.offers[fact.agent] = {each.id for each in fact.capabilities}
         self.paused.discard(fact.agent)
+
+    def _on_outvoted(self, fact: Outvoted) -> None:
+        if fact.strike:
+            self.offers[fact.party].discard(fact.capability)
 
     def _on_paused(self, fact: Paused) -> None:
         self.paused.add(fact.agent)
@@ -236,6 +283,8 @@ class LogFold:
     def _on_taskopened(self, fact: TaskOpened) -> None:
         self.inputs[fact.task] = fact.input
         escrow = sum(m.amount for m in fact.moves if m.target_bucket == "escrow")
+        terms, under_v5 = fact.terms, self.semantics >= WORK_SINCE
+        share = fact.budget * self.rules.verifier_fee_ppm // MILLION
         self.jobs[fact.task] = Job(
             fact.task,
             fact.requester,
@@ -245,7 +294,11 @@ class LogFold:
             escrow,
             fact.verification,
             fact.capability,
-            fact.terms.audit_ppm,
+            terms.audit_ppm,
+            under_v5=under_v5,
+            fee=share if terms.check_fee is UNSET else terms.check_fee,
+            lease_ms=terms.lease_ms,
+            beat_ms=terms.heartbeat_ms or (self.rules.work_phase_ms if under_v5 else 0),
         )
 
     def _on_biddingopened(self, fact: BiddingOpened) -> None:
@@ -257,7 +310,20 @@ class LogFold:
         job.round = Round(fact.round, weights, fact.deadline_ms)
 
     def _on_bidcommitted(self, fact: BidCommitted) -> None:
-        self.jobs[fact.task].round.sealed[fact.bidder] = fact.commitment
+        round_ = self.jobs[fact.task].round
+        round_.sealed[fact.bidder] = fact.commitment
+        if fact.commitment is None and fact.slots:
+            round_.busy.add(fact.bidder)
+
+    def _on_workfailed(self, fact: WorkFailed) -> None:
+        self.jobs[fact.task].round.failed.add(fact.party)
+
+    def _on_accepted(self, fact: Accepted) -> None:
+        self.jobs[fact.task].is_decided = True
+
+    def _on_inputrejected(self, fact: InputRejected) -> None:
+        job = self.jobs[fact.task]
+        job.is_decided, job.rejection, job.is_checked = True, fact.code, fact.checked
 
     def _on_bidsclosed(self, fact: BidsClosed) -> None:
         round_ = self.jobs[fact.task].round
@@ -272,8 +338,9 @@ class LogFold:
         round_.lease_deadline_ms = fact.deadline_ms
         self.active[fact.winner] += 1
 
-    def _end_agreement(self, task: bytes, number: int) -> None:
+    def _end_agreement(self, task: bytes, number: int, *, counts: bool = True) -> None:
         round_ = self.jobs[task].round
+        self.jobs[task].failures += counts and not self.jobs[task].is_decided
         if round_.executor is not None:
             self.active[round_.executor] -= 1
             round_.executor = None
@@ -296,11 +363,11 @@ class LogFold:
         self._end_agreement(fact.task, fact.round)
 
     def _on_unsold(self, fact: Unsold) -> None:
-        self._end_agreement(fact.task, fact.round)
+        self._end_agreement(fact.task, fact.round, counts=not fact.busy)
 
     def _on_taskended(self, fact: TaskEnded) -> None:
         self._pay(fact)
-        job = self.jobs.pop(fact.task)
+        job = self.done[fact.task] = self.jobs.pop(fact.task)
         if job.escrow:
             raise Breach("A5 escrow ends once", f"{job.escrow} of a task stay")
         if fact.task in self.ended:
@@ -315,12 +382,14 @@ class LogFold:
                     raise Breach("A5 escrow ends once", "somebody else's escrow")
                 job.escrow -= move.amount
 
-    def list_eligible(self, bond_min: int, requester: bytes) -> list[bytes]:
-        """Agents that may work for the requester, ascending."""
+    def list_eligible(
+        self, bond_min: int, requester: bytes, capability: bytes | None = None
+    ) -> list[bytes]:
+        """Agents that may work for the requester, on this capability or else on any; ascending."""
         return [
             key
-            for key, offers in sorted(self.offering.items())
-            if offers
+            for key, offers in sorted(self.offers.items())
+            if (offers if capability is None else capability in offers)
             and key != requester
             and key not in self.banned
             and self.balances[key, "bonded"] - self.leaving[key] >= bond_min

@@ -129,7 +129,7 @@ class Halts:
         stall, rules = self.stalls[fact.capability], self.world.state.parameters
         former = stall.price
         stall.price = fact.price
-        eligible = self.fold.list_eligible(rules.bond_min, COMMON)
+        eligible = self.fold.list_eligible(rules.bond_min, COMMON, fact.capability)
         active = sum(key not in self.fold.paused for key in eligible)
         if fact.capacity != active * rules.awards_active_max:
             raise Breach("A2 recomputed", f"room for {fact.capacity} agreements")

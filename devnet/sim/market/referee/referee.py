@@ -1,4 +1,4 @@
-"""Judges a market after each batch by the rules A1 to A5 and C1 to C5, with independent code."""
+"""Judges a market after each batch by the invariants A, C and W, with independent code."""
 
 import hashlib
 from collections.abc import Sequence
@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from crdt.facts import (
     Awarded,
+    BidCommitted,
     BiddingOpened,
     BidRevealed,
     BidsClosed,
@@ -19,9 +20,21 @@ from crdt.facts import (
 from crdt.subjects import TaskFact
 from devnet.sim.market.leaders import SKEW_MS, Waiting
 from devnet.sim.market.referee.auctions import Sales
+from devnet.sim.market.referee.blame import Blame
 from devnet.sim.market.referee.fees import Fees
-from devnet.sim.market.referee.fold import Breach, LogFold, Round, compute_weight, digest_of
+from devnet.sim.market.referee.fold import (
+    MILLION,
+    Breach,
+    Job,
+    LogFold,
+    Round,
+    compute_weight,
+    digest_of,
+    list_flows,
+)
 from devnet.sim.market.referee.markets import Halts
+from devnet.sim.market.referee.room import ROOM
+from devnet.sim.market.referee.rounds import Rounds
 from devnet.sim.market.referee.tasks import Results
 from devnet.sim.market.referee.variables import Terms
 from devnet.sim.market.referee.votes import Votes
@@ -41,7 +54,9 @@ class Referee(Results):
     """Tell `hear` every operation of an honest party, and `check_batch` each batch."""
 
     def __init__(self, world: "MarketWorld") -> None:
-        super().__init__(world, LogFold())
+        super().__init__(world, LogFold(world.state.parameters, world.plan.semantics))
+        self.blame = Blame(world, self.fold, self._shown)
+        self.rounds = Rounds(world, self.fold, self._failed)
         self.sales = Sales(world, self.fold)
         self.terms = Terms(world, self.fold, self.sales)
         self.halts = Halts(world, self.fold)
@@ -77,6 +92,7 @@ class Referee(Results):
         for fact in facts:
             try:
                 self._check(fact, digest)
+                self.room.apply(fact)
                 self.fold.apply(fact)
             except Breach as breach:
                 self.report(*breach.args)
@@ -85,6 +101,8 @@ class Referee(Results):
         state, fold = self.world.state, self.fold
         try:
             self.fees.check_batch(counted, facts)
+            self.blame.check_batch()
+            self.room.check_batch()
         except Breach as breach:
             self.report(*breach.args)
         if dict(state.stake.balances()) != fold.list_balances() or fold.compute_total():
@@ -103,6 +121,7 @@ class Referee(Results):
                 left[bucket] += value
         try:
             self.halts.finish()
+            self.rounds.finish()
         except Breach as breach:
             self.report(*breach.args)
         if any(left.values()) or self.fold.deposits or self.fold.jobs or self.terms.open:
@@ -123,6 +142,7 @@ class Referee(Results):
             self.sales.take_openings(each.signer, body)
             self.terms.take_openings(each.signer, body)
             self.votes.take_openings(each.signer, body)
+            self.blame.take_openings(each.signer, body)
             if isinstance(body, RevealBids):
                 for bid in body.bids:
                     key = ("bid", bid.task, bid.round, each.signer)
@@ -144,11 +164,13 @@ class Referee(Results):
     # --- facts -------------------------------------------------------------------------------
 
     def _check(self, fact: Fact, digest: bytes) -> None:
-        self.halts.check(fact)
-        self.fees.check(fact)
+        for part in (self.halts, self.fees, self.room, self.rounds, self.blame):
+            part.check(fact)
         match fact:
             case BiddingOpened():
                 self._check_auction(fact)
+            case BidCommitted():
+                self._check_bid_deposit(fact)
             case BidRevealed():
                 self._check_reveal(fact)
             case BidsClosed():
@@ -174,12 +196,25 @@ class Referee(Results):
 
     def _check_auction(self, fact: BiddingOpened) -> None:
         job = self.fold.jobs[fact.task]
-        eligible = self.fold.list_eligible(self.world.state.parameters.bond_min, job.requester)
+        bond_min = self.world.state.parameters.bond_min
+        eligible = self.fold.list_eligible(bond_min, job.requester, job.capability)
         if not set(fact.bidders) <= set(eligible):
             raise Breach("A2 recomputed", "somebody is invited who may not bid")
         for bidder, weight in zip(fact.bidders, fact.weights_ppm, strict=True):
-            if weight != compute_weight(self.fold.scores.get(bidder, 0)):
+            score = self.fold.scores.get(bidder, 0)
+            if job.under_v5:  # a quarter reputation, three quarters a draw
+                drawn = digest_of(b"weight", fact.task, fact.round.to_bytes(2, "big"), bidder)
+                score = (score + 3 * (int.from_bytes(drawn[:8], "big") * MILLION >> 64)) // 4
+            if weight != compute_weight(score):
                 raise Breach("A2 recomputed", "a weight that is not the snapshot's")
+
+    def _check_bid_deposit(self, fact: BidCommitted) -> None:
+        """A sealed bid locks a share of the budget; from version 5 on, one of the least bond."""
+        job, rules = self.fold.jobs[fact.task], self.world.state.parameters
+        due = rules.bond_min // 100 if job.under_v5 else job.budget * rules.deposit_ppm // MILLION
+        locked = list_flows(fact.moves).get((fact.bidder, "locked"), 0)
+        if locked != (0 if fact.commitment is None else due):
+            raise Breach("A5 deposits end once", f"a bid locks {locked}, {due} is right")
 
     def _check_reveal(self, fact: BidRevealed) -> None:
         """A4, and that the revealed value is the one that its bidder sealed."""
@@ -222,15 +257,44 @@ class Referee(Results):
             and bidder not in self.fold.paused
             and self.fold.active[bidder] < cap
         }
+        if job.under_v5:
+            bids = self._select_with_room(fact, job, bids)
         winner = find_winner(bids, round_, fact.task)
         if winner != fact.winner or fact.bid != bids[winner]:
             raise Breach("A2 recomputed", f"{fact.winner.hex()[:8]} wins")
         price = find_price(bids, round_, fact.task, winner, job.budget)
+        if job.under_v5 and len(bids) == 1:
+            price = bids[winner]
         if price != fact.price or price < fact.bid:
             raise Breach("A2 recomputed", f"paid {fact.price}, {price} is right")
         if job.requester == fact.winner:
             raise Breach("A2 recomputed", "the requester wins its own auction")
         self._check_deposits(fact, round_, fact.winner)
+        if job.under_v5:
+            self._check_task_deposit(fact)
+
+    def _select_with_room(
+        self, fact: Awarded, job: Job, bids: dict[bytes, int]
+    ) -> dict[bytes, int]:
+        """The bids that count: those of agents with room."""
+        counted = {bid.bidder for bid in fact.bids}
+        for bidder in bids:
+            least, most = self.room.count_room(bidder, job.capability)
+            if bidder in counted and most <= 0:
+                name = self.world.by_key[bidder].name
+                raise Breach(ROOM, f"the bid of {name} counts, although it has no room")
+            if bidder not in counted and least > 0:
+                raise Breach("A2 recomputed", "the bid of an agent with room does not count")
+        return {bidder: price for bidder, price in bids.items() if bidder in counted}
+
+    def _check_task_deposit(self, fact: Awarded) -> None:
+        """From version 5 on the winner's deposit is a share of its price, whatever the budget."""
+        locked = self.fold.deposits.get((fact.task, fact.winner), 0)
+        due = fact.price * self.world.state.parameters.deposit_ppm // MILLION
+        due = min(due, locked + self.fold.balances[fact.winner, "free"])
+        locked += list_flows(fact.moves).get((fact.winner, "locked"), 0)
+        if locked != due:
+            raise Breach("A5 deposits end once", f"the winner locks {locked}, {due} is right")
 
     def _check_unsold(self, fact: Unsold) -> None:
         round_ = self.get_round(fact.task, fact.round)
@@ -244,6 +308,8 @@ class Referee(Results):
         for move in fact.moves:
             if move.source_bucket != "locked":
                 continue
+            if move.source == winner == move.target and self.fold.jobs[fact.task].under_v5:
+                continue  # see `_check_task_deposit`
             has_opened = move.source in round_.opened
             due = move.source if has_opened else bytes(32)
             if move.source == winner or move.target != due:
@@ -254,6 +320,8 @@ class Referee(Results):
         match fact:
             case Undecided() if self.fold.jobs[fact.task].mode != "exact":
                 return
+            case Undecided() if not self._could_agree(self.fold.jobs[fact.task], fact.executor):
+                return
             case Slashed(offender=key):
                 invariant = "C5 nobody honest is slashed"
             case Paused(agent=key):
@@ -263,6 +331,18 @@ class Referee(Results):
         party = self.world.by_key[key]
         if party.is_honest:
             raise Breach(invariant, f"{type(fact).__name__} {party.name}")
+
+    def _could_agree(self, job: Job, executor: bytes) -> bool:
+        """Whether enough honest members had no excuse to give the executor's result. Nobody checks
+        a rejection that the sample spared."""
+        if self.world.plan.is_plain:
+            return True
+        if job.rejection is not None or self.is_excused(job, executor):
+            return False
+        bond_min = self.world.state.parameters.bond_min
+        able = {executor, *self.fold.list_eligible(bond_min, job.requester, job.capability)}
+        able = {key for key in able & set(self.fold.members) if self.world.by_key[key].is_honest}
+        return sum(not self.is_excused(job, key) for key in able) >= max(2, self.fold.faults + 1)
 
 
 def list_words(body: object) -> list[tuple[str, bytes, int]]:

@@ -17,12 +17,15 @@ from crdt.facts import (
     Undecided,
     VerifiersDrawn,
     WorkAnswered,
+    WorkClosed,
     WorkCommitted,
     WorkRevealed,
 )
 from devnet.sim.market.parties.modes import make_terms
-from devnet.sim.market.parties.party import make_output
-from devnet.sim.market.referee.fold import MILLION, Breach, LogFold, Round, digest_of
+from devnet.sim.market.parties.party import REJECTION, make_output
+from devnet.sim.market.referee.blame import make_rejection
+from devnet.sim.market.referee.fold import MILLION, Breach, Job, LogFold, Round, digest_of
+from devnet.sim.market.referee.room import Room
 from identity import cbor
 from protocols.economy.operations.operation import RevealWork
 from protocols.economy.operations.tasks import RevealScores
@@ -39,6 +42,7 @@ class Results:
 
     def __init__(self, world: "MarketWorld", fold: LogFold) -> None:
         self.world, self.fold = world, fold
+        self.room = Room(world, fold)
         self.accepted: set[bytes] = set()
         """Inputs whose right result was found."""
         self._seals: dict[Place, dict[bytes, bytes]] = {}
@@ -78,6 +82,12 @@ class Results:
         now_ms = self.world.state.time_ms
         self._times[fact.task, fact.round] = now_ms
         self.get_round(fact.task, fact.round).awarded_ms = now_ms
+        job = self.fold.jobs[fact.task]
+        end_ms = now_ms + (job.lease_ms or self.world.state.parameters.work_phase_ms)
+        if job.under_v5 and not job.lease_ms:  # an open lease
+            end_ms = max(end_ms, job.deadline_ms)
+        if fact.deadline_ms != end_ms:
+            raise Breach("A2 recomputed", f"a lease of {fact.deadline_ms - now_ms} ms")
 
     def check_work_fact(self, fact: Fact, digest: bytes) -> None:
         match fact:
@@ -94,6 +104,8 @@ class Results:
                 if fact.party == self.get_round(fact.task, fact.round).executor:
                     began_ms = self._times[fact.task, fact.round]
                     self._times[fact.task, fact.round] = self.world.state.time_ms - began_ms
+            case WorkClosed():
+                self._check_opening(fact)
             case WorkRevealed():
                 self._check_work(fact)
             case ScoreRevealed():
@@ -117,7 +129,7 @@ class Results:
                 self._check_offence(fact)
             case Settled():
                 self._check_grade(fact)
-            case TaskEnded() if fact.outcome == "settled":
+            case TaskEnded() if self.fold.jobs[fact.task].is_decided:
                 self._check_fees(fact)
 
     def _check_audit(
@@ -146,23 +158,16 @@ class Results:
         failed = self._failed.get(fact.task, set())
         pool = [
             key
-            for key in self.fold.list_eligible(rules.bond_min, job.requester)
+            for key in self.fold.list_eligible(rules.bond_min, job.requester, job.capability)
             if (key in members or not is_exact)
             and key not in (round_.executor, *round_.verifiers)
             and (is_exact or key not in failed)
         ]
-        subject = fact.task + fact.round.to_bytes(2, "big")
-        pool.sort(
-            key=lambda key: (
-                not is_exact and key not in members,
-                key in failed,
-                key in self.fold.paused,
-                digest_of(digest, subject, key),
-            )
-        )
-        if not set(fact.verifiers) <= set(pool) or (
-            sorted(pool[: len(fact.verifiers)]) != sorted(fact.verifiers)
-        ):
+        if not set(fact.verifiers) <= set(pool):
+            raise Breach("A2 recomputed", "a verifier that may not be drawn")
+        ranks = {key: self._rank(job, key, digest) for key in pool}
+        passed = [ranks[key][1] for key in pool if key not in fact.verifiers]
+        if passed and any(ranks[key][0] > min(passed) for key in fact.verifiers):
             raise Breach("A2 recomputed", "other verifiers are drawn")
         needed = max(2, self.fold.faults + 1) - (round_.executor in members)
         if not is_exact:
@@ -170,6 +175,28 @@ class Results:
         if not fact.escalated and len(fact.verifiers) < min(needed, len(pool)):
             raise Breach("A2 recomputed", "too few verifiers are drawn")
         round_.verifiers += fact.verifiers
+
+    def _rank(
+        self, job: Job, key: bytes, digest: bytes
+    ) -> list[tuple[bool, bool, bool, object, bytes]]:
+        """The best and the worst place that the agent can have in a draw."""
+        is_exact = job.mode == "exact"
+        first = (
+            not is_exact and key not in self.fold.members,
+            key in self._failed.get(job.id, ()),
+            key in self.fold.paused,
+        )
+        drawn = digest_of(digest, job.id + job.round.number.to_bytes(2, "big"), key)
+        loads = self.room.rank(key, job.capability) if job.under_v5 and is_exact else (0, 0)
+        return [(*first, load, drawn) for load in loads]
+
+    def _check_opening(self, fact: WorkClosed) -> None:
+        """From version 5 on no result is opened before enough are sealed to agree: the requester
+        would have it without paying."""
+        job, seals = self.fold.jobs[fact.task], self._seals.get((fact.task, fact.round), {})
+        sealed = set(seals) & set(self.fold.members)
+        if job.under_v5 and job.mode == "exact" and len(sealed) < max(2, self.fold.faults + 1):
+            raise Breach("A4 sealed before opened", f"{len(sealed)} results are opened")
 
     def _check_work(self, fact: WorkRevealed) -> None:
         """The revealed value is what was sealed, and the seal contains the party's own key."""
@@ -228,12 +255,19 @@ class Results:
         if is_right:
             self.accepted.add(job.input)
 
+    def is_excused(self, job: Job, key: bytes) -> bool:
+        """Whether an honest party has a real cause for giving no result or a wrong one in this
+        round: its run failed or was refused, or its machine differs. In a plain world none has."""
+        has_cause = key in job.round.failed or self.world.by_key[key].drifts_on(job.input)
+        return has_cause and not self.world.plan.is_plain
+
     def _check_grade(self, fact: Settled) -> None:
         round_, job = self.get_round(fact.task, fact.round), self.fold.jobs[fact.task]
         party = self.world.by_key[fact.executor]
-        if party.is_honest and (
-            fact.grade == "byzantine" or (fact.grade == "poor" and job.mode == "exact")
-        ):
+        is_poor = (
+            fact.grade == "poor" and job.mode == "exact" and not self.is_excused(job, party.key)
+        )
+        if party.is_honest and (fact.grade == "byzantine" or is_poor):
             raise Breach("A1 timely words count", f"honest {party.name} is graded {fact.grade}")
         if fact.executor != round_.executor:
             raise Breach("A2 recomputed", "another executor is graded")
@@ -245,6 +279,8 @@ class Results:
             share = self._answers.get((fact.task, fact.round), share)
         due = round_.price * share // MILLION
         if fact.grade == "excellent":
+            if job.rejection is not None:
+                raise Breach("A2 recomputed", "a bonus for bad input")
             taken_ms = self._times[fact.task, fact.round]
             if 2 * taken_ms > round_.lease_deadline_ms - round_.awarded_ms:
                 raise Breach("A2 recomputed", "late, and excellent")
@@ -277,11 +313,10 @@ class Results:
         """Members that verified rightly, or judged near the median, are paid the fee; nobody else
         is."""
         job = self.fold.jobs[fact.task]
-        round_, fee = (
-            (fact.task, job.round.number),
-            job.budget * self.world.state.parameters.verifier_fee_ppm // MILLION,
-        )
+        round_, fee = (fact.task, job.round.number), job.fee
         right = make_output(job.input).digest
+        if job.rejection is not None:
+            right = make_rejection(REJECTION.code)[0]
         due = set(self._paid.get(round_, ()))
         if job.mode == "exact":
             due = {
@@ -289,7 +324,18 @@ class Results:
             }
             due &= set(job.round.verifiers) & set(self.fold.members)
         paid = {m.target: m.amount for m in fact.moves if m.target != job.requester}
+        self._check_covered(job, {key: paid.get(key, 0) for key in due})
         if any(amount != fee or key not in due for key, amount in paid.items()):
             raise Breach("A2 recomputed", "a verifier is paid otherwise")
         if fee and not {key for key in due if self.world.by_key[key].is_honest} <= set(paid):
             raise Breach("A2 recomputed", "an honest verifier is not paid")
+
+    def _check_covered(self, job: Job, paid: dict[bytes, int]) -> None:
+        """From version 5 on an honest verifier gets at least what its run cost."""
+        if not job.under_v5 or job.mode != "exact":
+            return
+        for key, fee in paid.items():
+            party = self.world.by_key[key]
+            cost = party.trader.compute_cost(job.input) if party.trader else 0
+            if party.is_honest and fee < cost:
+                raise Breach("W4 checks pay", f"{party.name} gets {fee} for a run of {cost}")

@@ -1,0 +1,241 @@
+"""Cheats on the rules for real work: refusals, false rejections, stalling, and hostile buyers."""
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from msgspec.structs import replace
+
+from crdt.facts import Verification
+from devnet.sim.market.cheats.attack import Attack
+from devnet.sim.market.cheats.tasks import (
+    Cheat,
+    CoverBidder,
+    Honest,
+    Idle,
+    LyingWorker,
+)
+from devnet.sim.market.parties.party import OFFER, REJECTION
+from devnet.sim.market.parties.plan import SPREAD_MS, Errand, Extras, Trader
+from protocols.agents.plan import Failure, Outcome
+from protocols.agents.strategies import Costs
+from protocols.economy.model import Duty
+from protocols.economy.operations.operation import AnyBody, Offer, OpenTasks
+
+if TYPE_CHECKING:
+    from devnet.sim.market.world import MarketWorld
+
+LAST_MS = 2_000
+"""How long before a deadline a staller answers."""
+HUGE = 1_000
+"""A huge budget is this many times the usual one."""
+LEASES_MS = (1, 1_001, 1_200, 2_000, 5_000)
+"""Tiny leases."""
+
+
+class Refuser(Cheat):
+    """Executes honestly, and refuses every check at once: its workers stay free for its own
+    awards."""
+
+    def works(self, world: "MarketWorld", duty: Duty) -> bool:
+        return not duty.is_check
+
+    def find_outcome(self, world: "MarketWorld", duty: Duty) -> Outcome | None:
+        return Failure("underpaid") if duty.is_check else super().find_outcome(world, duty)
+
+
+class CryingExecutor(Cheat):
+    """Bids as usual, and says of every input that it is bad instead of running it. It knows the
+    code that honest machines give."""
+
+    def cries(self, duty: Duty) -> bool:
+        return not duty.is_check
+
+    def works(self, world: "MarketWorld", duty: Duty) -> bool:
+        return not self.cries(duty)
+
+    def find_outcome(self, world: "MarketWorld", duty: Duty) -> Outcome | None:
+        return REJECTION if self.cries(duty) else super().find_outcome(world, duty)
+
+
+class CryingVerifier(CryingExecutor):
+    """Executes honestly, and says in every check that the input is bad."""
+
+    def cries(self, duty: Duty) -> bool:
+        return duty.is_check
+
+
+class RepeatingLiar(LyingWorker):
+    """Lies, and offers the capability again after its strike."""
+
+    def alter(self, world: "MarketWorld", bodies: list[AnyBody]) -> list[AnyBody]:
+        strikes = world.state.list_strikes(self.key)
+        again = tuple(each.capability for each in strikes if each.renewed_ms is None)
+        if again and world.once(self, again):
+            return [*bodies, Offer(OFFER, again)]
+        return bodies
+
+
+class Staller(Cheat):
+    """Wins what it can, runs nothing, and sends only heartbeats, as executor and as verifier. Just
+    before its time is up it reports a failure, which is free."""
+
+    minds_load = False
+
+    def price(self, duty: Duty, costs: Costs) -> int | None:
+        return 1
+
+    def works(self, world: "MarketWorld", duty: Duty) -> bool:
+        return False
+
+    def beats(self, world: "MarketWorld", duty: Duty) -> bool:
+        due_ms = duty.beat_ms + duty.beat_interval_ms - LAST_MS
+        world.wake(due_ms, self)
+        return world.now_ms >= due_ms
+
+    def find_outcome(self, world: "MarketWorld", duty: Duty) -> Outcome | None:
+        due_ms = world.state.books.tasks[duty.task].result_due_ms - LAST_MS
+        world.wake(due_ms, self)
+        return Failure("deadline") if world.now_ms >= due_ms else None
+
+
+class HostileBuyer(Cheat):
+    """Besides its own errands it opens traps, which are worth nothing to it: bad input, input that
+    hits a limit, tiny leases, quick heartbeats, huge budgets and check fees of 0, mixed."""
+
+    traps = 8
+
+    def __init__(self, world: "MarketWorld", name: str, trader: Trader | None) -> None:
+        super().__init__(world, name, trader)
+        usual = world.plan.errands[0]
+        first = 10_000 * (1 + int(name[1:]))
+        traps = [
+            self.make_trap(
+                Errand(name, self.rng.randint(0, SPREAD_MS), usual.budget, 0, first + number)
+            )
+            for number in range(self.traps)
+        ]
+        self.errands = sorted((*self.errands, *traps), key=lambda errand: errand.at_ms)
+
+    def make_trap(self, errand: Errand) -> Errand:
+        choice = self.rng.choice
+        lease_ms = choice((0, choice(LEASES_MS)))
+        is_beating = lease_ms != 1 and not self.rng.randrange(3)
+        return replace(
+            errand,
+            mode=choice(("exact", "exact", "judged", "accepted")),
+            run_ms=self.rng.randint(100, 8_000),
+            flaw=choice(("rejected", "rejected", "limit", None)),
+            budget=errand.budget * choice((1, HUGE)),
+            check_fee=choice((None, None, None, 0)),
+            lease_ms=lease_ms,
+            heartbeat_ms=1_000 if is_beating else 0,
+        )
+
+
+class PriceRaiser(CoverBidder):
+    """A hostile buyer's sybil: it bids the whole budget of each trap, so that the winner's price,
+    and with it its deposit, is huge."""
+
+    def price(self, duty: Duty, costs: Costs) -> int | None:
+        return duty.budget if self.world.errands[duty.input].value == 0 else None
+
+
+class Underpayer(Cheat):
+    """Names a check fee below what most verifiers ask: none, a tenth of the budget, or half of the
+    cheapest member's dearest run."""
+
+    def make_opening(self, world: "MarketWorld", wanted: Sequence[tuple[Errand, int]]) -> OpenTasks:
+        cheapest = min(each.cost_max for each in world.plan.traders[: world.plan.n])
+        underpaid = [
+            (replace(errand, check_fee=self.rng.choice((0, budget // 10, cheapest // 2))), budget)
+            for errand, budget in wanted
+        ]
+        return super().make_opening(world, underpaid)
+
+
+class RankSpoiler(HostileBuyer):
+    """Opens a task that no honest member will verify, for its friend to execute. If their refusals
+    cost them their rank, the friend is drawn for every check."""
+
+    traps = 1
+
+    def make_trap(self, errand: Errand) -> Errand:
+        return replace(errand, at_ms=0, check_fee=0, run_ms=100)
+
+
+class SpoilersFriend(Cheat):
+    """Takes a task that is worth nothing to its buyer, and seals a result without a run."""
+
+    def is_trap(self, duty: Duty) -> bool:
+        return self.world.errands[duty.input].value == 0
+
+    def price(self, duty: Duty, costs: Costs) -> int | None:
+        return 1 if self.is_trap(duty) else super().price(duty, costs)
+
+    def accepts_check_fee(self, duty: Duty) -> bool:
+        return self.is_trap(duty)
+
+    def works(self, world: "MarketWorld", duty: Duty) -> bool:
+        return not self.is_trap(duty)
+
+
+_ALL: tuple[Verification, ...] = ("exact", "exact", "judged", "accepted")
+_SAMPLED = Extras(audit_one_in=3)
+WORK_ATTACKS = (
+    Attack("refuser", "a member refuses every check", (("member", Refuser),), needs_workload=True),
+    Attack(
+        "crying_executor",
+        "an executor says that every input is bad",
+        (("agent", CryingExecutor),),
+        modes=_ALL,
+        extras=_SAMPLED,
+        needs_workload=True,
+    ),
+    Attack(
+        "crying_verifier",
+        "a verifier says that every input is bad",
+        (("member", CryingVerifier),),
+        needs_workload=True,
+    ),
+    Attack(
+        "repeating_liar",
+        "a liar offers again after its strike",
+        (("agent", RepeatingLiar),),
+        extras=_SAMPLED,
+        needs_workload=True,
+    ),
+    Attack(
+        "staller",
+        "an agent sends only heartbeats until its time is up",
+        (("agent", Staller),),
+        needs_workload=True,
+    ),
+    Attack(
+        "hostile_buyer",
+        "a requester sends bad input and impossible terms, and its sybil raises the price",
+        (("requester", HostileBuyer), ("spare", PriceRaiser)),
+        {"spare": Idle},
+        modes=_ALL,
+        needs_workload=True,
+    ),
+    Attack(
+        "hostile_buyer_and_leader",
+        "the same, with a leader that sells and orders everything as late as it can",
+        (("requester", HostileBuyer), ("spare", PriceRaiser), ("member", Honest)),
+        {"spare": Idle},
+        leader="slow",
+        needs_workload=True,
+    ),
+    Attack(
+        "underpaid_checks",
+        "a requester names check fees below what verifiers ask",
+        (("requester", Underpayer),),
+        needs_workload=True,
+    ),
+    Attack(
+        "spoiled_ranks",
+        "a requester has its friend's rivals refuse a check, so that they are drawn last",
+        (("requester", RankSpoiler), ("member", SpoilersFriend)),
+        needs_workload=True,
+    ),
+)

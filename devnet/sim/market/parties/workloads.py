@@ -1,0 +1,125 @@
+"""The setting of a world, and its workload: workers, run times, check fees and bad input.
+
+A *plain* world has short runs and more workers than runs, so nothing waits, and two runs of it
+differ by little else than the cheats' actions. In all other worlds work waits for workers.
+"""
+
+import random
+
+import msgspec
+from msgspec.structs import replace
+
+from devnet.sim.market.parties.plan import (
+    BUDGET_MIN,
+    COST_SHARE_MAX,
+    FEES_MAX,
+    Errand,
+    MarketPlan,
+    Trader,
+)
+from protocols.economy.semantics import FIRST, SUPPORTED, WORK_SINCE
+from protocols.genesis import PPM
+
+
+class Setting(msgspec.Struct, frozen=True):
+    """The version of the rules that a world begins with. If it `switches`, its members move to the
+    newest version while tasks are under way."""
+
+    semantics: int = SUPPORTED
+    is_plain: bool = False
+    switches: bool = False
+
+    @property
+    def last(self) -> int:
+        return SUPPORTED if self.switches else self.semantics
+
+
+FORMER = WORK_SINCE - 1
+BRAWLS = {
+    Setting(): 14,
+    Setting(FORMER, switches=True): 2,
+    Setting(FORMER): 2,
+    Setting(FIRST, is_plain=True): 2,
+}
+"""The settings of brawls, and their weights."""
+PAIRS = {
+    Setting(): 9,
+    Setting(is_plain=True): 8,
+    Setting(FORMER, is_plain=True): 1,
+    Setting(FIRST, is_plain=True): 2,
+}
+"""The settings of an attack and its twin."""
+WORKERS = (1, 1, 1, 2, 4)
+RUNS_MS = {(100, 1_000): 8, (1_000, 8_000): 8, (8_000, 30_000): 2}
+"""Ranges of run times, and their weights."""
+LONG_MS = (60_000, 180_000)
+LONG_ONE_IN = 3
+"""One in this many worlds has a run of minutes."""
+BAD_ONE_IN = 10
+"""One in this many inputs of honest buyers is bad."""
+DRIFTERS_ONE_IN, DRIFT_ONE_IN = 3, 3
+"""One in so many brawls has a machine that differs from the others, on one in so many inputs."""
+BUDGET_SHARE = 5
+"""Where checks have their own fee, a budget is this many times smaller: a tenth of it no longer
+covers a run."""
+SPARE_MS, RUNS_EACH = 180_000, 4
+"""A task's duration is this time, and the time of so many runs of every errand."""
+SWITCH_LEAD_MS = 3_000
+"""Members consent to a switch at most this long after an errand is opened."""
+
+
+def add_workload(plan: MarketPlan, setting: Setting) -> MarketPlan:
+    """`plan`, which is plain, in this setting."""
+    plan = replace(plan, semantics=setting.semantics, is_plain=setting.is_plain)
+    if setting.is_plain:
+        return replace(plan, errands=tuple(_cover_sample(plan, each) for each in plan.errands))
+    rng = random.Random(f"market/{plan.seed}/{plan.attack or ''}/workload")
+    traders = [replace(each, workers=rng.choice(WORKERS)) for each in plan.traders]
+    if plan.attack is None and setting.semantics >= WORK_SINCE:
+        _add_drifter(rng, plan, traders)
+    errands = [replace(each, run_ms=_draw_run_ms(rng)) for each in plan.errands]
+    if not rng.randrange(LONG_ONE_IN):
+        index = rng.randrange(len(errands))
+        errands[index] = replace(errands[index], run_ms=rng.randint(*LONG_MS))
+    if setting.last >= WORK_SINCE:
+        errands = [_add_terms(rng, plan, each) for each in errands]
+    switch_ms = rng.choice(errands).at_ms + rng.randint(0, SWITCH_LEAD_MS)
+    return replace(
+        plan,
+        traders=tuple(traders),
+        errands=tuple(errands),
+        duration_ms=SPARE_MS + RUNS_EACH * sum(each.run_ms for each in errands),
+        switch_ms=switch_ms if setting.switches else None,
+    )
+
+
+def _cover_sample(plan: MarketPlan, errand: Errand) -> Errand:
+    """Bonds keep the budget of a sampled task small, so a tenth of it covers no run."""
+    if errand.audit_ppm == PPM or plan.semantics < WORK_SINCE:
+        return errand
+    fee = plan.scale * BUDGET_MIN // COST_SHARE_MAX
+    return replace(errand, check_fee=fee, value=errand.value + plan.n * fee)
+
+
+def _add_drifter(rng: random.Random, plan: MarketPlan, traders: list[Trader]) -> None:
+    cheats = dict(plan.cheats)
+    if not rng.randrange(DRIFTERS_ONE_IN):
+        index = rng.choice([i for i, each in enumerate(traders) if each.name not in cheats])
+        traders[index] = replace(traders[index], drift_one_in=DRIFT_ONE_IN)
+
+
+def _draw_run_ms(rng: random.Random) -> int:
+    (span,) = rng.choices(list(RUNS_MS), list(RUNS_MS.values()))
+    return rng.randint(*span)
+
+
+def _add_terms(rng: random.Random, plan: MarketPlan, errand: Errand) -> Errand:
+    """The errand with a budget that need not cover the check fees, and perhaps with bad input."""
+    if errand.mode == "votes":
+        return errand
+    budget, fee_max = errand.budget, 2 * plan.scale * BUDGET_MIN // COST_SHARE_MAX
+    if plan.semantics >= WORK_SINCE and errand.audit_ppm == PPM:
+        budget //= BUDGET_SHARE
+    value = max(errand.value, 2 * budget + FEES_MAX * fee_max)
+    flaw = None if rng.randrange(BAD_ONE_IN) else "rejected"
+    return replace(errand, budget=budget, value=value, flaw=flaw)

@@ -1,0 +1,157 @@
+"""Judges blame under version 5: rejected input, fines, strikes, and whose credits burn."""
+
+import hashlib
+from typing import TYPE_CHECKING
+
+from crdt.facts import (
+    COMMON,
+    Accepted,
+    Fact,
+    InputRejected,
+    Offered,
+    Outvoted,
+    Settled,
+    Slashed,
+    TaskEnded,
+)
+from crdt.subjects import TaskFact
+from devnet.sim.market.parties.party import REJECTION
+from devnet.sim.market.referee.fold import MILLION, Breach, Job, LogFold
+from identity import cbor
+from protocols.economy.operations.operation import Offer, RevealWork
+
+if TYPE_CHECKING:
+    from devnet.sim.market.world import MarketWorld
+
+UNFINED, STRIKES = "W5 no sound seller is fined", "W6 one strike, then a ban"
+
+Result = tuple[bytes, int]
+"""Digest and size."""
+Shown = dict[tuple[bytes, int], dict[bytes, Result]]
+"""The opened results, by task and round, and by party."""
+
+
+def make_rejection(code: str) -> Result:
+    """What a party opens that rejects the input with this code."""
+    return hashlib.sha256(cbor.encode(["econode/rejection", code])).digest(), 0
+
+
+class Blame:
+    """The part of the referee that judges who pays for a wrong result or a bad input. Call it
+    before the fold takes a fact. Its methods raise Breach."""
+
+    def __init__(self, world: "MarketWorld", fold: LogFold, shown: Shown) -> None:
+        self.world, self.fold, self._shown = world, fold, shown
+        self._strikes: dict[tuple[bytes, bytes], int | None] = {}
+        """By account and capability: when it offered the capability again, None if it has not."""
+        self._struck_ms: dict[tuple[bytes, bytes], int] = {}
+        self._asked_again: set[tuple[bytes, bytes]] = set()
+        self._rejections: set[Result] = set()
+        self._result: dict[bytes, Result] = {}
+        self._due: dict[tuple[bytes, bytes], type[Fact]] = {}
+        """By task and party, the punishment that this batch must still hold."""
+
+    def take_openings(self, signer: bytes, body: object) -> None:
+        if isinstance(body, Offer):
+            self._asked_again |= {(signer, id_) for id_ in body.again or ()}
+        elif isinstance(body, RevealWork):
+            self._rejections |= {make_rejection(w.rejection) for w in body.works if w.rejection}
+
+    def check(self, fact: Fact) -> None:
+        if isinstance(fact, Offered):
+            self._check_offer(fact)
+        elif isinstance(fact, Slashed) and fact.task is not None:
+            job = self.fold.jobs.get(fact.task) or self.fold.done[fact.task]
+            if job.under_v5 and self._due.pop((job.id, fact.offender), None) is not Slashed:
+                raise Breach(STRIKES, f"{self._name(fact.offender)} is banned without a strike")
+        elif isinstance(fact, TaskFact) and fact.task in self.fold.jobs:
+            job = self.fold.jobs[fact.task]
+            if job.under_v5 and job.mode != "votes":
+                self._check_task_fact(fact, job)
+
+    def _check_task_fact(self, fact: TaskFact, job: Job) -> None:
+        match fact:
+            case Accepted():
+                self._list_due(job, (fact.output, fact.output_bytes))
+            case InputRejected():
+                self._check_rejection(fact, job)
+            case Outvoted():
+                self._check_fine(fact, job)
+            case Settled() if job.rejection is not None and not job.is_checked:
+                raise Breach("A2 recomputed", "a rejection that nobody checked is graded")
+            case TaskEnded() if job.rejection is not None and fact.outcome != "failed":
+                raise Breach("A2 recomputed", f"a task with bad input is {fact.outcome}")
+        for move in fact.moves:
+            is_fine = move.target == COMMON and move.target_bucket == "burned"
+            if not is_fine or move.source_bucket == "escrow":
+                continue
+            party = self.world.by_key[move.source]
+            if party.is_honest and not (isinstance(fact, Outvoted) and party.drifts_on(job.input)):
+                kind = type(fact).__name__
+                raise Breach(UNFINED, f"{party.name} loses {move.amount} by {kind}")
+
+    def check_batch(self) -> None:
+        """Each wrong result is punished, and each rejected task ends, in the batch that decides."""
+        due, self._due = self._due, {}
+        for (_, party), kind in due.items():
+            raise Breach(STRIKES, f"{self._name(party)} is not {kind.__name__.lower()}")
+        if any(job.rejection is not None for job in self.fold.jobs.values()):
+            raise Breach("A2 recomputed", "a task goes on after its input was rejected")
+
+    def _check_rejection(self, fact: InputRejected, job: Job) -> None:
+        shown, result = self._shown.get((job.id, fact.round), {}), make_rejection(fact.code)
+        if any(shown.get(key) != result for key in fact.parties):
+            raise Breach("A2 recomputed", "a rejection that its parties did not open")
+        if not fact.checked:
+            if job.round.verifiers or fact.parties != (job.round.executor,):
+                raise Breach("A2 recomputed", "a rejection is not left to its verifiers")
+            return
+        if len(set(fact.parties) & set(self.fold.members)) < max(2, self.fold.faults + 1):
+            raise Breach("A2 recomputed", "a rejection that too few members found")
+        if self.world.errands[job.input].flaw != "rejected" or fact.code != REJECTION.code:
+            raise Breach("V1 the result is right", "a false rejection was accepted")
+        self._list_due(job, result)
+
+    def _list_due(self, job: Job, result: Result) -> None:
+        """Whoever opened another result is fined; two different rejections fine nobody. It is
+        banned instead if it offered the capability again before this award."""
+        self._result[job.id] = result
+        for party, other in self._shown.get((job.id, job.round.number), {}).items():
+            if other == result or {other, result} <= self._rejections:
+                continue
+            renewed_ms = self._strikes.get((party, job.capability))
+            is_repeated = renewed_ms is not None and renewed_ms <= job.round.awarded_ms
+            is_banned = is_repeated and other not in self._rejections
+            self._due[job.id, party] = Slashed if is_banned else Outvoted
+
+    def _check_fine(self, fact: Outvoted, job: Job) -> None:
+        party, round_, name = fact.party, job.round, self._name(fact.party)
+        if self._due.pop((job.id, party), None) is not Outvoted:
+            raise Breach(STRIKES, f"{name} is outvoted without cause")
+        opened, key = self._shown[job.id, fact.round][party], (party, job.capability)
+        is_strike = opened not in self._rejections and key not in self._strikes
+        told = (fact.capability, fact.output, fact.result, fact.strike)
+        if told != (job.capability, opened[0], self._result[job.id][0], is_strike):
+            raise Breach(STRIKES, f"the fine of {name} is described wrongly")
+        if is_strike:
+            self._strikes[key], self._struck_ms[key] = None, self.world.state.time_ms
+            self._asked_again.discard(key)
+        elif self.world.by_key[party].is_honest and round_.awarded_ms > self._struck_ms[key]:
+            raise Breach(STRIKES, f"{name} is fined for work that began after its strike")
+        due = 2 * round_.price * MILLION // job.audit_ppm
+        if party in round_.verifiers:
+            due = 2 * min(round_.price, job.fee)
+        burned = sum(move.amount for move in fact.moves if move.target_bucket == "burned")
+        if not fact.fine == burned == min(due, self.fold.compute_fineable(party)):
+            raise Breach("A2 recomputed", f"a fine of {fact.fine}, {due} is right")
+
+    def _check_offer(self, fact: Offered) -> None:
+        """A capability with a strike is offered only if its agent asked for that by name."""
+        for key in ((fact.agent, each.id) for each in fact.capabilities):
+            if key in self._strikes and self._strikes[key] is None:
+                if key not in self._asked_again:
+                    raise Breach(STRIKES, f"{self._name(fact.agent)} offers in spite of a strike")
+                self._strikes[key] = self.world.state.time_ms
+
+    def _name(self, key: bytes) -> str:
+        return self.world.by_key[key].name

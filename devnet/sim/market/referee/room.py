@@ -1,0 +1,230 @@
+"""Judges who has room for a task: the runs that each agent holds, heartbeats, and waiting."""
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from crdt.facts import (
+    Accepted,
+    AgreementCancelled,
+    Awarded,
+    BidCommitted,
+    BiddingOpened,
+    Fact,
+    InputRejected,
+    Offered,
+    Paused,
+    Progressed,
+    Settled,
+    TaskEnded,
+    Undecided,
+    Unsold,
+    VerifiersDrawn,
+    WorkClosed,
+    WorkCommitted,
+    WorkFailed,
+    WorkRevealed,
+)
+from devnet.sim.market.referee.fold import MILLION, Breach, Job, LogFold
+
+if TYPE_CHECKING:
+    from devnet.sim.market.world import MarketWorld
+
+ROOM, BEATS = "W1 nobody is overbooked", "W2 heartbeats"
+PREFETCH_MS = 2_000
+"""An honest agent holds this much work for each worker, besides the run that the worker has."""
+REFUSAL_MS = 600_000
+STAGE_ENDS = (
+    *(VerifiersDrawn, WorkClosed, Accepted, InputRejected, Undecided),
+    *(Settled, Unsold, AgreementCancelled, TaskEnded),
+)
+"""Facts after which a task waits for none of those that it waited for before."""
+
+Span = tuple[int, int]
+"""The least and the most that a number can be. A silent verifier that is paused already is dropped
+without a fact, so the log does not always say when."""
+
+
+@dataclass
+class Held:
+    """A run that a task waits for. Its next heartbeat is due at `due_ms`; None: it needs none."""
+
+    capability: bytes
+    is_check: bool
+    due_ms: int | None
+    late_ms: int | None = None
+    """The time of the first batch at which that heartbeat was missing."""
+    was_paused: bool = False
+
+    def is_late(self, now_ms: int) -> bool:
+        return self.due_ms is not None and now_ms >= self.due_ms
+
+
+class Room:
+    """The part of the referee that counts runs. Call `check` and then `apply` before the fold takes
+    a fact. Its methods raise Breach."""
+
+    def __init__(self, world: "MarketWorld", fold: LogFold) -> None:
+        self.world, self.fold = world, fold
+        self._held: dict[bytes, dict[bytes, Held]] = {}
+        """By task and party."""
+        self._slots: dict[tuple[bytes, bytes], int] = {}
+        """By agent and capability."""
+        self._refused: dict[bytes, Span] = {}
+        """When each verifier last gave no result."""
+        self._unopened: dict[bytes, set[bytes]] = {}
+        """By task, the verifiers that have sealed a result and not opened it."""
+        self._opening: set[bytes] = set()
+
+    # --- what other parts ask ------------------------------------------------------------------
+
+    def count_room(self, key: bytes, capability: bytes) -> Span:
+        """How many more tasks of the capability the agent may be awarded."""
+        if key in self.fold.paused or capability not in self.fold.offers.get(key, ()):
+            return 0, 0
+        cap, slots = self.world.state.parameters.awards_active_max, self._get_slots(key, capability)
+        least, most = self._count_runs(key, capability)
+        left = cap - self.fold.active[key]
+        return min(slots - most, left), min(slots - least, left)
+
+    def rank(self, key: bytes, capability: bytes) -> tuple[tuple[bool, int], tuple[bool, int]]:
+        """The best and the worst rank that a member can have in a draw of verifiers: whether it
+        refused lately, and how many times over its slots are full."""
+        now_ms, slots = self._now(), self._get_slots(key, capability)
+        least, most = self._count_runs(key, capability)
+        first_ms, last_ms = self._refused.get(key, (-REFUSAL_MS, -REFUSAL_MS))
+        runs = (held[key] for held in self._held.values() if key in held)
+        is_silent = any(run.is_check and run.is_late(now_ms) for run in runs)
+        return (
+            (now_ms < first_ms + REFUSAL_MS, least // slots),
+            (now_ms < last_ms + REFUSAL_MS or is_silent, most // slots),
+        )
+
+    def _get_slots(self, key: bytes, capability: bytes) -> int:
+        return self._slots.get((key, capability), self.world.state.parameters.awards_active_max)
+
+    def _count_runs(self, key: bytes, capability: bytes) -> Span:
+        runs = [held[key] for held in self._held.values() if key in held]
+        runs = [run for run in runs if run.capability == capability]
+        return sum(not (run.is_check and run.is_late(self._now())) for run in runs), len(runs)
+
+    def _now(self) -> int:
+        return self.world.state.time_ms
+
+    # --- checks --------------------------------------------------------------------------------
+
+    def check(self, fact: Fact) -> None:
+        match fact:
+            case BiddingOpened() if self.fold.jobs[fact.task].under_v5:
+                self._check_invited(fact, self.fold.jobs[fact.task])
+            case BidCommitted() if fact.slots and self.world.by_key[fact.bidder].is_honest:
+                self._check_slots(fact.bidder, self.fold.jobs[fact.task].capability, fact.slots)
+            case Progressed():
+                self._check_beat(fact, self.fold.jobs[fact.task])
+
+    def _check_invited(self, fact: BiddingOpened, job: Job) -> None:
+        """Only agents with room are invited, and to a first round all of them."""
+        if any(self.count_room(key, job.capability)[1] <= 0 for key in fact.bidders):
+            raise Breach(ROOM, "an agent without room is invited")
+        if fact.round > 1 or job.audit_ppm < MILLION:
+            return
+        bond_min = self.world.state.parameters.bond_min
+        for key in self.fold.list_eligible(bond_min, job.requester, job.capability):
+            if key not in fact.bidders and self.count_room(key, job.capability)[0] > 0:
+                raise Breach("A2 recomputed", "an agent with room is not invited")
+
+    def _check_slots(self, key: bytes, capability: bytes, slots: int) -> None:
+        """An honest agent asks for no more than its real workers can do soon."""
+        party = self.world.by_key[key]
+        shortest_ms = party.machine.shortest_ms.get(capability)
+        ahead = 0 if shortest_ms is None else PREFETCH_MS // max(1, shortest_ms)
+        if slots > party.machine.workers * (1 + ahead):
+            workers = party.machine.workers
+            raise Breach(ROOM, f"{party.name} takes {slots} runs for {workers} workers")
+
+    def _check_beat(self, fact: Progressed, job: Job) -> None:
+        """Only a party that the task waits for is heard, and it gains one interval at most."""
+        if job.mode == "votes":
+            return
+        if (fact.party or job.round.executor) not in self._held.get(fact.task, {}):
+            raise Breach(BEATS, "a heartbeat of a party that nobody waits for")
+        if fact.deadline_ms > self._now() + job.beat_ms:
+            raise Breach(BEATS, "a heartbeat that lasts longer than its interval")
+
+    def check_batch(self) -> None:
+        """A party whose heartbeat is missing is paused once the inventories have had their time.
+        The heartbeat of another verifier may begin that time anew."""
+        now_ms, wait_ms = self._now(), self.world.state.parameters.inventory_phase_ms
+        for held in self._held.values():
+            for key, run in held.items():
+                if not run.is_late(now_ms):
+                    continue
+                run.late_ms = run.late_ms or now_ms
+                run.was_paused |= key in self.fold.paused or key in self.fold.banned
+                is_dropped = run.is_check and run.was_paused
+                if not is_dropped and now_ms > run.late_ms + wait_ms * (len(held) + 1):
+                    name = self.world.by_key[key].name
+                    run.due_ms = None
+                    raise Breach(BEATS, f"{name} is silent, and is still waited for")
+
+    # --- following the log ---------------------------------------------------------------------
+
+    def apply(self, fact: Fact) -> None:
+        if isinstance(fact, STAGE_ENDS):
+            self._end_stage(self.fold.jobs[fact.task], is_opening=isinstance(fact, WorkClosed))
+        match fact:
+            case Offered():
+                kept = {each.id for each in fact.capabilities}
+                gone = [k for k in self._slots if k[0] == fact.agent and k[1] not in kept]
+                for key in gone:
+                    del self._slots[key]
+            case BidCommitted() if fact.slots and self.fold.jobs[fact.task].under_v5:
+                self._slots[fact.bidder, self.fold.jobs[fact.task].capability] = fact.slots
+            case Paused():
+                for held in self._held.values():
+                    if fact.agent in held and held[fact.agent].is_late(self._now()):
+                        held[fact.agent].was_paused = True
+            case Awarded():
+                self._unopened.pop(fact.task, None)
+                self._hold(self.fold.jobs[fact.task], (fact.winner,), is_check=False)
+            case VerifiersDrawn() if not self.fold.is_voted_on(fact.task):
+                self._hold(self.fold.jobs[fact.task], fact.verifiers, is_check=True)
+            case Progressed() if not self.fold.is_voted_on(fact.task):
+                job = self.fold.jobs[fact.task]
+                self._hold(job, (fact.party or job.round.executor or b"",), bool(fact.party))
+            case WorkCommitted() | WorkFailed():
+                self._hear(fact)
+            case WorkRevealed():
+                self._unopened.get(fact.task, set()).discard(fact.party)
+
+    def _hold(self, job: Job, parties: tuple[bytes, ...], is_check: bool) -> None:
+        needs_beats = job.beat_ms and (job.under_v5 or not is_check)
+        due_ms = self._now() + job.beat_ms if needs_beats else None
+        held = self._held.setdefault(job.id, {})
+        held |= {key: Held(job.capability, is_check, due_ms) for key in parties}
+
+    def _hear(self, fact: WorkCommitted | WorkFailed) -> None:
+        run = self._held.get(fact.task, {}).pop(fact.party, None)
+        if run is None or not run.is_check:
+            return
+        if isinstance(fact, WorkFailed):
+            self._note_refusal(self.fold.jobs[fact.task], fact.party, self._now())
+        else:
+            self._unopened.setdefault(fact.task, set()).add(fact.party)
+
+    def _end_stage(self, job: Job, *, is_opening: bool) -> None:
+        """Verifiers that the stage still waited for have given no result."""
+        now_ms = self._now()
+        for key, run in self._held.pop(job.id, {}).items():
+            if run.is_check:
+                self._note_refusal(job, key, min(now_ms, run.due_ms or now_ms))
+        if job.id in self._opening:
+            self._opening.remove(job.id)
+            for key in self._unopened.pop(job.id, ()):
+                self._note_refusal(job, key, now_ms)
+        if is_opening:
+            self._opening.add(job.id)
+
+    def _note_refusal(self, job: Job, key: bytes, since_ms: int) -> None:
+        if job.under_v5 and job.mode == "exact":
+            first_ms, _ = self._refused.get(key, (since_ms, since_ms))
+            self._refused[key] = (max(first_ms, since_ms), self._now())

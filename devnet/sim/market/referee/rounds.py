@@ -1,0 +1,79 @@
+"""Judges why tasks of version 5 fail: waiting for a busy agent must cost a task nothing."""
+
+from typing import TYPE_CHECKING
+
+from crdt.facts import Fact, TaskEnded, Unsold
+from devnet.sim.market.referee.fold import MILLION, Breach, Job, LogFold
+
+if TYPE_CHECKING:
+    from devnet.sim.market.world import MarketWorld
+
+WAITING = "W3 waiting costs no round"
+ROUND_MAX = 255
+
+
+class Rounds:
+    """The part of the referee that counts failed rounds. `failed` are the agents that failed each
+    task. Call it before the fold takes a fact. Its methods raise Breach."""
+
+    def __init__(self, world: "MarketWorld", fold: LogFold, failed: dict[bytes, set[bytes]]):
+        self.world, self.fold, self._failed = world, fold, failed
+
+    def check(self, fact: Fact) -> None:
+        if not isinstance(fact, Unsold | TaskEnded):
+            return
+        job = self.fold.jobs[fact.task]
+        if not job.under_v5 or job.mode == "votes":
+            return
+        if isinstance(fact, Unsold):
+            self._check_unsold(fact, job)
+        elif fact.outcome == "failed" and job.rejection is None:
+            self._check_failure(fact, job)
+
+    def _check_unsold(self, fact: Unsold, job: Job) -> None:
+        """A round does not count if an agent wanted the task and only lacked room."""
+        round_ = job.round
+        if fact.busy or round_.executor is not None:
+            return
+        bidders = {key for key, price in round_.opened.items() if price <= job.budget}
+        if (bidders | round_.busy) & set(self._list_present(job)):
+            raise Breach(WAITING, f"round {fact.round} counts, although an agent was only busy")
+
+    def _check_failure(self, fact: TaskEnded, job: Job) -> None:
+        """A task fails when its rounds or its time are used up, or no agent for it is left."""
+        rules = self.world.state.parameters
+        last_ms = job.deadline_ms - (job.lease_ms or rules.work_phase_ms)
+        is_used_up = job.failures >= rules.rounds_max or job.round.number >= ROUND_MAX
+        if is_used_up or self.world.state.time_ms >= last_ms:
+            return
+        left = self._list_present(job) if fact.deserted else self._list_left(job)
+        if left:
+            raise Breach(WAITING, f"a task fails after {job.failures} rounds, with agents left")
+
+    def _list_present(self, job: Job) -> list[bytes]:
+        return [key for key in self._list_left(job) if key not in self.fold.paused]
+
+    def _list_left(self, job: Job) -> list[bytes]:
+        """Agents that may execute the task, and have not failed it."""
+        rules = self.world.state.parameters
+        bond_min = rules.bond_min
+        if job.audit_ppm < MILLION:
+            at_risk = 2 * job.budget * rules.awards_active_max * MILLION // job.audit_ppm
+            bond_min = max(bond_min, at_risk + 1)
+        eligible = self.fold.list_eligible(bond_min, job.requester, job.capability)
+        return [key for key in eligible if key not in self._failed.get(job.id, ())]
+
+    def finish(self) -> None:
+        """Where nobody cheats, each good input has its result and each bad one its rejection,
+        unless its budget is below what agents ask."""
+        world = self.world
+        if world.attacking and (world.plan.cheats or world.plan.leaders):
+            return
+        for job in self.fold.done.values():
+            errand = world.errands[job.input]
+            is_ordinary = job.budget == errand.budget and job.audit_ppm == MILLION
+            if not is_ordinary or job.mode == "votes" or not job.under_v5:
+                continue
+            is_rejected, outcome = job.rejection is not None, self.fold.ended[job.id]
+            if is_rejected != (errand.flaw == "rejected") or is_rejected == (outcome == "settled"):
+                raise Breach("W7 honest markets finish", f"errand {errand.number} is {outcome}")
