@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from crdt.facts import Verification
 from devnet.sim.market.cheats.attack import Attack
+from devnet.sim.market.cheats.sellers import SampledLiar
 from devnet.sim.market.cheats.tasks import (
     Cheat,
     CoverBidder,
@@ -73,6 +74,20 @@ class RepeatingLiar(LyingWorker):
         if again and world.once(self, again):
             return [*bodies, Offer(OFFER, again)]
         return bodies
+
+
+class ShySampledLiar(SampledLiar):
+    """Lies where results are verified by sample, and never opens a result that is verified."""
+
+    def price(self, duty: Duty, costs: Costs) -> int | None:
+        if self.trader is None or not self.is_sampled(duty):
+            return None
+        return min(duty.budget, self.trader.compute_cost(duty.input) // 2)
+
+    def find_outcome(self, world: "MarketWorld", duty: Duty) -> Outcome | None:
+        if duty.is_check:
+            return Failure("underpaid")
+        return None if duty.kind == "reveal_work" else super().find_outcome(world, duty)
 
 
 class Staller(Cheat):
@@ -205,6 +220,14 @@ WORK_ATTACKS = (
         needs_workload=True,
     ),
     Attack(
+        "shy_sampled_liar",
+        "an executor lies, and keeps its result sealed when the sample has it verified",
+        (("member", ShySampledLiar),),
+        extras=Extras(audit_one_in=1),
+        is_by_chance=True,
+        needs_workload=True,
+    ),
+    Attack(
         "staller",
         "an agent sends only heartbeats until its time is up",
         (("agent", Staller),),
@@ -220,10 +243,10 @@ WORK_ATTACKS = (
     ),
     Attack(
         "hostile_buyer_and_leader",
-        "the same, with a leader that sells and orders everything as late as it can",
+        "the same, with a leader that sells and shortens leases by the time that it names",
         (("requester", HostileBuyer), ("spare", PriceRaiser), ("member", Honest)),
         {"spare": Idle},
-        leader="slow",
+        leader="hasty",
         needs_workload=True,
     ),
     Attack(

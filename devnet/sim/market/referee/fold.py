@@ -52,6 +52,9 @@ from protocols.genesis import Parameters
 
 MILLION = 1_000_000
 WORK_SINCE = 5
+HURRIED_MS = 3_000
+"""A leader can take 1.2 s from any period by the times that it names, and a heartbeat is sent when
+half of its interval is over. An honest party may miss a shorter period than this."""
 PLACES = ("task", "auction", "variable")
 """Fields that identify what a deposit belongs to."""
 LOCKING = (BidCommitted, AuctionBegan, AuctionBidCommitted, BidPlaced, AuctionEnded, TermBegan)
@@ -115,6 +118,11 @@ class Job:
     rejection: str | None = None
     is_checked: bool = False
     """Whether verifiers confirmed the rejection."""
+
+    @property
+    def is_hurried(self) -> bool:
+        """Whether its lease or its heartbeats are too short for an honest party to be sure of."""
+        return any(0 < time_ms < HURRIED_MS for time_ms in (self.lease_ms, self.beat_ms))
 
 
 class LogFold:

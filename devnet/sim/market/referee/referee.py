@@ -316,11 +316,14 @@ class Referee(Results):
                 raise Breach("A5 deposits end once", f"{move.source.hex()[:8]} to a wrong place")
 
     def _check_honour(self, fact: Paused | Slashed | Undecided) -> None:
-        """Nobody honest is slashed, or recorded as late: honest parties always answer in time."""
+        """Nobody honest is slashed, or recorded as late: honest parties answer in time wherever
+        a task's terms allow that."""
         match fact:
             case Undecided() if self.fold.jobs[fact.task].mode != "exact":
                 return
             case Undecided() if not self._could_agree(self.fold.jobs[fact.task], fact.executor):
+                return
+            case Paused() if self.room.is_hurried(fact.agent):
                 return
             case Slashed(offender=key):
                 invariant = "C5 nobody honest is slashed"

@@ -99,6 +99,11 @@ class Room:
             (now_ms < last_ms + REFUSAL_MS or is_silent, most // slots),
         )
 
+    def is_hurried(self, key: bytes) -> bool:
+        """Whether a task whose terms leave too little time waits for the party."""
+        jobs = self.fold.jobs
+        return any(key in held and jobs[task].is_hurried for task, held in self._held.items())
+
     def _get_slots(self, key: bytes, capability: bytes) -> int:
         return self._slots.get((key, capability), self.world.state.parameters.awards_active_max)
 

@@ -257,9 +257,10 @@ class Results:
 
     def is_excused(self, job: Job, key: bytes) -> bool:
         """Whether an honest party has a real cause for giving no result or a wrong one in this
-        round: its run failed or was refused, or its machine differs. In a plain world none has."""
+        round: its run failed or was refused, its machine differs, or it had too little time. In a
+        plain world none has."""
         has_cause = key in job.round.failed or self.world.by_key[key].drifts_on(job.input)
-        return has_cause and not self.world.plan.is_plain
+        return (has_cause or job.is_hurried) and not self.world.plan.is_plain
 
     def _check_grade(self, fact: Settled) -> None:
         round_, job = self.get_round(fact.task, fact.round), self.fold.jobs[fact.task]
