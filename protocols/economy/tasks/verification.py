@@ -136,7 +136,10 @@ def close_lease(books: Books, task: Task) -> None:
         end_undecided(books, task)
     elif work is None:
         pause(books, executor)
-        fail_round(books, task, books.parameters.timeout_slash_ppm)
+        # A requester can name a lease or heartbeats that an honest executor is likely to miss.
+        silent_ms = task.stage_deadline_ms - task.beat_ms
+        is_hurried = task.under_v5 and silent_ms < books.parameters.work_phase_ms
+        fail_round(books, task, 0 if is_hurried else books.parameters.timeout_slash_ppm)
     elif work.commitment is None:
         # From version 5 on it is free to say so: the requester's input may be the cause.
         fail_round(books, task, 0 if task.under_v5 else books.parameters.failure_slash_ppm)
