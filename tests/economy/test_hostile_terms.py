@@ -3,6 +3,7 @@
 import pytest
 
 from crdt import facts
+from protocols.economy.tasks.checks import has_refused
 from tests.economy.test_real_work import Town
 
 
@@ -18,3 +19,12 @@ def test_silence_burns_nothing_where_the_requester_left_little_time(terms, burne
     town.gone.add(town.names[town.of(facts.Awarded)[0].winner])
     town.until()
     assert (town.outcomes(), town.burned()) == (["settled"], burned)
+
+
+def test_a_check_that_everybody_refuses_costs_nobody_its_rank():
+    town = Town(run_ms=1)
+    town.ask("m1", 1)
+    town.submit(check_fee=1)
+    town.until()
+    assert {town.names[fact.party] for fact in town.of(facts.WorkFailed)} == {"m2", "m3"}
+    assert not any(has_refused(town.state.books, key) for key in town.state.books.agents)

@@ -48,7 +48,7 @@ def choose_setting(seed: int, attack: str | None) -> Setting:
     if attack is not None:
         tried = ATTACKS[attack]
         if tried.needs_workload:
-            return Setting()
+            return Setting(is_plain=tried.is_plain)
         is_plain = bool(tried.sells or tried.tunes)
         settings = {each: weight for each, weight in PAIRS.items() if each.is_plain or not is_plain}
     rng = random.Random(f"market/{seed}/{attack or ''}/setting")

@@ -57,7 +57,6 @@ def commit_work(books: Books, signer: bytes, item: WorkCommitment) -> None:
         books.emit(WorkFailed(task=task.id, round=task.round, party=signer, reason=item.failure))
         note_failure(books, task, signer, item.failure)
         note_unreadable(task, signer, item.failure)
-        note_refusal(books, task, signer)
     if task.stage == "lease":
         task.committed_ms = books.time_ms
     books.hear(task, signer)
@@ -185,6 +184,10 @@ def evaluate(books: Books, task: Task) -> None:
         task.works[party].commitment = None  # nobody opens late, after having seen the others
     found = _find_agreement(books, task)
     if found is not None:
+        # Only now is a failure the verifier's own: a requester can make every verifier fail.
+        for party, work in task.works.items():
+            if work.commitment is None:
+                note_refusal(books, task, party)
         settle(books, task, *found)
         return
     if _ask_more(books, task):

@@ -44,6 +44,8 @@ class Attack:
     """Whether it is compared with its honest twin; if not, it only takes part in brawls."""
     needs_workload: bool = False
     """Whether it occurs only under the newest rules, in worlds with queues."""
+    is_plain: bool = False
+    """Whether it is compared with its twin in plain worlds only, where checks pay best."""
 
     def get_party(self, name: str, *, attacking: bool) -> type[Party]:
         """The class of the party with this name."""

@@ -259,6 +259,7 @@ WORK_ATTACKS = (
         "spoiled_ranks",
         "a requester has its friend's rivals refuse a check, so that they are drawn last",
         (("requester", RankSpoiler), ("member", SpoilersFriend)),
+        is_plain=True,
         needs_workload=True,
     ),
 )

@@ -73,6 +73,8 @@ class Room:
         """When each verifier last gave no result."""
         self._unopened: dict[bytes, set[bytes]] = {}
         """By task, the verifiers that have sealed a result and not opened it."""
+        self._dropped: dict[bytes, set[bytes]] = {}
+        """By task, the verifiers that missed their opening: that counts as a failure."""
         self._opening: set[bytes] = set()
 
     # --- what other parts ask ------------------------------------------------------------------
@@ -190,6 +192,7 @@ class Room:
                         held[fact.agent].was_paused = True
             case Awarded():
                 self._unopened.pop(fact.task, None)
+                self._dropped.pop(fact.task, None)
                 self._hold(self.fold.jobs[fact.task], (fact.winner,), is_check=False)
             case VerifiersDrawn() if not self.fold.is_voted_on(fact.task):
                 self._hold(self.fold.jobs[fact.task], fact.verifiers, is_check=True)
@@ -198,6 +201,12 @@ class Room:
                 self._hold(job, (fact.party or job.round.executor or b"",), bool(fact.party))
             case WorkCommitted() | WorkFailed():
                 self._hear(fact)
+            case Accepted() | InputRejected():
+                job = self.fold.jobs[fact.task]
+                for key in job.round.failed.intersection(job.round.verifiers):
+                    self._note_refusal(job, key, self._now())
+                for key in self._dropped.pop(fact.task, ()):
+                    self._note_refusal(job, key, self._now())
             case WorkRevealed():
                 self._unopened.get(fact.task, set()).discard(fact.party)
 
@@ -211,9 +220,7 @@ class Room:
         run = self._held.get(fact.task, {}).pop(fact.party, None)
         if run is None or not run.is_check:
             return
-        if isinstance(fact, WorkFailed):
-            self._note_refusal(self.fold.jobs[fact.task], fact.party, self._now())
-        else:
+        if isinstance(fact, WorkCommitted):
             self._unopened.setdefault(fact.task, set()).add(fact.party)
 
     def _end_stage(self, job: Job, *, is_opening: bool) -> None:
@@ -226,6 +233,7 @@ class Room:
             self._opening.remove(job.id)
             for key in self._unopened.pop(job.id, ()):
                 self._note_refusal(job, key, now_ms)
+                self._dropped.setdefault(job.id, set()).add(key)
         if is_opening:
             self._opening.add(job.id)
 
