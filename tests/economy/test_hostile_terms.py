@@ -28,3 +28,16 @@ def test_a_check_that_everybody_refuses_costs_nobody_its_rank():
     town.until()
     assert {town.names[fact.party] for fact in town.of(facts.WorkFailed)} == {"m2", "m3"}
     assert not any(has_refused(town.state.books, key) for key in town.state.books.agents)
+
+
+@pytest.mark.parametrize(("audit_ppm", "fine"), [(999_999, 80), (1_000_000, 0)])
+def test_a_sampled_result_that_stays_closed_costs_what_a_lie_could_earn(audit_ppm, fine):
+    town = Town(run_ms=1)
+    for name in town.members:
+        town.ask(name, 80)
+    town.submit(budget=80, check_fee=88, audit_ppm=audit_ppm)
+    town.until(facts.VerifiersDrawn)
+    executor = town.names[town.of(facts.Awarded)[0].winner]
+    town.gone.add(executor)
+    town.until()
+    assert (town.outcomes(), town.gain(executor)) == (["settled"], -10 - fine)

@@ -18,7 +18,7 @@ from protocols.economy.tasks import strikes
 from protocols.economy.tasks.bidding import retry_task
 from protocols.economy.tasks.endings import end_task
 from protocols.economy.tasks.sealed import is_unreadable
-from protocols.economy.tasks.slashing import slash
+from protocols.economy.tasks.slashing import compute_fine_moves, slash
 from protocols.genesis import PPM, Parameters
 
 Result = tuple[bytes, int]
@@ -70,6 +70,17 @@ def compute_verdict(books: Books, task: Task, *, is_excellent: bool = True) -> V
 def settle_poor(books: Books, task: Task, slash_ppm: int) -> None:
     """Grade the executor poor: `slash_ppm` of its task deposit burns, and it is not paid."""
     _pay(books, task, Verdict("poor", paid_ppm=0, slash_ppm=slash_ppm))
+
+
+def settle_unopened(books: Books, task: Task) -> Grade:
+    """The executor did not open a result that was verified. It knew of that check in time, so from
+    version 5 on it also loses the price of a sampled task, divided by the chance of the check:
+    otherwise it could lie, and open only the results that the sample spares."""
+    assert task.executor is not None
+    is_sampled = task.under_v5 and task.terms.audit_ppm < PPM
+    due = task.price * PPM // task.terms.audit_ppm if is_sampled else 0
+    verdict = Verdict("poor", paid_ppm=0, slash_ppm=books.parameters.timeout_slash_ppm)
+    return _pay(books, task, verdict, compute_fine_moves(books, task.executor, due))
 
 
 def fail_round(books: Books, task: Task, slash_ppm: int) -> None:
@@ -130,8 +141,7 @@ def settle(books: Books, task: Task, result: Result, holders: tuple[bytes, ...])
     elif executor in wrong:
         grade = _pay(books, task, Verdict("poor", paid_ppm=0))
     elif task.works[executor].output is None:
-        slash_ppm = books.parameters.timeout_slash_ppm
-        grade = _pay(books, task, Verdict("poor", paid_ppm=0, slash_ppm=slash_ppm))
+        grade = settle_unopened(books, task)
     else:
         grade = _pay(books, task, compute_verdict(books, task, is_excellent=code is None))
     for party in wrong:

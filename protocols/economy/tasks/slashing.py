@@ -1,13 +1,13 @@
 """Pauses and proven offences.
 
-A bond burns for a proven lie alone: a result that was opened under the offender's signature and
+A whole bond burns for a proven lie alone: a result that was opened under the offender's signature and
 differs from the one that enough members agree on, or two votes of a member for one slot that
-contradict each other. Slowness never costs a bond.
+contradict each other. A fine reaches the bond only where the free credits do not cover it.
 """
 
 import hashlib
 
-from crdt.facts import COMMON, Paused, Slashed, Unsold
+from crdt.facts import COMMON, Move, Paused, Slashed, Unsold
 from identity import cbor
 from identity.errors import InvalidBytes
 from protocols.economy.books import Books, Part, compute_moves
@@ -29,6 +29,16 @@ def pause(books: Books, key: bytes) -> None:
     if not agent.paused and not agent.banned:
         agent.paused = True
         books.emit(Paused(agent=key))
+
+
+def compute_fine_moves(books: Books, account: bytes, due: int) -> tuple[Move, ...]:
+    """Burn `due` credits of the account, or as many as it has: its free credits first, then the
+    bond that it is not taking back."""
+    free = min(due, books.stake.get(account, "free"))
+    bonded = min(due - free, books.get_standing_bond(account))
+    return compute_moves(
+        (account, "free", COMMON, "burned", free), (account, "bonded", COMMON, "burned", bonded)
+    )
 
 
 def accuse(books: Books, body: Accuse) -> None:

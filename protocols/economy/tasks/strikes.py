@@ -10,10 +10,11 @@ from dataclasses import replace
 
 import msgspec
 
-from crdt.facts import COMMON, OfferedCapability, Outvoted
-from protocols.economy.books import Books, compute_moves
+from crdt.facts import OfferedCapability, Outvoted
+from protocols.economy.books import Books
 from protocols.economy.model import Strike, Task
 from protocols.economy.task_terms import compute_check_fee
+from protocols.economy.tasks.slashing import compute_fine_moves
 from protocols.genesis import PPM
 
 STRIKE_MS = 30 * 24 * 3_600_000
@@ -44,9 +45,7 @@ def outvote(books: Books, task: Task, party: bytes, result: bytes) -> None:
         agent = books.agents[party]
         left = tuple(each for each in agent.capabilities if each.id != task.capability)
         books.set_offer(party, replace(agent, capabilities=left))
-    due = _compute_fine(books, task, party)
-    free = min(due, books.stake.get(party, "free"))
-    bonded = min(due - free, books.get_standing_bond(party))
+    moves = compute_fine_moves(books, party, _compute_fine(books, task, party))
     books.emit(
         Outvoted(
             task=task.id,
@@ -55,11 +54,9 @@ def outvote(books: Books, task: Task, party: bytes, result: bytes) -> None:
             capability=task.capability,
             output=work.output,
             result=result,
-            fine=free + bonded,
+            fine=sum(move.amount for move in moves),
             strike=is_strike,
-            moves=compute_moves(
-                (party, "free", COMMON, "burned", free), (party, "bonded", COMMON, "burned", bonded)
-            ),
+            moves=moves,
         )
     )
 

@@ -22,7 +22,7 @@ from protocols.economy.model import (
 )
 from protocols.economy.operations.operation import RevealWork, WorkCommitment, WorkOpening
 from protocols.economy.task_terms import compute_check_ms
-from protocols.economy.tasks.bidding import count_holders, find_round
+from protocols.economy.tasks.bidding import count_holders, find_round, retry_task
 from protocols.economy.tasks.checks import begin_checks, has_refused, note_refusal
 from protocols.economy.tasks.outputs import begin_delivery
 from protocols.economy.tasks.retries import note_failure
@@ -33,7 +33,13 @@ from protocols.economy.tasks.sealed import (
     may_agree,
     note_unreadable,
 )
-from protocols.economy.tasks.settlement import Result, end_undecided, fail_round, settle
+from protocols.economy.tasks.settlement import (
+    Result,
+    end_undecided,
+    fail_round,
+    settle,
+    settle_unopened,
+)
 from protocols.economy.tasks.slashing import pause
 from protocols.genesis import PPM
 
@@ -195,7 +201,8 @@ def evaluate(books: Books, task: Task) -> None:
     executor = task.executor
     assert executor is not None
     if task.works[executor].output is None:
-        fail_round(books, task, books.parameters.timeout_slash_ppm)
+        settle_unopened(books, task)
+        retry_task(books, task, executor)
     else:
         end_undecided(books, task)
 

@@ -1,6 +1,7 @@
 """Judges blame under version 5: rejected input, fines, strikes, and whose credits burn."""
 
 import hashlib
+from collections import Counter
 from typing import TYPE_CHECKING
 
 from crdt.facts import (
@@ -79,6 +80,8 @@ class Blame:
                 self._check_fine(fact, job)
             case Settled() if job.rejection is not None and not job.is_checked:
                 raise Breach("A2 recomputed", "a rejection that nobody checked is graded")
+            case Settled():
+                self._check_unopened(fact, job)
             case TaskEnded() if job.rejection is not None and fact.outcome != "failed":
                 raise Breach("A2 recomputed", f"a task with bad input is {fact.outcome}")
         for move in fact.moves:
@@ -141,9 +144,27 @@ class Blame:
         due = 2 * round_.price * MILLION // job.audit_ppm
         if party in round_.verifiers:
             due = 2 * min(round_.price, job.fee)
-        burned = sum(move.amount for move in fact.moves if move.target_bucket == "burned")
-        if not fact.fine == burned == min(due, self.fold.compute_fineable(party)):
+        if fact.fine != min(due, self.fold.compute_fineable(party)):
             raise Breach("A2 recomputed", f"a fine of {fact.fine}, {due} is right")
+        self._expect_fines(fact, {party: due})
+
+    def _check_unopened(self, fact: Settled, job: Job) -> None:
+        """An executor that keeps a sampled result closed when it is verified pays its price,
+        divided by the chance of that."""
+        is_shown = fact.executor in self._shown.get((job.id, fact.round), {})
+        is_due = job.round.verifiers and job.audit_ppm < MILLION and not is_shown
+        due = job.round.price * MILLION // job.audit_ppm if is_due else 0
+        self._expect_fines(fact, {fact.executor: due})
+
+    def _expect_fines(self, fact: TaskFact, due: dict[bytes, int]) -> None:
+        """The fact burns these credits besides deposits, as far as their owners have them."""
+        burned: Counter[bytes] = Counter()
+        for move in fact.moves:
+            if move.target_bucket == "burned" and move.source_bucket in ("free", "bonded"):
+                burned[move.source] += move.amount
+        if burned != Counter({k: min(v, self.fold.compute_fineable(k)) for k, v in due.items()}):
+            fines = f"{sorted(burned.values())}, {sorted(due.values())} are right"
+            raise Breach("A2 recomputed", f"{type(fact).__name__} fines {fines}")
 
     def _check_offer(self, fact: Offered) -> None:
         """A capability with a strike is offered only if its agent asked for that by name."""

@@ -171,8 +171,12 @@ class LogFold:
                     raise Breach("C2 nothing negative", f"{source[0].hex()[:8]} {source[1]}")
             self.balances[move.target, move.target_bucket] += move.amount
             is_burnt_bond = move.source_bucket == "bonded" and move.target == COMMON
-            if is_burnt_bond and not isinstance(fact, Slashed | Outvoted):
+            if is_burnt_bond and not isinstance(fact, Slashed) and not self._may_fine(fact):
                 raise Breach("C5 bonds burn for offences alone", type(fact).__name__)
+
+    def _may_fine(self, fact: Fact) -> bool:
+        """Whether the fact may hold a fine. `Blame` knows the amounts."""
+        return isinstance(fact, Outvoted | Settled) and self.jobs[fact.task].under_v5
 
     def list_balances(self) -> dict[tuple[bytes, str], int]:
         return {key: value for key, value in self.balances.items() if value}
