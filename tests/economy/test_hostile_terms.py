@@ -3,6 +3,8 @@
 import pytest
 
 from crdt import facts
+from protocols.agents.plan import Failure
+from protocols.economy.operations.operation import Bond, Transfer
 from protocols.economy.tasks.checks import has_refused
 from tests.economy.test_real_work import Town
 
@@ -41,3 +43,19 @@ def test_a_sampled_result_that_stays_closed_costs_what_a_lie_could_earn(audit_pp
     town.gone.add(executor)
     town.until()
     assert (town.outcomes(), town.gain(executor)) == (["settled"], -10 - fine)
+
+
+def test_no_stranger_gets_the_seat_of_a_member_that_failed():
+    town = Town(("m1", "m2", "m3", "m4"), run_ms=1, verification="judged")
+    town.run(town.sign("alice", Transfer(town.keys["bob"], 3_000)))
+    town.run(town.sign("bob", Bond(1_000)))
+    town.queues["bob"], town.done["bob"], town.timed["bob"] = [], {}, ()
+    town.ask("bob", 100)
+    town.run(*town.offer("bob"))
+    town.ask("m1", 5)
+    town.finds["m1"] = Failure("crashed")
+    town.submit()
+    town.until(facts.VerifiersDrawn)
+    (drawn,) = town.of(facts.VerifiersDrawn)
+    assert (drawn.round, len(drawn.verifiers)) == (2, 2)
+    assert town.keys["bob"] not in drawn.verifiers

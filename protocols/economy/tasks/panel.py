@@ -25,7 +25,10 @@ def draw(books: Books, task: Task, *, escalated: bool) -> None:
     """Draw a panel; when escalated, as many judges again."""
     room = min(DRAWS_PER_ROUND * task.terms.panel, task.draws_max) - len(task.verifiers)
     count = max(0, min(task.terms.panel, room))
-    drawn = tuple(sorted(_list_candidates(books, task)[:count]))
+    candidates = _list_candidates(books, task)
+    if task.under_v5 and not escalated:
+        count = min(count, _count_seats(books, task, candidates))
+    drawn = tuple(sorted(candidates[:count]))
     task.verifiers += drawn
     stage: Phase = "extra_commit" if escalated else "work_commit"
     begin_checks(books, task, stage, drawn, compute_check_ms(books.parameters, task))
@@ -91,6 +94,15 @@ def evaluate(books: Books, task: Task) -> None:
     if median < rules.score_satisfactory:
         verdict = verdict.degrade(rules)
     settle_undisputed(books, task, verdict, agreeing)
+
+
+def _count_seats(books: Books, task: Task, candidates: list[bytes]) -> int:
+    """The seats of a first panel. That of a member that failed the task goes to no stranger while
+    the others are a majority: failing costs little, and the stranger may be the member's own."""
+    is_member, panel = books.committee.is_member, task.terms.panel
+    members = sum(map(is_member, candidates))
+    failed = sum(is_member(key) and key != task.executor for key in task.excluded)
+    return max(members, panel - failed, panel // 2 + 1)
 
 
 def _list_candidates(books: Books, task: Task) -> list[bytes]:

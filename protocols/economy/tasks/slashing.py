@@ -1,7 +1,7 @@
 """Pauses and proven offences.
 
-A whole bond burns for a proven lie alone: a result that was opened under the offender's signature and
-differs from the one that enough members agree on, or two votes of a member for one slot that
+A whole bond burns for a proven lie alone: a result that was opened under the offender's signature
+and differs from the one that enough members agree on, or two votes of a member for one slot that
 contradict each other. A fine reaches the bond only where the free credits do not cover it.
 """
 

@@ -172,6 +172,13 @@ class Results:
         needed = max(2, self.fold.faults + 1) - (round_.executor in members)
         if not is_exact:
             needed = make_terms("judged", self.world.plan.n).panel
+        if not is_exact and job.under_v5 and not fact.escalated:
+            # No stranger gets the seat of a member that failed, while a majority is left.
+            absent = (self._failed.get(fact.task, set()) & members) - {round_.executor}
+            seats = max(len(members.intersection(pool)), needed - len(absent), needed // 2 + 1)
+            needed = min(needed, seats)
+            if len(fact.verifiers) > needed:
+                raise Breach("A2 recomputed", "a stranger has the seat of a member that failed")
         if not fact.escalated and len(fact.verifiers) < min(needed, len(pool)):
             raise Breach("A2 recomputed", "too few verifiers are drawn")
         round_.verifiers += fact.verifiers
