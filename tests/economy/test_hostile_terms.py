@@ -59,3 +59,15 @@ def test_no_stranger_gets_the_seat_of_a_member_that_failed():
     (drawn,) = town.of(facts.VerifiersDrawn)
     assert (drawn.round, len(drawn.verifiers)) == (2, 2)
     assert town.keys["bob"] not in drawn.verifiers
+
+
+@pytest.mark.parametrize(("ask", "lost"), [(5, 10), (300, 300), (4_000, 1_000)])
+def test_a_bid_that_stays_closed_costs_the_winning_bid_up_to_the_least_bond(ask, lost):
+    town = Town(("m1", "m2"), verification="accepted")
+    for name in town.members:
+        town.ask(name, ask)
+    town.submit(budget=20_000)
+    town.until(facts.BidsClosed)
+    town.gone.add("m1")
+    town.until(facts.Awarded)
+    assert town.gain("m1") == -lost

@@ -51,7 +51,7 @@ from protocols.economy.task_terms import (
 from protocols.economy.tasks import prices, room
 from protocols.economy.tasks.endings import end_task, open_pool
 from protocols.economy.tasks.retries import end_round, list_askable
-from protocols.economy.tasks.slashing import pause
+from protocols.economy.tasks.slashing import compute_fine_moves, pause
 
 BLOCKED_MAX = 16
 """Queued tasks of one capability that are looked at in vain per batch, before it is left."""
@@ -385,8 +385,20 @@ def award(books: Books, task: Task) -> None:
     winner = result[0]
     spared = (key for key in task.bids if key not in silent and key != winner.bidder)
     moves += return_deposits(task, spared)
+    if task.under_v5:
+        moves += _fine_unopened(books, task, silent, task.bids[winner.bidder].price or 0)
     counted = tuple(TaskBid(bid.bidder, bid.price, bid.weight_ppm) for bid in bids)
     _start_lease(books, task, winner, counted, moves)
+
+
+def _fine_unopened(
+    books: Books, task: Task, silent: tuple[bytes, ...], bid: int
+) -> tuple[Move, ...]:
+    """A bid that stays closed costs as much as the winning `bid`, its deposit included: that alone
+    deters no sybil where prices are far above it. The least bond is all that a sybil has at stake,
+    and it bounds what a node loses that stops in this phase."""
+    due = max(0, min(bid, books.parameters.bond_min) - task.deposit)
+    return tuple(move for key in silent for move in compute_fine_moves(books, key, due))
 
 
 def _has_room(books: Books, task: Task, key: bytes) -> bool:

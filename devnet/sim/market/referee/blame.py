@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from crdt.facts import (
     COMMON,
     Accepted,
+    Awarded,
     Fact,
     InputRejected,
     Offered,
@@ -76,6 +77,8 @@ class Blame:
                 self._list_due(job, (fact.output, fact.output_bytes))
             case InputRejected():
                 self._check_rejection(fact, job)
+            case Awarded():
+                self._check_closed_bids(fact, job)
             case Outvoted():
                 self._check_fine(fact, job)
             case Settled() if job.rejection is not None and not job.is_checked:
@@ -147,6 +150,13 @@ class Blame:
         if fact.fine != min(due, self.fold.compute_fineable(party)):
             raise Breach("A2 recomputed", f"a fine of {fact.fine}, {due} is right")
         self._expect_fines(fact, {party: due})
+
+    def _check_closed_bids(self, fact: Awarded, job: Job) -> None:
+        """With its deposit, a bid that stays closed costs the winning bid, up to the least bond."""
+        bond_min, round_ = self.world.state.parameters.bond_min, job.round
+        due = max(0, min(fact.bid, bond_min) - bond_min // 100)
+        closed = [key for key, seal in round_.sealed.items() if seal and key not in round_.opened]
+        self._expect_fines(fact, dict.fromkeys(closed, due))
 
     def _check_unopened(self, fact: Settled, job: Job) -> None:
         """An executor that keeps a sampled result closed when it is verified pays its price,

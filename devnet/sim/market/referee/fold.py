@@ -176,7 +176,7 @@ class LogFold:
 
     def _may_fine(self, fact: Fact) -> bool:
         """Whether the fact may hold a fine. `Blame` knows the amounts."""
-        return isinstance(fact, Outvoted | Settled) and self.jobs[fact.task].under_v5
+        return isinstance(fact, Outvoted | Settled | Awarded) and self.jobs[fact.task].under_v5
 
     def list_balances(self) -> dict[tuple[bytes, str], int]:
         return {key: value for key, value in self.balances.items() if value}
