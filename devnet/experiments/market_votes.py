@@ -20,10 +20,10 @@ from msgspec.structs import replace
 from crdt.facts import TaskOpened, VerifiersDrawn
 from crdt.facts_votes import AnswersCounted
 from devnet.sim.market.parties.plan import MarketPlan
+from devnet.sim.market.parties.workloads import Setting
 from devnet.sim.market.trial import make_plan
 from devnet.sim.market.world import MarketWorld
 from devnet.sim.run import map_in_processes
-from protocols.economy.semantics import SUPPORTED
 
 CHEATS = ("lazy_voter", "copying_voter", "voting_ring")
 ERRANDS = 6
@@ -34,14 +34,14 @@ Seat = tuple[str, str, float]
 
 
 def make_plans() -> Iterator[MarketPlan]:
-    """Of the seeds whose rules have votes."""
+    """Plain worlds under the newest rules."""
     for seed in count():
-        rng, plan = Random(f"votes/{seed}"), make_plan(seed, CHEATS[0])
+        rng = Random(f"votes/{seed}")
+        plan = make_plan(seed, CHEATS[0], setting=Setting(is_plain=True))
         kind, seats = rng.choice(CHEATS), rng.randint(4, len(plan.traders))
         cheats = tuple((each.name, kind) for each in rng.sample(plan.traders, rng.randint(1, 3)))
         changes = {"cheats": cheats, "attack": kind, "seats": (rng.randint(3, seats), seats)}
-        if plan.semantics == SUPPORTED:
-            yield replace(plan, errands=plan.errands[:ERRANDS], **changes)
+        yield replace(plan, errands=plan.errands[:ERRANDS], **changes)
 
 
 def run(plan: MarketPlan) -> tuple[list[str], list[Seat]]:

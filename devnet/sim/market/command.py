@@ -87,7 +87,7 @@ def _render(report: "MarketReport") -> list[str]:
             ("seeds", f"{report.seeds} from {report.first_seed}"),
             ("worlds by version", ", ".join(f"{v}: {n}" for v, n in report.worlds.items())),
             ("violations", report.violations),
-            ("gain on average", ", ".join(report.gaining) or "no attack"),
+            ("clear gain on average", ", ".join(report.gaining) or "no attack"),
             ("fines of sound machines", report.fines_of_sound),
             (
                 "attacks that paid",

@@ -6,7 +6,8 @@ from collections.abc import Callable
 from crdt.stake import Unbalanced
 from devnet.sim.defects.patch import Defect, applied, make
 from devnet.sim.defects.search import DefectReport, Found
-from devnet.sim.market.trial import make_plan, run_market_seed
+from devnet.sim.market.defects_work import WORK
+from devnet.sim.market.trial import make_plan
 from devnet.sim.market.world import MarketWorld
 from devnet.sim.run import map_in_processes
 
@@ -71,6 +72,7 @@ LASTING: tuple[Defect, ...] = (
 DEFECTS: tuple[Defect, ...] = (
     *READERS,
     *LASTING,
+    *WORK,
     make(
         "reveal_before_close",
         "bids may be opened while others are still being sealed",
@@ -469,16 +471,16 @@ def _search(item: tuple[str, int]) -> Found:
     defect = next(d for d in DEFECTS if d.name == name)
     for seed in range(seeds_max):
         with applied(defect):
-            violation = _find_violation(seed)
-        if violation is not None and not run_market_seed(seed).violations:
+            violation = find_violation(seed)
+        if violation is not None and find_violation(seed) is None:
             return _make_found(defect, seed, violation)
     return _make_found(defect, None, None)
 
 
-def _find_violation(seed: int) -> str | None:
+def find_violation(seed: int) -> str | None:
     """The first breach in the seed's brawl; a defect may also break the economy itself."""
     try:
-        violations = MarketWorld(make_plan(seed, None)).run().referee.violations
+        violations = MarketWorld(make_plan(seed, None)).run(to_the_end=False).referee.violations
     except (AssertionError, LookupError, Unbalanced) as error:
         return f"{type(error).__name__}: {error}"
     return violations[0] if violations else None

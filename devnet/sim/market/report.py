@@ -12,6 +12,7 @@ from devnet.sim.run import FAILURES_SHOWN
 
 CONFIDENCE_Z = 1.645
 """One-sided, 95 %."""
+ERRORS = 2
 
 
 class Earnings(msgspec.Struct, frozen=True, kw_only=True):
@@ -150,7 +151,8 @@ class MarketReport(msgspec.Struct, frozen=True, kw_only=True):
     worlds: dict[str, int] = {}
     """How many ran under each version of the rules."""
     gaining: tuple[str, ...] = ()
-    """All attacks with a gain on average, but for the known ones."""
+    """Attacks whose mean gain is above 0 by more than `ERRORS` standard errors, but for the known
+    ones. An attack that changes nothing but timing has a mean above 0 in half of all trials."""
     roles: tuple[RoleVerdict, ...] = ()
     fines_of_sound: int = 0
     """Credits that honest agents with sound machines paid as fines."""
@@ -247,7 +249,11 @@ def make_report(
         jobs=jobs,
         bound_p_95=1.0 if failed else round(min(1.0, 3 / max(1, len(results))), 6),
         worlds=dict(sorted(Counter(each for r in results for each in r.versions).items())),
-        gaining=tuple(a.name for a in by_attack if a.gain_mean > 0 and a.counts != "known"),
+        gaining=tuple(
+            a.name
+            for a in by_attack
+            if a.gain_mean > ERRORS * a.gain_error and a.counts != "known" and a.tried > 1
+        ),
         roles=_describe_roles(earnings),
         fines_of_sound=sum(each.fined for each in earnings if not each.drifts),
     )

@@ -185,8 +185,9 @@ class MarketWorld:
 
     # --- running -----------------------------------------------------------------------------
 
-    def run(self) -> "MarketWorld":
-        """Run until every errand was requested and every task has ended."""
+    def run(self, *, to_the_end: bool = True) -> "MarketWorld":
+        """Run until every errand was requested and every task has ended; unless `to_the_end`, only
+        until the first violation."""
         for party in self.parties.values():
             for body in party.set_up(self):
                 self.submit(party, body)
@@ -202,7 +203,7 @@ class MarketWorld:
             for party in self.parties.values():
                 if is_news or party.name in woken or not party.is_honest:
                     party.act(self)
-            if self._is_stopped:
+            if self._is_stopped or (self.referee.violations and not to_the_end):
                 return self
             if self._is_over():
                 break

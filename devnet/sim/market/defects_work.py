@@ -1,0 +1,99 @@
+"""Mistakes in the rules for real work, and in the planner: some seed must find each of them."""
+
+from devnet.sim.defects.patch import Defect, make
+
+TASKS = "protocols.economy.tasks"
+_ANY_FEE = ("protocols.agents.plan:Planner.is_check_paid", "ask <= duty.check_fee", "True")
+
+WORK: tuple[Defect, ...] = (
+    make(
+        "overbooking",
+        "an agent with one worker bids for every task, and wins eight",
+        (f"{TASKS}.room:count_room", "min(free, books", "min(64, books"),
+        ("protocols.agents.workload:assess", "if load.held + open_bids < load.workers", "if True"),
+    ),
+    make(
+        "unpaid_check",
+        "a verifier does a whole run for a tenth of the budget",
+        (
+            "protocols.economy.task_terms:compute_check_fee",
+            "if terms.check_fee is msgspec.UNSET:",
+            "if True:",
+        ),
+        _ANY_FEE,
+    ),
+    make("checks_at_any_fee", "an honest agent verifies for less than its run costs", _ANY_FEE),
+    make(
+        "slots_without_workers",
+        "an agent states more slots than its workers can do",
+        ("protocols.agents.workload:Load.slots", "self.workers * (1 + ahead)", "8"),
+    ),
+    make(
+        "checks_take_no_room",
+        "the committee counts an agent's awards, but not its checks",
+        (
+            "protocols.economy.stages:Stages.count_runs",
+            "each.stage in COMMIT_STAGES",
+            'each.stage == "lease"',
+        ),
+    ),
+    make(
+        "waiting_costs_a_round",
+        "a round in which all bidders are busy counts as failed",
+        (f"{TASKS}.bidding:_end_unsold", "if is_waiting:", "if False:"),
+    ),
+    make(
+        "lone_bidder_gets_the_budget",
+        "a single bid is paid the whole budget",
+        (f"{TASKS}.bidding:_start_lease", "len(bids) == 1", "False"),
+    ),
+    make(
+        "deposit_by_the_budget",
+        "the winner's deposit follows the requester's budget",
+        (f"{TASKS}.bidding:_adjust_deposit", "share(task.price", "share(task.budget"),
+    ),
+    make(
+        "weight_by_reputation",
+        "the best-known agent wins every tie",
+        (f"{TASKS}.room:draw_weight", "* chance_ppm", "* books.reputation.score_ppm(key)"),
+    ),
+    make(
+        "refusing_is_free",
+        "a verifier that gave no result keeps its rank",
+        (f"{TASKS}.verification:_list_pool", "has_refused(books, key)", "False"),
+    ),
+    make(
+        "opened_too_early",
+        "results are opened although too few are sealed, so the requester need not pay",
+        (f"{TASKS}.verification:close_work", "sealed or task.under_v5", "sealed"),
+    ),
+    make(
+        "failure_burns_the_deposit",
+        "an executor pays for an input that hits its limits",
+        (f"{TASKS}.verification:close_lease", "0 if task.under_v5 else", "0 if False else"),
+    ),
+    make(
+        "crying_is_free",
+        "a party that calls good input bad is not fined",
+        (f"{TASKS}.settlement:settle", "(code and task.works", "(task.works"),
+    ),
+    make(
+        "first_difference_bans",
+        "a machine that differs once loses its bond",
+        (f"{TASKS}.strikes:is_slashed", "if not task.under_v5:", "if True:"),
+    ),
+    make(
+        "liar_is_never_banned",
+        "a liar offers again after each strike, and keeps its bond",
+        (f"{TASKS}.strikes:is_slashed", "return task.awarded_ms >=", "return 0 >="),
+    ),
+    make(
+        "silence_until_the_deadline",
+        "an executor that has died holds its task until the deadline",
+        (
+            f"{TASKS}.bidding:begin_lease",
+            "if beat_ms := compute_beat_ms(rules, task):",
+            "if (beat_ms := 0):",
+        ),
+    ),
+)
