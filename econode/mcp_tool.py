@@ -5,6 +5,7 @@ import json
 import os
 import threading
 from collections.abc import Sequence
+from concurrent.futures import CancelledError
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any
@@ -21,6 +22,8 @@ from mcp import (
 from mcp.client.streamable_http import streamable_http_client
 from mcp_types import AudioContent, CallToolResult, ImageContent, TextContent, Tool
 
+from econode.calling import classify_message, fail_in_time
+from econode.runs import get_control
 from econode.serving import CannotServe, RunFailed
 
 
@@ -54,9 +57,13 @@ class McpTool:
         arguments = _read_arguments(self._tool, data)
         client = self._connect()
         try:
-            return _read_answer(self._portal.call(client.call_tool, self.name, arguments))
+            called = self._portal.start_task_soon(client.call_tool, self.name, arguments)
+            with get_control().stopped_by(called.cancel):
+                return _read_answer(called.result())
+        except CancelledError:
+            raise RunFailed("crashed", "the call was cancelled") from None
         except RequestTimeoutError:
-            raise RunFailed("timeout", f"longer than {self._seconds_max:g} s") from None
+            raise fail_in_time(self._seconds_max) from None
         except (ConnectionClosedError, SessionNotFoundError) as error:
             self._disconnect(client)
             raise RunFailed("unreachable", f"the MCP server went away: {error}", True) from None
@@ -130,14 +137,16 @@ def _read_arguments(tool: Tool, data: bytes) -> dict[str, Any]:
     if isinstance(arguments, dict):
         return arguments
     names = ", ".join(parameters) or "nothing in it"
-    raise RunFailed("crashed", f"the input must be a JSON object with {names}")
+    detail = f"the input must be a JSON object with {names}"
+    raise RunFailed("crashed", detail, rejection="invalid arguments")
 
 
 def _read_answer(answer: CallToolResult) -> bytes:
     """The texts of an answer, or its only picture or sound."""
     texts = [part.text for part in answer.content if isinstance(part, TextContent)]
     if answer.is_error:
-        raise RunFailed("crashed", "\n".join(texts) or "the tool failed and does not say why")
+        detail = "\n".join(texts) or "the tool failed and does not say why"
+        raise RunFailed("crashed", detail, rejection=classify_message("tool error", detail)[0])
     if len(texts) == len(answer.content):
         return "\n".join(texts).encode()
     match answer.content:

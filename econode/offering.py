@@ -1,23 +1,44 @@
 """`econode.capability`: offers a function of this program to the network while the program runs."""
 
+import ctypes
 import functools
 import os
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
 from typing import Any, Generic, Literal, ParamSpec, TypeVar
 
 from econode.connection import Connection
 from econode.errors import Error
 from econode.node import Node
+from econode.runs import get_control
 from econode.serving import Host, RunFailed, attempt, call, name_capability, read_specification
 
 RENEW_S = 1.0
 """Between two renewals of the offer, which ends by itself after a few seconds without any."""
 SAMPLE = b"to be or not to be\n"
+LIMITS = ("wall_s", "input_bytes_max", "output_bytes_max")
+"""The keys of [limits] that can hold for a thread. The others hold for whole processes."""
 
 P = ParamSpec("P")
 R = TypeVar("R", bound=str | bytes)
+
+
+class RunCancelled(BaseException):
+    """Raised in the thread of a run that the node needs no longer, as Ctrl-C raises
+    KeyboardInterrupt. A call into C code ends first."""
+
+
+def _call_until_cancelled(function: Callable[..., Any], data: bytes) -> bytes:
+    thread, raise_in = (
+        ctypes.c_ulong(threading.get_ident()),
+        ctypes.pythonapi.PyThreadState_SetAsyncExc,
+    )
+    try:
+        with get_control().stopped_by(lambda: raise_in(thread, ctypes.py_object(RunCancelled))):
+            return call(function, data)
+    finally:
+        raise_in(thread, None)  # one that came too late must not hit the code after the run
 
 
 class Capability(Generic[P, R]):
@@ -46,7 +67,7 @@ class Capability(Generic[P, R]):
         """Offer it through the node that runs on `home`, on this machine, for the time of the
         block, which gets the terms; then finish what is under way. Raises Error for a function that
         cannot run, and for what the node refuses."""
-        run = functools.partial(call, self._function)
+        run = functools.partial(_call_until_cancelled, self._function)
         tried = attempt(run, self._sample)
         if isinstance(tried, RunFailed):
             remedy = "correct it, or give a sample that it takes"
@@ -71,7 +92,9 @@ class Capability(Generic[P, R]):
 
     def _renew(self, node: Node, host: Host) -> dict[str, Any]:
         body = {**self._terms, "port": host.port, "secret": host.secret}
-        return node.ask("POST", "/v1/offers", body=body)
+        offer = node.ask("POST", "/v1/offers", body=body)
+        host.adopt_limits(offer.get("limits", {}))
+        return offer
 
     def _keep_offered(
         self, home: str | os.PathLike[str] | None, host: Host, ending: threading.Event
@@ -97,6 +120,7 @@ def capability(
     answers: str | None = None,
     jobs: int = 1,
     sample: bytes = SAMPLE,
+    limits: Mapping[str, float] | None = None,
 ) -> Any:
     """Make a function from text or bytes to text or bytes one that can be offered:
 
@@ -105,9 +129,22 @@ def capability(
 
         count_words.serve()
 
-    The terms mean what they do for `econode serve`. It is tried with `sample` first."""
-    terms = {"name": name, "version": version, "price": price, "jobs": jobs}
-    terms |= {"verification": verification, "answers": answers}
+    The terms mean what they do for `econode serve`. It is tried with `sample` first. `limits`
+    holds any of wall_s, input_bytes_max and output_bytes_max, in seconds and bytes."""
+    for key in set(limits or ()).difference(LIMITS):
+        raise Error(
+            "invalid-option",
+            f"expected limits among {', '.join(LIMITS)}, got {key!r}",
+            where="limits",
+            remedy="limits of memory, CPU and files hold for whole processes: offer the function "
+            "with `econode serve MODULE:FUNCTION --limit KEY=VALUE`",
+        )
+    terms: dict[str, Any] = {"name": name, "version": version, "price": price, "jobs": jobs}
+    terms |= {
+        "verification": verification,
+        "answers": answers,
+        "limits": dict(limits) if limits else None,
+    }
 
     def wrap(function: Callable[P, R]) -> Capability[P, R]:
         return Capability(function, terms, sample)

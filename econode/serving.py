@@ -9,20 +9,29 @@ import difflib
 import hmac
 import importlib
 import inspect
-import os
 import secrets
+import socket
 import sys
 import threading
 import time
 from base64 import b64encode
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 
+from econode.calling import DETAIL_CHARS_MAX as DETAIL_CHARS_MAX
+from econode.calling import Run as Run
+from econode.calling import RunFailed as RunFailed
+from econode.calling import attempt as attempt
+from econode.calling import call as call
+from econode.calling import describe as describe
+from econode.calling import fail_in_output, fail_in_time
+from econode.calling import takes_text as takes_text
+from econode.runs import Control
+
 INPUT_BYTES_MAX = 64 << 20
-DETAIL_CHARS_MAX = 1_000
 REQUEST_SECONDS_MAX = 30.0
 """The node may take so long for a part of its request, or of the answer."""
 USER = "node"
@@ -32,36 +41,30 @@ TASK_HEADER = "Econode-Task"
 """The task that a request is about, in hex."""
 FAILURE_HEADER = "Econode-Failure"
 """Why there is no result, in one word of `node.work.executor.Reason`; the body says more."""
-
-Run = Callable[[bytes], bytes]
-"""Makes a result of an input. Raises RunFailed, or anything else."""
+REJECTION_HEADER = "Econode-Rejection"
+"""Beside FAILURE_HEADER: the input is at fault, and this is the rejection's code."""
+LIMIT_HEADER = "Econode-Limit"
+"""Beside FAILURE_HEADER: the key of the limit that the run hit."""
+LATE_SECONDS = 0.5
+"""The node's clock for a run starts up to this much before the host's."""
 
 
 class CannotServe(Exception):
     """A function that cannot be offered; the message says why."""
 
 
-class RunFailed(Exception):
-    """A run without a result. `reason`: crashed, timeout, memory, output or unreachable.
-    `is_passing`: the same input may work a moment later."""
-
-    def __init__(self, reason: str, detail: str, is_passing: bool = False) -> None:
-        super().__init__(reason, detail, is_passing)  # all of it, to be pickled
-        self.reason, self.detail, self.is_passing = reason, detail, is_passing
-
-    def __str__(self) -> str:
-        return self.detail
-
-
 @dataclass(frozen=True, slots=True)
 class Ended:
-    """A request that was answered. `task` is empty for a judge's work; `failure` for a result."""
+    """A request that was answered. `task` is empty for a judge's work; `failure` for a result.
+    `rejection` and `limit` are those of RunFailed."""
 
     task: str
     input_bytes: int
     output_bytes: int
     seconds: float
     failure: str
+    rejection: str | None = None
+    limit: str | None = None
 
 
 def load(target: str, folder: Path) -> Callable[..., Any]:
@@ -102,47 +105,12 @@ def read_specification(function: Callable[..., Any]) -> str:
     return (inspect.getdoc(function) or "").partition("\n")[0].strip()
 
 
-def takes_text(function: Callable[..., Any]) -> bool:
-    """Whether the function says that its argument is a `str`; else it gets bytes."""
-    try:
-        parameters = inspect.signature(function, eval_str=True).parameters.values()
-    except (ValueError, TypeError, NameError):  # of C, or it names what is not there
-        return False
-    return next((each.annotation is str for each in parameters), False)
-
-
-def call(function: Callable[..., Any], data: bytes) -> bytes:
-    """The result of a plain function on an input. Raises RunFailed, or what the function raises."""
-    given: bytes | str = data
-    if takes_text(function):
-        try:
-            given = data.decode()
-        except UnicodeDecodeError:
-            raise RunFailed("crashed", "the input is not UTF-8 text") from None
-    output = function(given)
-    if isinstance(output, str):
-        return output.encode()
-    if isinstance(output, bytes | bytearray | memoryview):
-        return bytes(output)
-    raise RunFailed("crashed", f"it returned {type(output).__name__}, not bytes or str")
-
-
-def describe(error: BaseException) -> str:
-    """Type, message and the innermost line of the user's code."""
-    where, trace = "", error.__traceback__
-    while trace is not None:
-        file = trace.tb_frame.f_code.co_filename
-        if file != __file__:
-            where = f" ({os.path.basename(file)}:{trace.tb_lineno})"
-        trace = trace.tb_next
-    return f"{type(error).__name__}: {str(error)[:DETAIL_CHARS_MAX]}{where}"
-
-
 class Host:
     """Answers on a loopback port of its own, from `start` until `close`, whoever knows `secret`.
 
     `run` does the work of POST /, at most `jobs` at once; `judge` that of POST /judge. Both are
-    called in threads. `tell` hears how each request ended, in such a thread, too.
+    called in threads. `tell` hears how each request ended, in such a thread, too. A run whose
+    request the node gives up is cancelled: see `econode.runs.get_control`.
     """
 
     def __init__(
@@ -161,6 +129,12 @@ class Host:
         self._server.host = self
         self.port: int = self._server.server_port
         self._is_started = False
+        self._wall_s, self._output_bytes_max = float("inf"), INPUT_BYTES_MAX
+
+    def adopt_limits(self, limits: Mapping[str, Any]) -> None:
+        """Take the limits that the node enforces, so that `tell` hears what the buyer does."""
+        self._wall_s = limits.get("wall_s", self._wall_s)
+        self._output_bytes_max = limits.get("output_bytes_max", self._output_bytes_max)
 
     def start(self) -> None:
         self._is_started = True
@@ -179,28 +153,30 @@ class Host:
     def find(self, path: str) -> Run | None:
         return self._runs.get(path)
 
-    def answer(self, run: Run, data: bytes, task: str) -> bytes | RunFailed:
+    def answer(
+        self, run: Run, data: bytes, task: str, control: Control | None = None
+    ) -> bytes | RunFailed:
         """Run it when there is a place, and tell of it."""
-        with self._places:
+        control, asked = control or Control(task), time.monotonic()
+        with self._places, control.as_current():
             began = time.monotonic()
-            outcome = attempt(run, data)
-            seconds = time.monotonic() - began
-        is_result = isinstance(outcome, bytes)
-        size = len(outcome) if isinstance(outcome, bytes) else 0
-        self._tell(Ended(task, len(data), size, seconds, "" if is_result else str(outcome)))
+            outcome = b"" if control.is_cancelled else attempt(run, data)
+            ended = time.monotonic()
+        if control.is_cancelled and ended - asked > self._wall_s - LATE_SECONDS:
+            outcome = fail_in_time(self._wall_s)
+        elif control.is_cancelled:
+            outcome = RunFailed("crashed", "the node cancelled the run: it is needed no longer")
+        elif isinstance(outcome, bytes) and len(outcome) > self._output_bytes_max:
+            outcome = fail_in_output(len(outcome), self._output_bytes_max)
+        if isinstance(outcome, bytes):
+            self._tell(Ended(task, len(data), len(outcome), ended - began, ""))
+        else:
+            why = (str(outcome), outcome.rejection, outcome.limit)
+            self._tell(Ended(task, len(data), 0, ended - began, *why))
         return outcome
 
 
-def attempt(run: Run, data: bytes) -> bytes | RunFailed:
-    """The result of a run, whatever it raises."""
-    try:
-        return run(data)
-    except RunFailed as failed:
-        return failed
-    except MemoryError:
-        return RunFailed("memory", "out of memory")
-    except BaseException as error:  # the user's code may raise anything, SystemExit too
-        return RunFailed("crashed", describe(error))
+_REFUSED = {FAILURE_HEADER: "refused"}
 
 
 class _Server(ThreadingHTTPServer):
@@ -227,7 +203,7 @@ class _Handler(BaseHTTPRequestHandler):
         elif not (length.isascii() and length.isdigit()):
             self._reply(411, b"a request says how long it is\n")
         elif len(length) > 12 or int(length) > INPUT_BYTES_MAX:
-            self._reply(413, f"at most {INPUT_BYTES_MAX} bytes\n".encode())
+            self._reply(413, f"at most {INPUT_BYTES_MAX} bytes\n".encode(), _REFUSED)
         else:
             self._work(run, int(length))
 
@@ -235,20 +211,54 @@ class _Handler(BaseHTTPRequestHandler):
         data = self.rfile.read(length)
         if len(data) < length:
             return  # the node ended in the middle
-        outcome = self.server.host.answer(run, data, self.headers.get(TASK_HEADER, ""))
-        if isinstance(outcome, RunFailed):
-            status = 503 if outcome.is_passing else 500
-            detail = str(outcome)[:DETAIL_CHARS_MAX].encode(errors="replace")
-            self._reply(status, detail, outcome.reason)
-        else:
+        control = Control(self.headers.get(TASK_HEADER, ""))
+        with self._cancelling(control):
+            outcome = self.server.host.answer(run, data, control.task, control)
+        if isinstance(outcome, bytes):
             self._reply(200, outcome)
+            return
+        status = 422 if outcome.rejection else 503 if outcome.is_passing else 500
+        headers = {
+            FAILURE_HEADER: outcome.reason,
+            REJECTION_HEADER: outcome.rejection or "",
+            LIMIT_HEADER: outcome.limit or "",
+        }
+        self._reply(status, str(outcome)[:DETAIL_CHARS_MAX].encode(errors="replace"), headers)
 
-    def _reply(self, status: int, body: bytes, failure: str = "") -> None:
+    @contextlib.contextmanager
+    def _cancelling(self, control: Control) -> Iterator[None]:
+        """Within the block, cancel the run when the node closes the connection."""
+        has_ended = threading.Event()
+
+        def watch() -> None:
+            while True:
+                try:
+                    if not self.connection.recv(1024):
+                        break
+                except TimeoutError:
+                    continue
+                except OSError:
+                    break
+            if not has_ended.is_set():
+                control.cancel()
+
+        watcher = threading.Thread(target=watch, daemon=True)
+        watcher.start()
+        try:
+            yield
+        finally:
+            has_ended.set()
+            with contextlib.suppress(OSError):  # the node has closed it
+                self.connection.shutdown(socket.SHUT_RD)
+            watcher.join()
+
+    def _reply(self, status: int, body: bytes, headers: dict[str, str] | None = None) -> None:
         self.send_response(status)
         self.send_header("Content-Type", "application/octet-stream")
         self.send_header("Content-Length", str(len(body)))
-        if failure:
-            self.send_header(FAILURE_HEADER, failure)
+        for name, value in (headers or {}).items():
+            if value:
+                self.send_header(name, value)
         self.end_headers()
         with contextlib.suppress(ConnectionError):
             self.wfile.write(body)

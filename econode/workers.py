@@ -5,14 +5,20 @@ import os
 import signal
 import sys
 import threading
+import time
+from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from multiprocessing import get_context, parent_process
-from multiprocessing.connection import Connection
+from multiprocessing.connection import Connection, wait
 from pathlib import Path
 from queue import LifoQueue
 from typing import Any
 
+from econode import rlimits
+from econode.calling import classify_exit, fail_in_time, name_limit
+from econode.runs import Control, get_control
 from econode.serving import (
     CannotServe,
     RunFailed,
@@ -27,6 +33,9 @@ from econode.serving import (
 START_SECONDS_MAX = 300.0
 """Importing may load a large model."""
 END_SECONDS = 2.0
+_WAIT_SECONDS_MAX = 3_600.0
+"""poll(2) takes no more than 24 days."""
+_PIPE_BYTES_MAX = 1 << 16
 _COMMAND_PACKAGES = frozenset({"node", "identity", "crdt", "protocols", "devnet"})
 _SPAWN = get_context("spawn")  # a fork of a process with threads may hang
 
@@ -42,10 +51,19 @@ class Described:
 
 class Workers:
     """Up to `jobs` processes that have loaded `target` (module:function) of `folder`. A run that
-    takes longer than `seconds_max` is killed."""
+    takes longer than `seconds_max`, or is cancelled, is killed with the processes that it started.
+    `limits` holds any of `econode.rlimits.KEYS`."""
 
-    def __init__(self, target: str, folder: Path, jobs: int, seconds_max: float) -> None:
-        self._target, self._folder, self._seconds_max = target, folder, seconds_max
+    def __init__(
+        self,
+        target: str,
+        folder: Path,
+        jobs: int,
+        seconds_max: float,
+        limits: Mapping[str, int] | None = None,
+    ) -> None:
+        self._limits, self._seconds_max = dict(limits or {}), seconds_max
+        self._start = partial(_Worker, target, folder, self._limits)
         self._places: LifoQueue[_Worker | None] = LifoQueue()
         """A process that waits, or None for one that is to be started."""
         for _ in range(jobs):
@@ -57,7 +75,7 @@ class Workers:
         self._places.get()
         worker = None
         try:
-            worker = _Worker(self._target, self._folder)
+            worker = self._start()
             return worker.described
         finally:
             self._places.put(worker)
@@ -67,18 +85,24 @@ class Workers:
         worker = self._places.get()
         kept = None
         try:
-            worker = worker or _Worker(self._target, self._folder)
-            outcome = worker.run(data, self._seconds_max)
-            kept = worker
+            worker = worker or self._start()
+            control = get_control()
+            with control.stopped_by(worker.kill):
+                outcome = worker.run(data, self._seconds_max, control)
+            kept = None if control.is_cancelled else worker
         except CannotServe as error:
             raise RunFailed("unreachable", str(error), is_passing=True) from None
         finally:
             if kept is None and worker is not None:
                 worker.close()
             self._places.put(kept)
-        if isinstance(outcome, RunFailed):
-            raise outcome
-        return outcome
+        if isinstance(outcome, bytes):
+            return outcome
+        if outcome.limit in self._limits:
+            outcome.detail = name_limit(outcome.detail, outcome.limit, self._limits[outcome.limit])
+        else:
+            outcome.limit = None  # the machine's own
+        raise outcome
 
     def close(self) -> None:
         """End the processes that wait. Those at work end with this process."""
@@ -93,13 +117,18 @@ class Workers:
 class _Worker:
     """One process. Raises CannotServe where the function cannot be loaded."""
 
-    def __init__(self, target: str, folder: Path) -> None:
+    def __init__(self, target: str, folder: Path, limits: dict[str, int]) -> None:
+        self._limits = limits
         self._connection, theirs = _SPAWN.Pipe()
-        self._process = _SPAWN.Process(target=_work, args=(theirs, target, folder))
+        self._errors, their_errors = _SPAWN.Pipe(duplex=False)
+        given = (theirs, their_errors, target, folder, limits)
+        self._process = _SPAWN.Process(target=_work, args=given)
         self._process.start()
         theirs.close()
+        their_errors.close()
+        os.set_blocking(self._errors.fileno(), False)
         try:
-            found = self._receive(START_SECONDS_MAX)
+            found = self._receive(START_SECONDS_MAX, Control())
         except RunFailed as failed:
             found = CannotServe(f"{target} cannot be loaded: {failed}")
         if not isinstance(found, Described):
@@ -107,43 +136,79 @@ class _Worker:
             raise found
         self.described = found
 
-    def run(self, data: bytes, seconds_max: float) -> bytes | RunFailed:
+    def run(self, data: bytes, seconds_max: float, control: Control) -> bytes | RunFailed:
         """Raises RunFailed when the process is of no use any more."""
+        self._pass_errors(Control())  # written between two runs: no business of this one's buyer
         try:
             self._connection.send_bytes(data)
         except OSError:
             raise self._explain_end() from None
-        outcome: bytes | RunFailed = self._receive(seconds_max)
+        outcome: bytes | RunFailed = self._receive(seconds_max, control)
         return outcome
 
-    def _receive(self, seconds_max: float) -> Any:
+    def _receive(self, seconds_max: float, control: Control) -> Any:
+        until = time.monotonic() + seconds_max
+        watched = [self._connection, self._errors]
         try:
-            if not self._connection.poll(seconds_max):
-                raise RunFailed("timeout", f"longer than {seconds_max:g} s")
-            return self._connection.recv()
+            while (left_s := until - time.monotonic()) > 0:
+                ready = wait(watched, min(left_s, _WAIT_SECONDS_MAX))
+                if not self._pass_errors(control):
+                    watched = [self._connection]
+                if self._connection in ready:
+                    return self._connection.recv()
         except (EOFError, OSError):
             raise self._explain_end() from None
+        raise fail_in_time(seconds_max)
+
+    def _pass_errors(self, control: Control) -> bool:
+        """Copy what waits of its standard error to ours and to `control`. False at its end."""
+        try:
+            data = os.read(self._errors.fileno(), _PIPE_BYTES_MAX)
+        except BlockingIOError:
+            return True
+        control.errors.write(data)
+        with suppress(OSError), open(2, "wb", closefd=False) as ours:
+            ours.write(data)
+        return bool(data)
 
     def _explain_end(self) -> RunFailed:
         self._process.join(END_SECONDS)
         code = self._process.exitcode or 0
-        how = f"was killed by {signal.Signals(-code).name}" if code < 0 else f"ended with {code}"
-        return RunFailed("crashed", f"its process {how}")
+        if code == -signal.SIGXCPU and "cpu_s" in self._limits:
+            detail = name_limit("it used too much CPU time", "cpu_s", self._limits["cpu_s"])
+            return RunFailed("timeout", detail, limit="cpu_s")
+        how = f"was killed by {rlimits.name_signal(-code)}" if code < 0 else f"ended with {code}"
+        return RunFailed("crashed", f"its process {how}", rejection=classify_exit(code)[0])
+
+    def kill(self) -> None:
+        """From any thread: the process, and those that it started."""
+        assert self._process.pid is not None
+        with suppress(ProcessLookupError, PermissionError):
+            os.killpg(self._process.pid, signal.SIGKILL)
+        self._process.kill()
 
     def close(self, patience_s: float = 0.0) -> None:
         """A process that waits ends by itself; `patience_s` is for what its module does then."""
         self._connection.close()
-        self._process.join(patience_s)
-        self._process.kill()
+        wait([self._process.sentinel], patience_s)
+        self.kill()
         self._process.join(END_SECONDS)
+        self._pass_errors(Control())
+        self._errors.close()
 
 
-def _work(connection: Connection, target: str, folder: Path) -> None:
+def _work(
+    connection: Connection, errors: Connection, target: str, folder: Path, limits: dict[str, int]
+) -> None:
     """The process: what the function is, then a result for each input, until the other end is
     closed."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C is for the parent, which lets us finish
+    os.setsid()
     os.dup2(2, 1)  # what the function prints is no answer of the command
+    os.dup2(errors.fileno(), 2)
+    errors.close()
     threading.Thread(target=_end_with_parent, daemon=True).start()
+    rlimits.limit_process(limits)
     _forget_command()
     try:
         function = load(target, folder)
@@ -158,7 +223,11 @@ def _work(connection: Connection, target: str, folder: Path) -> None:
             data = connection.recv_bytes()
         except EOFError:
             return
-        connection.send(attempt(partial(call, function), data))
+        if "cpu_s" in limits:
+            rlimits.limit_cpu(limits["cpu_s"])
+        outcome = attempt(partial(call, function), data)
+        rlimits.flush_errors()
+        connection.send(outcome)
 
 
 def _forget_command() -> None:
@@ -174,4 +243,4 @@ def _end_with_parent() -> None:
     parent = parent_process()
     assert parent is not None
     parent.join()
-    os._exit(1)
+    os.killpg(0, signal.SIGKILL)

@@ -53,6 +53,7 @@ from node.watch.span_settings import open_sender
 from node.watch.spans import TaskSpans
 from node.watch.versions import list_outdated
 from node.work.executor import Executor, read_limits
+from node.work.limits import count_workers
 from protocols.actors.messages import AboutActors
 from protocols.blob_messages import BlobChunk, BlobHave, BlobMissing, BlobOffer, BlobWant
 from protocols.economy.state import EconomyState
@@ -296,7 +297,7 @@ def _make_executor(home: Home, config: Config) -> Executor:
     return Executor(
         [spec for pair in pair_judges(config, list_capabilities) for spec in pair if spec],
         read_limits(config),
-        config.agent.workers,
+        count_workers(config),
         home.path / SCRATCH_NAME,
         home.path,
     )

@@ -26,7 +26,7 @@ from node.logger.lines import about
 from node.machine.clock import read_timer_ms
 from node.place import Means
 from node.text.causes import name_cause
-from node.work.executor import read_limits
+from node.work.limits import METHOD_SECONDS, read_method_limits
 from protocols.actors.deployment import ActorAddress, Deployment, compute_id
 from protocols.actors.group import Group
 from protocols.actors.host import TIMER_MS, Host
@@ -88,7 +88,7 @@ class Actors:
         node, pause_s = self._node, AGAIN_S
         node.driver.add_listener(node.main_id, self)
         async with trio.open_nursery() as nursery:
-            limits = read_limits(node.config)
+            limits = read_method_limits(node.config)
             self._runner = Runner(nursery, limits, self._scratch, self._ask_other, self._hurry)
             nursery.start_soon(self._draw_fences)
             nursery.start_soon(self._keep_time)
@@ -186,7 +186,7 @@ class Actors:
         id_ = compute_id(run.group, run.message.id, *asked)
         group = found.name_group(found.find_group(to.key))
         call = ActorCall(group, id_, 0, run.actor, to.key, "call", letter.method, letter.arguments)
-        ms = int(self._node.config.limits.wall_s * 1000)
+        ms = int((self._node.config.limits.wall_s or METHOD_SECONDS) * 1000)
         answered = partial(_pass_on, replied)
         self._inputs.append(lambda host: host.calls.start(found, call, ms, answered))
 

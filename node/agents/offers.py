@@ -18,7 +18,7 @@ from node.home.capability import CapabilitySpec, make_judge, make_spec, pair_jud
 from node.home.config import Config
 from node.logger.lines import about
 from node.machine.beat import await_beat
-from node.work.executor import Executor
+from node.work.executor import Executor, Limits
 from protocols.agents.strategies import STRATEGIES, Cost, Strategy
 from protocols.economy.model import Task
 from protocols.economy.state import EconomyState
@@ -42,6 +42,7 @@ class Loan:
     is_withdrawn: bool = False
     is_lost: bool = False
     """Its lease has ended, and that was told."""
+    limits: Limits | None = None
 
 
 class Offers:
@@ -111,12 +112,12 @@ class Offers:
     def is_running(self, loan: Loan) -> bool:
         return not loan.is_withdrawn and trio.current_time() < loan.until
 
-    def lend(self, item: config.Capability, jobs: int) -> Loan:
+    def lend(self, item: config.Capability, jobs: int, limits: Limits | None = None) -> Loan:
         """Offer `item`, a service, for as long as this is repeated. A loan of the same name is
         renewed, or replaced by it."""
         until = trio.current_time() + LEASE_SECONDS
         loan = self.loans.get(item.name)
-        if loan is not None and (loan.item, loan.jobs) == (item, jobs):
+        if loan is not None and (loan.item, loan.jobs, loan.limits) == (item, jobs, limits):
             was_running = self.is_running(loan)
             loan.until, loan.is_withdrawn, loan.is_lost = until, False, False
             if not was_running:
@@ -126,6 +127,7 @@ class Offers:
             self._forget(loan)
         spec = make_spec(item)
         loan = self.loans[item.name] = Loan(item, spec, make_judge(item, spec), jobs, until)
+        loan.limits = limits
         self._judges[spec.id] = None if loan.judge is None else loan.judge.id
         self._learn(item, spec)
         self._start(loan)
@@ -185,7 +187,7 @@ class Offers:
         self.changes += 1
         for spec in (loan.judge, loan.spec):
             if spec is not None:
-                self._executor.lend(spec, loan.jobs)
+                self._executor.lend(spec, loan.jobs, loan.limits)
 
     def _stop(self, loan: Loan) -> None:
         for spec in (loan.spec, loan.judge):

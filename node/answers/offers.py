@@ -11,9 +11,18 @@ from node.answers.answer import Answer
 
 JOBS_MAX = 256
 _NAME = r"^[a-z0-9](?:[a-z0-9._-]{0,62}[a-z0-9])?$"
+_Size = Annotated[int, msgspec.Meta(ge=1, le=64 << 20)]
 
 
-class OfferRequest(Answer, frozen=True, forbid_unknown_fields=True):
+class OfferLimits(Answer, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
+    """The limits that the node enforces for a lent capability; None: as in config.toml."""
+
+    wall_s: Annotated[float, msgspec.Meta(gt=0, le=30 * 86_400)] | None = None
+    input_bytes_max: _Size | None = None
+    output_bytes_max: _Size | None = None
+
+
+class OfferRequest(Answer, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
     """Offers what a program on this machine does, until `lease_ms` after the last such request.
 
     The node sends each input as a POST to / on `port` of 127.0.0.1, with HTTP basic authentication
@@ -21,7 +30,7 @@ class OfferRequest(Answer, frozen=True, forbid_unknown_fields=True):
     program also scores results, at /judge; `judged` needs that. `verification` None: `exact` if
     other agents offer the same so already, else `accepted`. `answers`: for `votes`, as in
     config.toml. `price`: credits for each task; None: what [agent] in config.toml says. `jobs`:
-    inputs that it gets at once.
+    inputs that it gets at once. The node closes the connection of a run that it needs no longer.
     """
 
     name: Annotated[str, msgspec.Meta(pattern=_NAME)]
@@ -34,12 +43,13 @@ class OfferRequest(Answer, frozen=True, forbid_unknown_fields=True):
     judges: bool = False
     price: Annotated[int, msgspec.Meta(ge=0, le=U63_MAX)] | None = None
     jobs: Annotated[int, msgspec.Meta(ge=1, le=JOBS_MAX)] = 1
+    limits: OfferLimits | None = None
 
 
 class Offer(Answer, frozen=True):
     """A capability that a program lends. `price` is for each task, `price_per_kib` comes on top for
     its input. `committees` have ordered the offer; `under_way` tasks may still need the program
-    when it was withdrawn. `obstacle`: why it gets no work now."""
+    when it was withdrawn. `obstacle`: why it gets no work now. `limits` are those in force."""
 
     name: str
     version: str
@@ -54,6 +64,7 @@ class Offer(Answer, frozen=True):
     under_way: int
     withdrawn: bool
     obstacle: str = ""
+    limits: OfferLimits = OfferLimits()
 
 
 class Offers(Answer, frozen=True):

@@ -1,7 +1,7 @@
 """econode serve: offers a function, a command or a URL to the network for as long as it runs."""
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -27,7 +27,11 @@ HttpOption = Annotated[
 ]
 McpOption = Annotated[
     str | None,
-    typer.Option(metavar="SERVER", help="Command or URL of an MCP server with a tool of yours."),
+    typer.Option(
+        metavar="SERVER",
+        help="Command or URL of an MCP server. Its tool gets the input as it is if it takes one "
+        "text, else as a JSON object.",
+    ),
 ]
 ToolOption = Annotated[
     str | None, typer.Option(metavar="NAME", help="For --mcp: which tool. [its only one]")
@@ -66,6 +70,13 @@ SampleOption = Annotated[
     Path | None, typer.Option(metavar="FILE", help="An input to try it with first.")
 ]
 JobsOption = Annotated[int, typer.Option(min=1, max=256, help="Tasks at the same time.")]
+LimitOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        metavar="KEY=VALUE",
+        help="A key of [limits] in config.toml, for this alone: wall_s=2h, memory_bytes=8GiB.",
+    ),
+]
 
 
 def serve(
@@ -85,14 +96,13 @@ def serve(
     jobs: JobsOption = 1,
     home: HomeOption = None,
     json: JsonOption = False,
+    limit: LimitOption = None,
 ) -> None:
     """Offer a function of yours to the network.
 
     It is offered until Ctrl-C, and each task is shown. The function gets the bytes of an input, or
     text if its argument is marked `str`, and returns bytes or text. It is tried first: what cannot
     run is not offered. The node must be running.
-
-    A tool of an MCP server gets the input as it is if it takes one text, else as a JSON object.
 
     Results are exact if other agents offer the same so: they run it again. Else they are accepted:
     whoever asked says what they are worth. --verification chooses. With --answers agents vote.
@@ -101,6 +111,7 @@ def serve(
     Example:
       econode serve words:count_words --price 5
       econode serve --command "wc -w" --name word-count
+      econode serve model:train --jobs 4 --limit wall_s=2h
       econode serve mood:label --answers glad,sad,angry
       econode serve --mcp "python weather.py" --tool forecast --sample city.json
     """
@@ -110,21 +121,20 @@ def serve(
     open_client(home).close()  # whether the node runs is said before anything starts
 
     from node.commands.serve_lease import lend
+    from node.commands.serve_limits import read_own_limits, select_for_node
     from node.commands.serve_program import check_terms, open_program, try_program
 
     check_terms(name or "function", version, verification, answers)
     node_home = open_home(home)
-    with open_program(node_home, kind, target, jobs, judge=judge, tool=tool) as program:
+    own = read_own_limits(node_home, kind, limit or [])
+    with open_program(node_home, kind, target, jobs, judge=judge, tool=tool, own=own) as program:
         name = name or program.name
         check_terms(name, version, verification, answers)
-        terms = {
-            "name": name,
-            "version": version,
-            "answers": answers,
+        terms: dict[str, Any] = {"name": name, "version": version, "answers": answers}
+        terms |= {"price": price, "jobs": jobs, "limits": select_for_node(own)}
+        terms |= {
             "specification": program.specification if specification is None else specification,
             "verification": try_program(program, given, "votes" if answers else verification),
-            "price": price,
-            "jobs": jobs,
         }
         document = lend(node_home, program, terms, json)
     show(document, json, list)

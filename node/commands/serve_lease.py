@@ -41,8 +41,9 @@ def lend(home: Home, program: Program, terms: dict[str, Any], as_json: bool) -> 
         "port": host.port,
         "secret": host.secret,
     }
+    wanted = OfferRequest(**terms, **given)
     host.start()
-    with closing(host), closing(_Lease(home, OfferRequest(**terms, **given), as_json)) as lease:
+    with closing(host), closing(_Lease(home, host, wanted, as_json)) as lease:
         return _Session(lease, events, as_json).run()
 
 
@@ -50,15 +51,15 @@ class _Lease:
     """What is asked of the node, again and again. `offer` is how it described it last; None while
     it is away."""
 
-    def __init__(self, home: Home, wanted: OfferRequest, as_json: bool) -> None:
-        self._home, self._wanted, self._as_json = home, wanted, as_json
+    def __init__(self, home: Home, host: Host, wanted: OfferRequest, as_json: bool) -> None:
+        self._home, self._host, self._wanted, self._as_json = home, host, wanted, as_json
         self._client: NodeClient | None = None
         self._obstacle = ""
         self.offer: Offer | None = None
 
     def begin(self) -> Offer:
         """Raises Problem for what is refused."""
-        self.offer = self._connect().offers.lend(self._wanted)
+        self.offer = self._lend()
         # A node that is started again must not choose anew: that would be another capability.
         self._wanted = msgspec.structs.replace(self._wanted, verification=self.offer.verification)
         return self.offer
@@ -66,7 +67,7 @@ class _Lease:
     def renew(self) -> None:
         """Raises Problem for what is refused from now on."""
         try:
-            offer = self._connect().offers.lend(self._wanted)
+            offer = self._lend()
         except Problem as problem:
             if problem.status not in _AWAY:
                 raise
@@ -94,6 +95,11 @@ class _Lease:
         if self._client is not None:
             self._client.close()
             self._client = None
+
+    def _lend(self) -> Offer:
+        offer = self._connect().offers.lend(self._wanted)
+        self._host.adopt_limits(msgspec.to_builtins(offer.limits))
+        return offer
 
     def _connect(self) -> NodeClient:
         if self._client is None:
@@ -166,7 +172,7 @@ class _Session:
     def _show(self, ended: Ended) -> None:
         self._done += not ended.failure
         self._failed += bool(ended.failure)
-        how = f"{ended.output_bytes} bytes out" if not ended.failure else f"failed: {ended.failure}"
+        how = _describe(ended)
         what = shorten(ended.task) or "judged"
         line = (
             f"{time.strftime('%H:%M:%S')}  {what:<12}  {ended.input_bytes} bytes in, {how}"
@@ -188,3 +194,11 @@ class _Session:
             under_way = self._lease.withdraw()
         self._show_events(0.0)
         hint("withdrawn", self._as_json)
+
+
+def _describe(ended: Ended) -> str:
+    if ended.rejection:
+        return f"input rejected: {ended.failure}"
+    if ended.limit:
+        return f"failed: {ended.failure}; raise it with --limit {ended.limit}=VALUE"
+    return f"failed: {ended.failure}" if ended.failure else f"{ended.output_bytes} bytes out"

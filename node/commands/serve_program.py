@@ -2,10 +2,11 @@
 which the node's own executor runs in a thread, with the limits of config.toml."""
 
 import logging
+import secrets
 import shlex
 import tempfile
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass
 from functools import partial
@@ -15,6 +16,8 @@ from typing import Any, Literal
 
 import trio
 
+from econode import rlimits
+from econode.runs import Control, get_control
 from econode.serving import CannotServe, Run, RunFailed, attempt
 from econode.workers import Workers
 from node.home.capability import CapabilitySpec, InvalidCapability
@@ -23,7 +26,7 @@ from node.home.folder import Home
 from node.machine.installation import check_extra
 from node.machine.programs import find_fault
 from node.problem import Problem
-from node.work.executor import Executor, Failed, Limits, read_limits
+from node.work.executor import Executor, Failed, Limits, Outcome, Reason, read_limits
 
 Kind = Literal["function", "command", "http", "mcp"]
 _IN_FOLDER = 'cd "$1" && shift && exec "$@"'
@@ -45,16 +48,23 @@ class Program:
 
 @contextmanager
 def open_program(
-    home: Home, kind: Kind, target: str, jobs: int, *, judge: str | None, tool: str | None
+    home: Home,
+    kind: Kind,
+    target: str,
+    jobs: int,
+    *,
+    judge: str | None,
+    tool: str | None,
+    own: Mapping[str, Any] | None = None,
 ) -> Iterator[Program]:
-    """The program, until the end of the block. `tool` is one of the MCP server's. Raises Problem
-    for what is none."""
-    limits = read_limits(load_config(home.config_path))
+    """The program, until the end of the block. `tool` is one of the MCP server's; `own` are the
+    limits that replace those of config.toml. Raises Problem for a program that cannot run."""
+    limits = read_limits(load_config(home.config_path), own)
     targets = [target] if judge is None else [target, judge]
     with ExitStack() as stack:
         try:
             if kind == "function":
-                yield _open_functions(stack, targets, jobs, limits)
+                yield _open_functions(stack, targets, jobs, limits, own or {})
             elif kind == "mcp":
                 yield _open_tool(stack, target, tool, limits)
             else:
@@ -94,20 +104,26 @@ def _try(program: Program, sample: bytes) -> bytes:
         raise Problem(
             "cannot-serve",
             f"it makes nothing of the sample of {len(sample)} bytes: {outcome}",
-            remedy=f"correct it{hint}, or give an input that it takes: --sample FILE",
+            remedy=f"raise the limit: --limit {outcome.limit}=VALUE"
+            if outcome.limit
+            else f"correct it{hint}, or give an input that it takes: --sample FILE",
         )
     if len(outcome) > program.output_bytes_max:
         raise Problem(
             "cannot-serve",
             f"its result has {len(outcome)} bytes, at most {program.output_bytes_max} are taken",
             where="config.toml, [limits] output_bytes_max",
-            remedy="return less, or raise it and start the node again",
+            remedy="return less, or raise the limit: --limit output_bytes_max=VALUE",
         )
     return outcome
 
 
-def _open_functions(stack: ExitStack, targets: list[str], jobs: int, limits: Limits) -> Program:
-    found = [Workers(each, Path.cwd(), jobs, limits.wall_s) for each in targets]
+def _open_functions(
+    stack: ExitStack, targets: list[str], jobs: int, limits: Limits, own: Iterable[str]
+) -> Program:
+    """A function's process gets only the limits that were named: it may hold a large model."""
+    named = {key: getattr(limits, key) for key in own if key in rlimits.KEYS}
+    found = [Workers(each, Path.cwd(), jobs, limits.wall_s, named) for each in targets]
     said = [stack.enter_context(closing(each)).start() for each in found]
     return Program(
         found[0].run,
@@ -206,7 +222,23 @@ def _running(executor: Executor) -> Iterator[trio.lowlevel.TrioToken]:
 def _run(
     executor: Executor, token: trio.lowlevel.TrioToken, capability: bytes, data: bytes
 ) -> bytes:
-    outcome = trio.from_thread.run(executor.execute, capability, data, trio_token=token)
+    control, scope = get_control(), trio.CancelScope()
+    with control.stopped_by(lambda: token.run_sync_soon(scope.cancel)):
+        run = partial(_run_watched, executor, capability, data, control, scope)
+        outcome = trio.from_thread.run(run, trio_token=token)
     if isinstance(outcome, Failed):
-        raise RunFailed(outcome.reason.value, outcome.detail, outcome.is_passing)
+        why = (outcome.is_passing, outcome.rejection, outcome.limit)
+        raise RunFailed(outcome.reason.value, outcome.detail, *why)
     return outcome.output
+
+
+async def _run_watched(
+    executor: Executor, capability: bytes, data: bytes, control: Control, scope: trio.CancelScope
+) -> Outcome:
+    """A run whose standard error and progress go to `control`, and that `scope` cancels."""
+    name = secrets.token_bytes(16)
+    control.read_progress = partial(executor.read_progress, name)
+    with scope, executor.logs.open(name) as log:
+        log.errors = control.errors
+        return await executor.execute(capability, data, name)
+    return Failed(Reason.CRASHED, "the run was cancelled")

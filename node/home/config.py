@@ -23,6 +23,8 @@ CAPABILITIES_MAX = 64
 ADDRESSES_MAX = 16
 PEERS_MAX = 1_000
 COMMITTEES_MAX = 16
+WORKERS_MAX = 256
+MEMORY_BYTES_MIN = 16 << 20
 HOURS_MAX = 10 * 366 * 24
 
 _MIB = 1 << 20
@@ -228,12 +230,12 @@ class Agent(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
     workers: Annotated[
         int,
         Meta(
-            ge=1,
-            le=256,
-            description="Capabilities that run at once, each in a process of its own. One keeps"
-            " the machine usable; raise it towards the number of cores.",
+            ge=0,
+            le=WORKERS_MAX,
+            description="Runs at once of the [[capability]] entries below, each in a process of its"
+            " own that starts when it is needed. 0: one for each core.",
         ),
-    ] = 1
+    ] = 0
 
 
 class Limits(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -242,48 +244,50 @@ class Limits(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
     wall_s: Annotated[
         float,
         Meta(
-            gt=0,
-            le=86_400,
-            description="Seconds by the clock: ends a run that sleeps. A task's lease makes longer"
-            " runs worthless: the network's work_phase_ms (15 s unless its genesis says otherwise)"
-            " where its requester chose none.",
+            ge=0,
+            le=30 * 86_400,
+            description="Seconds by the clock; a task's deadline or lease may end a run sooner. 0:"
+            " a day for a task, and 15 s for a method of an actor.",
         ),
-    ] = 15.0
+    ] = 0.0
     cpu_s: Annotated[
-        int, Meta(ge=1, le=86_400, description="CPU seconds: ends an endless loop.")
-    ] = 15
+        int,
+        Meta(
+            ge=0,
+            le=1 << 30,
+            description="CPU seconds of each process, over all its threads. 0: only wall_s bounds"
+            " them.",
+        ),
+    ] = 0
     memory_bytes: Annotated[
         int,
         Meta(
-            ge=16 * _MIB,
-            le=1 << 40,
-            description="Memory of each process of a run: several fit beside the node on a small"
-            " machine.",
+            ge=0,
+            le=1 << 46,
+            description="Memory of each process of a run, at least 16 MiB. Address space that is"
+            " only reserved does not count. 0: half of the machine's memory, at least 512 MiB.",
         ),
-    ] = 512 * _MIB
+    ] = 0
     input_bytes_max: Annotated[
         int, Meta(ge=1, le=64 * _MIB, description="Larger inputs are refused. 64 MiB is a blob.")
     ] = 64 * _MIB
     output_bytes_max: Annotated[
-        int,
-        Meta(
-            ge=1,
-            le=64 * _MIB,
-            description="Bytes of a result: ends a flood before it fills the memory of the node.",
-        ),
-    ] = _MIB
+        int, Meta(ge=1, le=64 * _MIB, description="Bytes of a result. 64 MiB is a blob.")
+    ] = 64 * _MIB
     processes_max: Annotated[
         int,
         Meta(
             ge=1,
             le=65_536,
-            description="Processes of a run above what the user runs already: ends a fork bomb.",
+            description="Processes and threads of a run, above those that the user has already.",
         ),
-    ] = 512
-    files_max: Annotated[int, Meta(ge=8, le=65_536, description="Files open at once.")] = 256
+    ] = 2_048
+    files_max: Annotated[
+        int, Meta(ge=8, le=65_536, description="Files and sockets that a process has open.")
+    ] = 4_096
     file_bytes_max: Annotated[
-        int, Meta(ge=1, le=1 << 40, description="Size of each file a run writes, in bytes.")
-    ] = 64 * _MIB
+        int, Meta(ge=1, le=1 << 40, description="Bytes of each file that a run writes.")
+    ] = 64 * 1024 * _MIB
 
 
 class Storage(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):

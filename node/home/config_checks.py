@@ -9,7 +9,7 @@ from pathlib import Path
 
 from identity import keys
 from identity.errors import EconodeError
-from node.home.config import ApiSection, Capability, Config, Sell, Want
+from node.home.config import MEMORY_BYTES_MIN, ApiSection, Capability, Config, Sell, Want
 from node.machine.programs import find_flaw
 from node.problem import Problem
 from node.text.redact import hide_secrets
@@ -48,6 +48,13 @@ def check_config(config: Config, place: Place) -> None:
                 remedy="a key of [network.peers] is a PeerId, as `econode id` prints it",
             ) from None
     _check_api(config.api, place)
+    if 0 < config.limits.memory_bytes < MEMORY_BYTES_MIN:
+        raise Problem(
+            "invalid-config",
+            f"limits.memory_bytes: expected 0 or at least 16 MiB, got {config.limits.memory_bytes}",
+            where=place(("limits", "memory_bytes")),
+            remedy='give a size with its unit, such as "2 GiB"',
+        )
     _check_trades("want", config.want, place)
     _check_trades("sell", config.sell, place)
     seen: set[tuple[str, str]] = set()

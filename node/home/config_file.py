@@ -17,6 +17,7 @@ import msgspec
 from node.home.config import NEW_HOME, Capability, Config, Section, Sell, Want
 from node.home.config_checks import Place, check_config, check_machine, find_missing
 from node.home.config_lines import Trail, find_line, find_lines
+from node.home.config_untouched import drop_untouched
 from node.home.config_values import read_raw, read_value
 from node.home.given import PREFIX, VARIABLES
 from node.problem import Problem
@@ -158,6 +159,7 @@ def _load(
         return _place(path, text, trail)
 
     _check_keys(values, Config, (), place)
+    drop_untouched(values, text)
     _read_values(values, place)
     config = _convert(values, place)
     origins: dict[Any, str] = {

@@ -1,5 +1,8 @@
 """Capabilities that other programs of the owner lend this node, behind the local API."""
 
+from dataclasses import replace
+
+import msgspec
 import trio
 
 from node.agents.offers import LEASE_SECONDS, Loan
@@ -10,6 +13,7 @@ from node.node import Node
 from node.owner.orders import require_rules
 from node.problem import Problem, not_found
 from node.work.health import find_silence
+from node.work.limits import read_limits
 from protocols.agents.task_plan import list_bidders
 from protocols.economy.operations.operation import CAPABILITIES_MAX
 from protocols.economy.semantics import VOTES_SINCE
@@ -22,6 +26,7 @@ class OfferService:
         self._node = node
         self._offers = node.offers
         self._lock = trio.Lock()
+        self._limits = read_limits(node.config)
 
     async def lend(self, wanted: service.OfferRequest) -> service.Offer:
         """Offer something, or renew its lease. Answers before a committee has ordered the offer.
@@ -37,7 +42,8 @@ class OfferService:
         else:
             async with self._lock:
                 await self._check_new(item, loans.get(name))
-        return self._describe(self._offers.lend(item, wanted.jobs))
+        limits = replace(self._limits, **msgspec.to_builtins(wanted.limits or {}))
+        return self._describe(self._offers.lend(item, wanted.jobs, limits))
 
     async def list(self) -> tuple[service.Offer, ...]:
         await trio.lowlevel.checkpoint()
@@ -135,7 +141,7 @@ class OfferService:
 
     def _describe(self, loan: Loan) -> service.Offer:
         cost = self._offers.make_cost(loan.item)
-        id_, me = loan.spec.id, self._node.key.public
+        id_, me, limits = loan.spec.id, self._node.key.public, loan.limits or self._limits
         return service.Offer(
             name=loan.spec.name,
             version=loan.spec.version,
@@ -154,6 +160,9 @@ class OfferService:
             under_way=self._offers.count_under_way(loan),
             withdrawn=loan.is_withdrawn,
             obstacle=self._node.executor.health.get_obstacle(id_),
+            limits=service.OfferLimits(
+                limits.wall_s, limits.input_bytes_max, limits.output_bytes_max
+            ),
         )
 
 

@@ -19,7 +19,7 @@ from node.scripts.forms import (
     refuse,
     spell_answer,
 )
-from node.scripts.python import MEMORY_BYTES_MAX, OUT_OF_FUEL, OUTPUT_BYTES_MAX
+from node.scripts.python import ENDED_BY_SANDBOX, MEMORY_BYTES_MAX, OUT_OF_FUEL, OUTPUT_BYTES_MAX
 from node.scripts.wasi import SIGNATURES, Ended, System
 
 PROGRAM = "program.wasm"
@@ -143,7 +143,7 @@ class _Run:
             return OUT_OF_FUEL, f"the module used up its fuel of {self._fuel}"
         why = trap.name.lower().replace("_", " ") if trap else "an unknown trap"
         if trap in (None, TrapCode.STACK_OVERFLOW):  # frames differ in size between processors
-            raise RuntimeError(f"the sandbox ended the module: {why}")
+            raise RuntimeError(f"{ENDED_BY_SANDBOX} the module: {why}")
         return wasm.TRAPPED, f"the module was stopped: {why}"
 
     def _call(self, name: str, caller: wasmtime.Caller, *values: int) -> int:

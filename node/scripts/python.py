@@ -18,6 +18,8 @@ MEMORY_BYTES_MAX = 256 << 20
 OUTPUT_BYTES_MAX = 1_000_000
 OUT_OF_FUEL = 152
 """The exit code that a shell gives to who used up its time."""
+ENDED_BY_SANDBOX = "the sandbox ended"
+"""Begins the failure of a script or module that ran into a bound of the engine, as of its stack."""
 SPECIFICATION = f"""\
 python 3.14. Input: JSON (UTF-8) with script, a text; and, if wanted: arguments, a list of texts;
 input, the standard input; files, contents by name; fuel. A content is a text,

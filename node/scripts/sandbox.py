@@ -42,7 +42,7 @@ def _run_in(store: wasmtime.Store, text: str, fuel: int) -> bytes:
     except (wasmtime.WasmtimeError, wasmtime.Trap) as error:
         if store.get_fuel():
             reason = str(error).strip().splitlines()[-1].strip()
-            raise RuntimeError(f"the sandbox ended the script: {reason}") from None
+            raise RuntimeError(f"{python.ENDED_BY_SANDBOX} the script: {reason}") from None
         return refuse(python.OUT_OF_FUEL, f"the script used up its fuel of {fuel}", fuel)
     used = fuel - store.get_fuel()
     answer = text.encode()

@@ -15,7 +15,7 @@ import os
 import shutil
 import signal
 from collections.abc import Iterable, Sequence
-from dataclasses import asdict, dataclass, field, fields
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from secrets import token_hex
 
@@ -23,18 +23,30 @@ import httpx
 import trio
 
 import node
-from econode.serving import FAILURE_HEADER, TASK_HEADER
+from econode.calling import (
+    RunFailed,
+    classify_exit,
+    fail_in_output,
+    fail_in_time,
+    make_code,
+    name_limit,
+)
 from identity.errors import EconodeError
 from node.home.capability import CapabilitySpec, InvalidCapability
-from node.home.config import Config
 from node.machine import open_files
 from node.machine.programs import resolve_program
-from node.scripts.forms import compute_sold_s, refuse_unpaid
-from node.text.causes import name_cause
+from node.machine.size import count_cores
+from node.scripts.forms import FUELLED, compute_sold_s, refuse_unpaid
+from node.scripts.python import ENDED_BY_SANDBOX
 from node.text.json_text import can_be_seen
 from node.work import worker
 from node.work.health import Health
-from node.work.worker_process import OutputFlood, WorkerEnded, WorkerProcess, remove_tree
+from node.work.idle import IdleWorkers
+from node.work.limits import Limits as Limits
+from node.work.limits import read_limits as read_limits
+from node.work.run_logs import RunLog, RunLogs
+from node.work.services import call_service
+from node.work.worker_process import Ended, OutputFlood, WorkerEnded, WorkerProcess, remove_tree
 
 PROGRESS_NAME = "progress"
 """A run may write how far it is into this file of its working folder: a number of percent."""
@@ -43,34 +55,12 @@ DETAIL_CHARS_MAX = worker.DETAIL_BYTES_MAX
 # Calls that may wait for a free worker; one more is refused.
 WAITING_MAX = 1024
 HTTP_CONNECT_S_MAX = 10.0
+THREADS_PER_CORE = 4
+"""What the thread pools of one run are taken to have: BLAS, OpenMP and the like."""
 
 
 class ExecutorClosed(EconodeError):
     """The executor stopped before the call was done: the node is ending."""
-
-
-@dataclass(frozen=True, slots=True)
-class Limits:
-    """What one call may use. `processes_max` counts above what the user runs already (not root)."""
-
-    wall_s: float = 60.0
-    cpu_s: int = 60
-    memory_bytes: int = 512 << 20
-    output_bytes_max: int = 1 << 20
-    input_bytes_max: int = 64 << 20
-    processes_max: int = 512
-    files_max: int = 256
-    file_bytes_max: int = 64 << 20
-
-    def __post_init__(self) -> None:
-        for name, value in asdict(self).items():
-            if value <= 0:
-                raise InvalidCapability(f"limit {name} must be positive, it is {value}")
-
-
-def read_limits(settings: Config) -> Limits:
-    """What config.toml says of them."""
-    return Limits(**{each.name: getattr(settings.limits, each.name) for each in fields(Limits)})
 
 
 class Reason(enum.StrEnum):
@@ -92,11 +82,14 @@ class Completed:
 @dataclass(frozen=True, slots=True)
 class Failed:
     """`is_passing`: the fault is the service's, not the input's, so that the same run may work a
-    moment later."""
+    moment later. `rejection`: the input is at fault, and every honest machine gives this code.
+    `limit`: the key of [limits] that the run hit."""
 
     reason: Reason
     detail: str
     is_passing: bool = field(default=False, compare=False)
+    rejection: str | None = None
+    limit: str | None = field(default=None, compare=False)
 
     def __post_init__(self) -> None:
         # It is user code's text, and somebody's terminal shows it.
@@ -106,17 +99,23 @@ class Failed:
 
 Outcome = Completed | Failed
 
-_FAILURES = {
-    worker.STATUS_RAISED: Reason.CRASHED,
-    worker.STATUS_UNREACHABLE: Reason.UNREACHABLE,
-    worker.STATUS_MEMORY: Reason.MEMORY,
-    worker.STATUS_FLOOD: Reason.OUTPUT,
-    worker.STATUS_STRAYS: Reason.CRASHED,
-}
 _PASSING_SIGNALS = (signal.SIGKILL, signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 """Come from outside, as a rule: an operator, or a machine without memory."""
-_PASSING_STATUSES = (429, 502, 503, 504)
-_SOUND = (worker.STATUS_OUTPUT, worker.STATUS_RAISED, worker.STATUS_UNREACHABLE)
+_SOUND = (
+    worker.STATUS_OUTPUT,
+    worker.STATUS_RAISED,
+    worker.STATUS_REJECTED,
+    worker.STATUS_UNREACHABLE,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class _Run:
+    data: bytes
+    name: bytes | None
+    log: RunLog
+    limits: Limits
+    wall_s: float
 
 
 class Executor:
@@ -146,10 +145,12 @@ class Executor:
         self._slots = trio.CapacityLimiter(workers)
         self._lent_slots: dict[bytes, trio.CapacityLimiter] = {}
         """Of capabilities that other programs lend: the work is theirs."""
+        self._lent_limits: dict[bytes, Limits] = {}
+        self.logs = RunLogs()
         self._scratch = scratch.absolute()
         self._folder = (folder or Path.cwd()).absolute()
         self.health = Health(self._specs.values(), self._folder)
-        self._idle: list[WorkerProcess] = []
+        self._idle = IdleWorkers()
         self._folders: dict[bytes, Path] = {}
         """Working folders of runs that go by a name."""
         self._calls: set[trio.CancelScope] = set()
@@ -167,12 +168,14 @@ class Executor:
             verify=self._calls_https(),  # certificates take 30 ms to read
         ) as client:
             try:
-                if any(spec.kind == "python" for spec in self._specs.values()):
-                    for _ in range(self._workers):
-                        self._idle.append(await self._start())
+                specs = self._specs.values()
+                for is_sandbox in {s.target in FUELLED for s in specs if s.kind == "python"}:
+                    self._idle.put(await self._start(is_sandbox=is_sandbox), is_sandbox)
                 self._client = client
                 task_status.started()
-                await self.health.run()
+                async with trio.open_nursery() as nursery:
+                    nursery.start_soon(self._idle.run)
+                    nursery.start_soon(self.health.run)
             finally:
                 self._client = None
                 with trio.CancelScope(shield=True):
@@ -188,19 +191,18 @@ class Executor:
         if self._calls:
             self._last_call_ended = trio.Event()
             await self._last_call_ended.wait()
-        async with trio.open_nursery() as nursery:
-            for process in self._idle:
-                nursery.start_soon(process.close)
-        self._idle.clear()
+        await self._idle.close()
 
     def _clear_scratch(self) -> None:
         self._scratch.mkdir(mode=0o700, parents=True, exist_ok=True)
         for left in self._scratch.iterdir():
             remove_tree(left)
 
-    def lend(self, spec: CapabilitySpec, jobs: int) -> None:
+    def lend(self, spec: CapabilitySpec, jobs: int, limits: Limits | None = None) -> None:
         """From now on run this HTTP service, too, or instead of the one with that id; at most
-        `jobs` of its calls at a time."""
+        `jobs` of its calls at a time. Of its own `limits`, those of time, input and output are
+        enforced here."""
+        self._lent_limits[spec.id] = limits or self._limits
         self._specs[spec.id] = spec
         self._lent_slots[spec.id] = trio.CapacityLimiter(jobs)
         self.health.add(spec)
@@ -208,14 +210,19 @@ class Executor:
     def take_back(self, capability_id: bytes) -> None:
         """Refuse calls of what was lent."""
         if self._lent_slots.pop(capability_id, None) is not None:
-            del self._specs[capability_id]
+            del self._specs[capability_id], self._lent_limits[capability_id]
             self.health.remove(capability_id)
+
+    def get_limits(self, capability_id: bytes) -> Limits:
+        """The limits that hold for a run of this capability."""
+        return self._lent_limits.get(capability_id, self._limits)
 
     def read_progress(self, name: bytes) -> int:
         """How far the run by this name says it is, in ppm; 0 when it says nothing readable."""
         folder = self._folders.get(name)
         if folder is None:
-            return 0
+            log = self.logs.get(name)
+            return 0 if log is None else log.progress_ppm
         try:
             # Whatever the run put there instead of a file must neither block nor lead elsewhere.
             flags = os.O_RDONLY | os.O_NONBLOCK | os.O_NOFOLLOW | os.O_CLOEXEC
@@ -234,18 +241,26 @@ class Executor:
         self, capability_id: bytes, data: bytes, name: bytes | None = None, lease_ms: int = 0
     ) -> Outcome:
         """Run one capability on `data` when a worker is free. The wait does not count as time.
-        While it runs, `name` finds its progress. `lease_ms` is what its task names: it buys fuel.
+        While it runs, `name` finds its progress; `logs` has its standard error, and its failure.
+        `lease_ms` is what its task names: it buys fuel.
 
         Cancelling kills the run. Raises ExecutorClosed when `run` does not run (any more).
         """
-        spec = self._specs.get(capability_id)
+        with self.logs.open(name) as log:
+            outcome = await self._execute(capability_id, data, name, lease_ms, log)
+            if isinstance(outcome, Failed):
+                log.failure, log.limit = outcome.detail, outcome.limit or ""
+            return outcome
+
+    async def _execute(
+        self, capability_id: bytes, data: bytes, name: bytes | None, lease_ms: int, log: RunLog
+    ) -> Outcome:
+        spec, limits = self._specs.get(capability_id), self.get_limits(capability_id)
         if spec is None:
             return Failed(Reason.REFUSED, f"no capability {capability_id.hex()[:64]} here")
-        if len(data) > self._limits.input_bytes_max:
-            return Failed(
-                Reason.REFUSED,
-                f"input of {len(data)} bytes, at most {self._limits.input_bytes_max}",
-            )
+        if len(data) > limits.input_bytes_max:
+            what = f"its input is too large: {len(data)} bytes"
+            return _convert(_hit("refused", what, "input_bytes_max", limits))
         if isinstance(spec.target, str) and (unpaid := refuse_unpaid(spec.target, data, lease_ms)):
             return Completed(unpaid)
         slots = self._lent_slots.get(capability_id, self._slots)
@@ -253,17 +268,16 @@ class Executor:
             return Failed(Reason.REFUSED, f"{WAITING_MAX} calls are waiting already")
         if self._client is None:
             raise ExecutorClosed("the executor is not running")
-        wall_s = self._limits.wall_s + compute_sold_s(spec.target, lease_ms)
+        wall_s = limits.wall_s + compute_sold_s(spec.target, lease_ms)
         scope = trio.CancelScope()
         self._calls.add(scope)
         try:
             with scope:
                 async with slots:
                     await open_files.wait_for_room()
-                    outcome = await self._execute_in_time(spec, data, self._client, name, wall_s)
-                    self.health.note(
-                        capability_id, outcome if isinstance(outcome, Failed) else None
-                    )
+                    run = _Run(data, name, log, limits, wall_s)
+                    outcome = await self._execute_in_time(spec, run, self._client)
+                    self._note_health(spec, outcome)
                     return outcome
         finally:
             self._folders.pop(name or b"", None)
@@ -272,119 +286,136 @@ class Executor:
                 self._last_call_ended.set()
         raise ExecutorClosed("the executor stopped during the call")
 
+    def _note_health(self, spec: CapabilitySpec, outcome: Outcome) -> None:
+        if isinstance(outcome, Completed):
+            self.health.note(spec.id, None)
+        elif not (spec.target in FUELLED and ENDED_BY_SANDBOX in outcome.detail):
+            self.health.note(spec.id, outcome)
+
     async def _execute_in_time(
-        self,
-        spec: CapabilitySpec,
-        data: bytes,
-        client: httpx.AsyncClient,
-        name: bytes | None,
-        wall_s: float,
+        self, spec: CapabilitySpec, run: _Run, client: httpx.AsyncClient
     ) -> Outcome:
-        with trio.move_on_after(wall_s):
+        with trio.move_on_after(run.wall_s):
             try:
                 if isinstance(spec.target, tuple):
-                    return await self._run_command(spec.target, data, name)
+                    return Completed(await self._run_command(spec.target, run))
                 if spec.kind == "python":
-                    return await self._run_python(spec.target, data, name)
-                return await self._run_http(client, spec.target, data, name)
+                    return Completed(await self._run_python(spec.target, run))
+                return Completed(await self._run_http(client, spec, run))
+            except RunFailed as failed:
+                if spec.target in FUELLED:
+                    failed.rejection = None  # a script's faults stand in its result
+                return _convert(failed)
             # No process could be started (files, memory, a bad program), or a name is no host's.
             except (OSError, UnicodeError) as error:
                 return Failed(Reason.UNREACHABLE, f"cannot start: {error}", True)
-        return Failed(Reason.TIMEOUT, f"longer than {wall_s} s")
+        return _convert(fail_in_time(run.wall_s))
 
-    async def _start(self, argv: Sequence[str] | None = None) -> WorkerProcess:
+    async def _start(
+        self, argv: Sequence[str] | None = None, is_sandbox: bool = False
+    ) -> WorkerProcess:
         project = str(Path(node.__file__).parent.parent)
+        limits = asdict(self._limits)
+        # The kernel counts the threads of the other workers' runs against this one's limit.
+        limits["processes_max"] += (self._workers - 1) * THREADS_PER_CORE * count_cores()
         return await WorkerProcess.start(
             self._scratch / token_hex(8),
-            asdict(self._limits),
+            limits,
             argv=argv,
             sys_path=(project, str(self._folder)),
+            bounds_addresses=is_sandbox,
         )
 
     def _note_folder(self, process: WorkerProcess, name: bytes | None) -> None:
         if name is not None:
             self._folders[name] = process.folder
 
-    async def _run_python(self, target: str, data: bytes, name: bytes | None) -> Outcome:
-        process = self._idle.pop() if self._idle else await self._start()
-        self._note_folder(process, name)
+    async def _run_python(self, target: str, run: _Run) -> bytes:
+        """Raises RunFailed."""
+        is_sandbox, limits = target in FUELLED, run.limits
+        process = self._idle.take(is_sandbox) or await self._start(is_sandbox=is_sandbox)
+        self._note_folder(process, run.name)
         sound = False
         try:
-            status, payload = await process.call(target, data, self._limits.output_bytes_max)
+            status, payload = await process.call(
+                target, run.data, limits.output_bytes_max, run.log.errors.write
+            )
             if status in _SOUND:
                 sound = await process.empty_folder()
         except WorkerEnded as error:
-            return self._ended(error.ended.code, error.ended.describe())
+            raise _explain_end(error.ended, "", limits) from None
         finally:
             if sound and self._client is not None:
-                self._idle.append(process)
+                self._idle.put(process, is_sandbox)
             else:
                 await process.close()
-        if status == worker.STATUS_OUTPUT:
-            return Completed(payload)
-        reason = _FAILURES.get(status, Reason.CRASHED)
-        is_passing = reason is Reason.UNREACHABLE
-        return Failed(reason, payload.decode(errors="replace"), is_passing)
+        if status != worker.STATUS_OUTPUT:
+            raise _explain_reply(status, payload.decode(errors="replace"), limits)
+        return payload
 
-    async def _run_command(
-        self, target: tuple[str, ...], data: bytes, name: bytes | None
-    ) -> Outcome:
+    async def _run_command(self, target: tuple[str, ...], run: _Run) -> bytes:
+        """Raises RunFailed."""
         program, *arguments = target
         program = resolve_program(program, self._folder)
         if shutil.which(program) is None:
-            return Failed(Reason.UNREACHABLE, f"no program {program}", True)
+            raise RunFailed("unreachable", f"no program {program}", True)
         arguments = [argument.replace("{folder}", str(self._folder)) for argument in arguments]
         process = await self._start([program, *arguments])
-        self._note_folder(process, name)
+        self._note_folder(process, run.name)
         try:
-            output, complaint, ended = await process.command(data, self._limits.output_bytes_max)
-        except OutputFlood as error:
-            return Failed(Reason.OUTPUT, str(error))
+            output, complaint, ended = await process.command(
+                run.data, run.limits.output_bytes_max, run.log.errors.write
+            )
+        except OutputFlood:
+            raise fail_in_output(None, run.limits.output_bytes_max) from None
         finally:
             await process.close()
         if ended.code != 0:
-            return self._ended(ended.code, f"{ended.describe()} {complaint[-512:]}")
+            raise _explain_end(ended, complaint, run.limits)
         if ended.strays:
-            return Failed(Reason.CRASHED, "left a child process running")
-        return Completed(output)
+            raise RunFailed("crashed", "left a child process running")
+        return output
 
-    def _ended(self, code: int | None, detail: str) -> Failed:
-        if code == -worker.CPU_SIGNAL:
-            return Failed(Reason.TIMEOUT, f"used more than {self._limits.cpu_s} s of CPU")
-        is_passing = code is None or -code in _PASSING_SIGNALS
-        return Failed(Reason.CRASHED, detail, is_passing)
-
-    async def _run_http(
-        self, client: httpx.AsyncClient, url: str, data: bytes, name: bytes | None
-    ) -> Outcome:
-        output = bytearray()
-        headers = {"accept-encoding": "identity", "content-type": "application/octet-stream"}
-        headers |= {TASK_HEADER: name.hex()} if name else {}
-        try:
-            async with client.stream("POST", url, content=data, headers=headers) as response:
-                if not response.is_success:
-                    return _read_refusal(response)
-                if response.headers.get("content-encoding", "identity") != "identity":
-                    return Failed(Reason.REFUSED, "the service compressed its answer")
-                with trio.CancelScope() as enough:
-                    async for chunk in response.aiter_raw():
-                        output.extend(chunk)
-                        if len(output) > self._limits.output_bytes_max:
-                            # Leaving the loop would strand httpx's inner generators; a cancelled
-                            # read unwinds them.
-                            enough.cancel()
-                if enough.cancelled_caught:
-                    return Failed(Reason.OUTPUT, f"more than {self._limits.output_bytes_max} bytes")
-        except httpx.TimeoutException as error:
-            is_passing = isinstance(error, httpx.ConnectTimeout)
-            return Failed(Reason.TIMEOUT, f"{type(error).__name__}: {error}", is_passing)
-        except httpx.TransportError as error:
-            return Failed(Reason.UNREACHABLE, name_cause(error), True)
-        return Completed(bytes(output))
+    async def _run_http(self, client: httpx.AsyncClient, spec: CapabilitySpec, run: _Run) -> bytes:
+        """Raises RunFailed."""
+        url = str(spec.target)
+        return await call_service(client, url, run.data, run.name, run.limits.output_bytes_max)
 
 
-def _read_refusal(response: httpx.Response) -> Failed:
-    """A service may say in a word why there is no result (see `econode.serving`)."""
-    said, status = response.headers.get(FAILURE_HEADER, ""), response.status_code
-    reason = Reason(said) if said in set(Reason) else Reason.REFUSED
-    return Failed(reason, f"the service answered {status}", status in _PASSING_STATUSES)
+def _convert(failed: RunFailed) -> Failed:
+    reason = Reason(failed.reason) if failed.reason in set(Reason) else Reason.REFUSED
+    return Failed(reason, failed.detail, failed.is_passing, failed.rejection, failed.limit)
+
+
+def _hit(reason: str, what: str, limit: str, limits: Limits) -> RunFailed:
+    return RunFailed(reason, name_limit(what, limit, getattr(limits, limit)), limit=limit)
+
+
+def _explain_reply(status: bytes, text: str, limits: Limits) -> RunFailed:
+    """Why a Python worker gave no output: see `node/work/worker.py`."""
+    word, _, rest = text.partition("\n")
+    if status == worker.STATUS_REJECTED:
+        return RunFailed("crashed", rest, rejection=make_code(word))
+    if status == worker.STATUS_LIMIT and word in asdict(limits):
+        return _hit("crashed", rest, word, limits)
+    if status == worker.STATUS_MEMORY:
+        return _hit("memory", text, "memory_bytes", limits)
+    if status == worker.STATUS_FLOOD:
+        return RunFailed("output", text, limit="output_bytes_max")
+    if status == worker.STATUS_UNREACHABLE:
+        return RunFailed("unreachable", text, True)
+    return RunFailed("crashed", text)
+
+
+def _explain_end(ended: Ended, errors: str, limits: Limits) -> RunFailed:
+    """Why a process ended without output. `errors` is the end of its standard error."""
+    if ended.code == -worker.CPU_SIGNAL:
+        return _hit("timeout", "it used too much CPU time", "cpu_s", limits)
+    if ended.code == -signal.SIGXFSZ:
+        return _hit("crashed", "it wrote too large a file", "file_bytes_max", limits)
+    detail = ended.describe() + (f": {errors.strip()[-512:]}" if errors.strip() else "")
+    rejection, limit = classify_exit(ended.code, errors)
+    if limit is not None:
+        return _hit("memory" if limit == "memory_bytes" else "crashed", detail, limit, limits)
+    is_passing = ended.code is None or -ended.code in _PASSING_SIGNALS
+    return RunFailed("crashed", detail, is_passing, rejection)

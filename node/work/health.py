@@ -27,8 +27,8 @@ logger = logging.getLogger("econode.agent")
 LOOK_SECONDS = 5.0
 CONNECT_SECONDS_MAX = 3.0
 PASSING_MAX, FAILURES_MAX = 3, 10
-"""Failures in a row before a capability is left out: of the service itself, and of any kind. The
-latter may be the inputs' fault."""
+"""Failures in a row before a capability is left out: of the service itself, and of any kind.
+Rejections and limits that were hit do not count: a buyer can cause those at will."""
 PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX = 5.0, 900.0
 OFFER_SECONDS = 30.0
 """An offer outlives a shorter absence: others' tasks are verified by whoever offers."""
@@ -104,6 +104,9 @@ class Health:
             self._states[capability] = _State()
             if was_out:
                 self._changed(capability)
+            return
+        if failed.rejection or failed.limit:
+            state.passing = 0
             return
         state.failures += 1
         state.passing = state.passing + 1 if failed.is_passing else 0

@@ -1,8 +1,8 @@
 """The child side of a capability: a supervisor, and under it the process that runs user code.
 
 Started by `node/work/worker_process.py` as `python -I worker.py CONFIG`; it imports only the
-standard library, so it is up in some 20 ms and runs whatever the user's module does to the
-environment.
+standard library and two small modules of `econode`, so it starts quickly and runs whatever the
+user's module does to the environment.
 
 The supervisor is single-threaded and forks once. Its child is a session of its own with resource
 limits; it either becomes the user's command (stdin and stdout are the capability's) or serves
@@ -14,16 +14,20 @@ alone would not do: it follows the *thread* that forked, and trio starts process
 that ends; nor would it reach grandchildren.
 
 CONFIG (JSON): control (file descriptor), argv (null: serve Python), sys_path, limits
-(memory_bytes, cpu_s, files_max, file_bytes_max, processes_max, output_bytes_max, input_bytes_max).
+(memory_bytes, cpu_s, files_max, file_bytes_max, processes_max, output_bytes_max, input_bytes_max),
+bounds_addresses (a Python worker's memory_bytes counts reserved address space, too).
 When the child has ended one JSON line goes out on `control`:
 {"code": exit code, negative for a signal, "strays": processes that outlived it}.
 
 A Python request is  u16 length, "module:function", u64 length, input.
 A reply is           u8 status, u32 length, output (status `o`) or a reason in UTF-8.
+The reason of status `r` begins with a line that holds the rejection's code, that of `l` with a line
+that holds the limit's key.
 """
 
 import contextlib
 import ctypes
+import functools
 import importlib
 import json
 import os
@@ -36,10 +40,17 @@ import time
 from collections.abc import Callable
 from typing import Any, NoReturn
 
+if __name__ == "__main__":  # -I leaves the project out of the path where it is not installed
+    sys.path.append(os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)))))
+
+from econode import rlimits
+
 STATUS_OUTPUT = b"o"  # the call returned bytes
-STATUS_RAISED = b"x"  # the call raised; the process is sound and stays
+STATUS_RAISED = b"x"  # the call failed; the process is sound and stays
+STATUS_REJECTED = b"r"  # the call raised, and its input is at fault
 STATUS_UNREACHABLE = b"u"  # no such module or function
 STATUS_MEMORY = b"m"  # these and below: the process is to be replaced
+STATUS_LIMIT = b"l"
 STATUS_FLOOD = b"f"
 STATUS_STRAYS = b"s"
 
@@ -170,20 +181,21 @@ def _become_child(config: dict[str, Any], supervisor: int) -> NoReturn:
         if os.getppid() != supervisor:
             os._exit(1)
         limits = config["limits"]
-        _set_limits(limits)
+        rlimits.lower(resource.RLIMIT_CORE, 0)
+        # When the machine's memory runs out, the kernel kills a run and not the node.
+        with contextlib.suppress(OSError), open("/proc/self/oom_score_adj", "w") as file:
+            file.write("1000")
         argv = config["argv"]
         if argv is None:
             # sys.path ends with the user's folders: a file of theirs named like a dependency's
             # must not replace it.
             sys.path.extend(path for path in config["sys_path"] if path not in sys.path)
             _prctl(_PR_SET_CHILD_SUBREAPER, 1)
-            _limit_address_space(limits["memory_bytes"])
+            rlimits.limit_process(limits, config["bounds_addresses"])
             serve(limits)
             os._exit(0)
-        # Only writable private memory counts for a command: several runtimes (V8, JVM, Go) reserve
-        # far more address space than they use.
-        _lower(resource.RLIMIT_DATA, limits["memory_bytes"])
-        _limit_cpu(limits["cpu_s"])
+        rlimits.limit_process(limits)
+        rlimits.limit_cpu(limits["cpu_s"])
         for ignored in (signal.SIGPIPE, signal.SIGXFSZ):  # Python's choice, not the command's
             signal.signal(ignored, signal.SIG_DFL)
         os.execvp(argv[0], argv)
@@ -193,74 +205,24 @@ def _become_child(config: dict[str, Any], supervisor: int) -> NoReturn:
         os._exit(_EXEC_FAILED)
 
 
-def _lower(kind: int, value: int) -> None:
-    """Set both limits to `value`, or to the present hard limit where that is lower."""
-    hard = resource.getrlimit(kind)[1]
-    if hard != resource.RLIM_INFINITY:
-        value = min(value, hard)
-    resource.setrlimit(kind, (value, value))
-
-
-def _set_limits(limits: dict[str, Any]) -> None:
-    _lower(resource.RLIMIT_CORE, 0)
-    _lower(resource.RLIMIT_NOFILE, limits["files_max"])
-    _lower(resource.RLIMIT_FSIZE, limits["file_bytes_max"])
-    # The kernel counts all threads of the user, so the limit lies above today's number; it does
-    # not bind root. It stops a fork bomb; the time limit ends it.
-    _lower(resource.RLIMIT_NPROC, _threads_of_user() + limits["processes_max"])
-
-
-def _threads_of_user() -> int:
-    user, count = os.getuid(), 0
-    if not os.path.isdir("/proc"):
-        return 0
-    for entry in os.listdir("/proc"):
-        if entry.isdigit():
-            try:
-                if os.stat(f"/proc/{entry}").st_uid == user:
-                    count += len(os.listdir(f"/proc/{entry}/task"))
-            except OSError:
-                continue  # it ended meanwhile
-    return count
-
-
-def _limit_address_space(memory_bytes: int) -> None:
-    """RLIMIT_AS at what the interpreter already maps plus `memory_bytes`."""
-    try:
-        with open("/proc/self/statm") as file:
-            baseline = int(file.read().split()[0]) * resource.getpagesize()
-    except OSError:
-        baseline = 0
-    _lower(resource.RLIMIT_AS, baseline + memory_bytes)
-
-
-def _limit_cpu(cpu_s: int) -> None:
-    """A fresh CPU budget: the soft limit is moved to what is used so far plus `cpu_s`."""
-    usage = resource.getrusage(resource.RUSAGE_SELF)
-    soft = int(usage.ru_utime + usage.ru_stime) + 1 + cpu_s
-    hard = resource.getrlimit(resource.RLIMIT_CPU)[1]
-    if hard != resource.RLIM_INFINITY:
-        soft = min(soft, hard)
-    resource.setrlimit(resource.RLIMIT_CPU, (soft, hard))
-
-
 # --- Python capabilities --------------------------------------------------------------------
 
 
 def serve(limits: dict[str, Any]) -> None:
-    """Answer requests until the node closes the pipe. User code sees /dev/null as 0, 1 and 2."""
+    """Answer requests until the node closes the pipe. User code sees /dev/null as 0 and 1."""
     requests, replies = os.dup(0), os.dup(1)
     null = os.open(os.devnull, os.O_RDWR)
-    for descriptor in (0, 1, 2):
+    for descriptor in (0, 1):
         os.dup2(null, descriptor)
     folder = os.getcwd()
     functions: dict[str, Callable[[bytes], Any]] = {}
     while (request := _read_request(requests, limits["input_bytes_max"])) is not None:
         target, data = request
         os.chdir(folder)
-        _limit_cpu(limits["cpu_s"])
+        rlimits.limit_cpu(limits["cpu_s"])
         status, payload = _call(functions, target, data, limits["output_bytes_max"])
         del data, request
+        rlimits.flush_errors()
         if stray_count(STRAY_GRACE_S):
             status, payload = STATUS_STRAYS, b"left a child process running"
         # The beginning goes with the head: the node wakes up once for a short reply.
@@ -271,6 +233,8 @@ def serve(limits: dict[str, Any]) -> None:
 def _call(
     functions: dict[str, Callable[[bytes], Any]], target: str, data: bytes, output_bytes_max: int
 ) -> tuple[bytes, bytes]:
+    from econode.calling import attempt, call, describe, fail_in_output  # commands need none of it
+
     try:
         if target not in functions:
             module, _, name = target.partition(":")
@@ -281,33 +245,22 @@ def _call(
     except MemoryError:
         return STATUS_MEMORY, b"out of memory while importing"
     except BaseException as error:  # importing runs user code, which may raise anything
-        return STATUS_UNREACHABLE, _describe(error)
-    try:
-        output = functions[target](data)
-    except MemoryError:
-        return STATUS_MEMORY, b"out of memory"
-    except BaseException as error:  # user code may raise anything, SystemExit too
-        return STATUS_RAISED, _describe(error)
-    if not isinstance(output, bytes | bytearray | memoryview):
-        return STATUS_RAISED, f"returned {type(output).__name__}, not bytes".encode()
-    if memoryview(output).nbytes > output_bytes_max:
-        size = memoryview(output).nbytes
-        return STATUS_FLOOD, f"{size} bytes, at most {output_bytes_max} are allowed".encode()
-    return STATUS_OUTPUT, bytes(output)
+        return STATUS_UNREACHABLE, _encode(describe(error))
+    outcome = attempt(functools.partial(call, functions[target]), data)
+    if isinstance(outcome, bytes):
+        if len(outcome) > output_bytes_max:
+            return STATUS_FLOOD, _encode(fail_in_output(len(outcome), output_bytes_max).detail)
+        return STATUS_OUTPUT, outcome
+    if outcome.reason == "memory":
+        return STATUS_MEMORY, _encode(outcome.detail)
+    if outcome.limit:
+        return STATUS_LIMIT, _encode(f"{outcome.limit}\n{outcome.detail}")
+    if outcome.rejection:
+        return STATUS_REJECTED, _encode(f"{outcome.rejection}\n{outcome.detail}")
+    return STATUS_RAISED, _encode(outcome.detail)
 
 
-def _describe(error: BaseException) -> bytes:
-    """Type, message and the innermost line, bounded."""
-    try:
-        text = str(error)[:DETAIL_BYTES_MAX]
-    except Exception:  # a user's __str__ may raise anything
-        text = "(its message cannot be shown)"
-    where, trace = "", error.__traceback__
-    while trace is not None:
-        code = trace.tb_frame.f_code
-        where = f" ({os.path.basename(code.co_filename)}:{trace.tb_lineno})"
-        trace = trace.tb_next
-    text = f"{type(error).__name__}: {text[: DETAIL_BYTES_MAX // 2]}{where}"
+def _encode(text: str) -> bytes:
     return text.encode(errors="replace")[:DETAIL_BYTES_MAX]
 
 

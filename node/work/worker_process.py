@@ -5,7 +5,6 @@ import contextlib
 import json
 import os
 import shutil
-import signal
 import socket
 import stat
 import subprocess
@@ -17,6 +16,7 @@ from typing import Any, Self, cast
 
 import trio
 
+from econode.rlimits import name_signal
 from identity.errors import EconodeError
 from node.scripts.prepare import CACHE_VARIABLE, find_cache
 from node.work import worker
@@ -30,6 +30,13 @@ STDERR_BYTES_MAX = worker.DETAIL_BYTES_MAX
 _REPORT_BYTES_MAX = 256
 _READ_BYTES = 1 << 16
 
+Listen = Callable[[bytes], None]
+"""Gets the standard error of a run as it is written."""
+
+
+def _ignore(_: bytes) -> None:
+    """For a run whose standard error nobody wants."""
+
 
 @dataclass(frozen=True, slots=True)
 class Ended:
@@ -42,10 +49,7 @@ class Ended:
         if self.code is None:
             return "the worker was killed"
         if self.code < 0:
-            try:
-                return f"killed by {signal.Signals(-self.code).name}"
-            except ValueError:
-                return f"killed by signal {-self.code}"
+            return f"killed by {name_signal(-self.code)}"
         return f"exit code {self.code}"
 
 
@@ -72,7 +76,7 @@ class WorkerProcess:
         self._stdin = process.stdin
         self._stdout = process.stdout
         self._pipes = cast("list[trio.lowlevel.FdStream]", [process.stdin, process.stdout])
-        self._stderr = process.stderr
+        self._stderr = cast("trio.lowlevel.FdStream", process.stderr)
         self._unread = bytearray()
         self._control = control
         self.folder = folder
@@ -85,8 +89,10 @@ class WorkerProcess:
         *,
         argv: Sequence[str] | None = None,
         sys_path: Sequence[str] = (),
+        bounds_addresses: bool = True,
     ) -> Self:
         """Start a worker in `folder`, which is made and belongs to it: Python, or `argv`.
+        `bounds_addresses`: see `econode.rlimits.limit_process`; it never holds for `argv`.
 
         Raises OSError when no process can be started.
         """
@@ -99,6 +105,7 @@ class WorkerProcess:
                     "argv": None if argv is None else list(argv),
                     "sys_path": list(sys_path),
                     "limits": limits,
+                    "bounds_addresses": bounds_addresses,
                 }
                 process = await trio.lowlevel.open_process(
                     [sys.executable, "-I", str(SUPERVISOR), json.dumps(config)],
@@ -118,12 +125,44 @@ class WorkerProcess:
                 theirs.close()
         return cls(process, trio.SocketStream(trio.socket.from_stdlib_socket(ours)), folder)
 
-    async def call(self, target: str, data: bytes, output_bytes_max: int) -> tuple[bytes, bytes]:
+    async def call(
+        self, target: str, data: bytes, output_bytes_max: int, listen: Listen = _ignore
+    ) -> tuple[bytes, bytes]:
         """Run the Python function `target` on `data`: the reply's status and payload.
 
         Raises WorkerEnded when the process dies or answers nonsense. After a cancellation the
         worker must be closed: a reply may still be under way.
         """
+        self._read_errors(_ignore)  # written between two calls: no business of this one's buyer
+        reply: tuple[bytes, bytes] | WorkerEnded
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._follow_errors, listen)
+            try:
+                reply = await self._ask(target, data, output_bytes_max)
+            except WorkerEnded as error:
+                reply = error
+            nursery.cancel_scope.cancel()
+        self._read_errors(listen)
+        if isinstance(reply, WorkerEnded):
+            raise reply
+        return reply
+
+    async def _follow_errors(self, listen: Listen) -> None:
+        while True:
+            await trio.lowlevel.wait_readable(self._stderr)
+            if not self._read_errors(listen):
+                return
+
+    def _read_errors(self, listen: Listen) -> bool:
+        """Pass on what waits of its standard error. False at the end of the pipe."""
+        try:
+            data = os.read(self._stderr.fileno(), _READ_BYTES)
+        except BlockingIOError:
+            return True
+        listen(data)
+        return bool(data)
+
+    async def _ask(self, target: str, data: bytes, output_bytes_max: int) -> tuple[bytes, bytes]:
         name = target.encode()
         head = worker.REQUEST_TARGET.pack(len(name)) + name + worker.REQUEST_INPUT.pack(len(data))
         try:
@@ -137,7 +176,9 @@ class WorkerProcess:
             raise WorkerEnded(Ended(None))
         return status, await self._read_exactly(size)
 
-    async def command(self, data: bytes, output_bytes_max: int) -> tuple[bytes, str, Ended]:
+    async def command(
+        self, data: bytes, output_bytes_max: int, listen: Listen = _ignore
+    ) -> tuple[bytes, str, Ended]:
         """Feed `data` to the command: its output, the end of its stderr, and how it ended.
 
         Raises OutputFlood once more than `output_bytes_max` bytes came; then close the worker.
@@ -151,14 +192,15 @@ class WorkerProcess:
                 await self._stdin.send_all(data)
             await self._stdin.aclose()
 
-        async def listen() -> None:
+        async def follow() -> None:
             while chunk := await self._stderr.receive_some(_READ_BYTES):
+                listen(chunk)
                 complaint.extend(chunk)
                 del complaint[:-STDERR_BYTES_MAX]
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(feed)
-            nursery.start_soon(listen)
+            nursery.start_soon(follow)
             while chunk := await self._stdout.receive_some(_READ_BYTES):
                 output.extend(chunk)
                 if len(output) > output_bytes_max:

@@ -129,7 +129,7 @@ def test_an_init_killed_anywhere_can_be_run_again(tmp_path):
     [
         (("port = 0", 'port = "a"'), "api.port", 'port = "a"'),
         (("port = 0", "prot = 0"), "api.prot", "prot = 0"),
-        (("workers = 1", "workers = 0"), "agent.workers", "workers = 0"),
+        (("workers = 0", "workers = -1"), "agent.workers", "workers = -1"),
         (("[agent]", "[agnet]"), "agnet", "[agnet]"),
         (
             ('listen = ["/ip4/127.0.0.1/tcp/4710"]', "listen = [\n  7]"),

@@ -28,8 +28,8 @@ def exits_politely(data):
     sys.exit(3)
 
 
-def returns_text(data):
-    return "text"
+def returns_number(data):
+    return 3
 
 
 def exits(data):

@@ -94,7 +94,7 @@ def test_a_worker_that_dies_or_hangs_is_replaced(folder):
     path, name = folder
     for function, reason, detail in (
         ("die", "crashed", "its process ended with 3"),
-        ("hang", "timeout", "longer than 0.5 s"),
+        ("hang", "timeout", "limit wall_s = 0.5"),
         ("fail", "crashed", rf"KeyError: 'a' \({name}.py:\d+\)"),
         ("leave", "crashed", "SystemExit"),
     ):
@@ -163,7 +163,7 @@ def test_a_host_that_never_started_can_be_closed():
 
 
 def test_requests_are_bounded_and_failures_told(host, monkeypatch):
-    assert ask(host, data=b"bad")[::2] == (500, "crashed")
+    assert ask(host, data=b"bad")[::2] == (422, "crashed")
     assert ask(host, data=b"away") == (503, b"gone", "unreachable")
     monkeypatch.setattr(serving, "INPUT_BYTES_MAX", 4)
     assert ask(host, data=b"12345")[0] == 413

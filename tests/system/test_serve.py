@@ -195,3 +195,14 @@ def test_a_node_that_is_started_again_offers_it_again(network, folder):
         facts = [fact for entry in entries for fact in entry.facts]
         assert not [fact for fact in facts if fact["kind"] == "offered"]  # it stood all the time
         assert serving.end() == 0
+
+
+def test_a_limit_of_the_program_holds_at_its_node_and_is_shown(network, folder):
+    seller, limits = network.nodes[1], ("--limit", "wall_s=1", "--limit", "output_bytes_max=1KiB")
+    with Serving(seller, folder, "words:hold", *limits) as serving:
+        wait_until(lambda: "hold" in list_offered(network), "an offer")
+        (offer,) = seller.client.offers.list().offers
+        assert (offer.limits.wall_s, offer.limits.output_bytes_max) == (1, 1024)
+        submit(network, "hold", bytes(2000))
+        serving.wait_for("2000 bytes (limit output_bytes_max = 1024); raise it with --limit")
+        assert serving.end() == 0

@@ -1,0 +1,34 @@
+"""Recognizes limits that an earlier `econode init` wrote into config.toml and nobody changed since.
+
+Those programs wrote every default into the file. Such a line is not the owner's choice, so today's
+default replaces it. It is recognized by its old value together with the old comment above it.
+"""
+
+from typing import Any
+
+from node.home.config_lines import find_lines
+
+_WRITTEN: dict[tuple[str, str], tuple[str, str]] = {
+    ("agent", "workers"): ("1", "it towards the number of cores."),
+    ("limits", "wall_s"): ("15.0", "chose none."),
+    ("limits", "cpu_s"): ("15", "CPU seconds: ends an endless loop."),
+    ("limits", "memory_bytes"): ("536870912", "several fit beside the node on a small machine."),
+    ("limits", "output_bytes_max"): ("1048576", "before it fills the memory of the node."),
+    ("limits", "processes_max"): ("512", "above what the user runs already: ends a fork bomb."),
+    ("limits", "files_max"): ("256", "Files open at once."),
+    ("limits", "file_bytes_max"): ("67108864", "Size of each file a run writes, in bytes."),
+}
+"""By section and key: the value as it was spelled, and the end of the comment above it."""
+
+
+def drop_untouched(values: dict[str, Any], text: str) -> None:
+    """Remove those keys from `values`, the content of the valid TOML `text`."""
+    if not any(comment in text for _, comment in _WRITTEN.values()):
+        return
+    lines, numbers = ["", "", *(line.strip() for line in text.split("\n"))], find_lines(text)
+    for (section, key), (value, comment) in _WRITTEN.items():
+        number = numbers.get((section, key))
+        if number is None or not isinstance(values[section], dict):
+            continue
+        if lines[number + 1] == f"{key} = {value}" and lines[number].endswith(comment):
+            del values[section][key]

@@ -1,0 +1,57 @@
+"""The limits of one run, and their values on this machine where config.toml leaves them open."""
+
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass, fields, replace
+from typing import Any
+
+from node.home.capability import InvalidCapability
+from node.home.config import WORKERS_MAX, Config
+from node.machine.size import count_cores, read_memory_bytes
+
+TASK_SECONDS, METHOD_SECONDS = 86_400.0, 15.0
+"""What `wall_s = 0` stands for: for a task's run, and for a method of an actor."""
+NO_CPU_LIMIT = 1 << 30
+AUTOMATIC_BYTES_MIN = 512 << 20
+"""`memory_bytes = 0` stands for half of the machine's memory, and at least this."""
+
+
+@dataclass(frozen=True, slots=True)
+class Limits:
+    """What one call may use. `processes_max` counts above what the user runs already (not root)."""
+
+    wall_s: float = 60.0
+    cpu_s: int = 60
+    memory_bytes: int = 512 << 20
+    output_bytes_max: int = 1 << 20
+    input_bytes_max: int = 64 << 20
+    processes_max: int = 512
+    files_max: int = 256
+    file_bytes_max: int = 64 << 20
+
+    def __post_init__(self) -> None:
+        for name, value in asdict(self).items():
+            if value <= 0:
+                raise InvalidCapability(f"limit {name} must be positive, it is {value}")
+
+
+def read_limits(settings: Config, own: Mapping[str, float] | None = None) -> Limits:
+    """The limits of a task's run: a capability's `own`, and else those of config.toml."""
+    found: dict[str, Any] = {
+        each.name: getattr(settings.limits, each.name) for each in fields(Limits)
+    }
+    found |= own or {}
+    found["wall_s"] = found["wall_s"] or TASK_SECONDS
+    found["cpu_s"] = found["cpu_s"] or NO_CPU_LIMIT
+    found["memory_bytes"] = found["memory_bytes"] or max(
+        read_memory_bytes() // 2, AUTOMATIC_BYTES_MIN
+    )
+    return Limits(**found)
+
+
+def read_method_limits(settings: Config) -> Limits:
+    """The limits of an actor's method, whose caller waits."""
+    return replace(read_limits(settings), wall_s=settings.limits.wall_s or METHOD_SECONDS)
+
+
+def count_workers(settings: Config) -> int:
+    return settings.agent.workers or min(count_cores(), WORKERS_MAX)

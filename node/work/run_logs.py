@@ -1,0 +1,53 @@
+"""Keeps the standard error, the progress and the failure of this node's latest runs, in memory."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+
+from econode.runs import Tail
+
+LOGS_MAX = 512
+"""Ended runs whose log is kept. Runs that wrote nothing and did not fail leave none."""
+
+
+@dataclass(slots=True)
+class RunLog:
+    """Of all runs of one task on this node. `failure` and `limit` tell of the last one."""
+
+    errors: Tail = field(default_factory=Tail)
+    progress_ppm: int = 0
+    """As a served program reported it."""
+    running: int = 0
+    failure: str = ""
+    limit: str = ""
+
+
+class RunLogs:
+    """By the name of a run, which is its task's id."""
+
+    def __init__(self) -> None:
+        self._running: dict[bytes, RunLog] = {}
+        self._ended: dict[bytes, RunLog] = {}
+
+    def get(self, name: bytes) -> RunLog | None:
+        return self._running.get(name) or self._ended.get(name)
+
+    @contextmanager
+    def open(self, name: bytes | None) -> Iterator[RunLog]:
+        """The log of a run, for the time of the run. Without a name it is not kept."""
+        if name is None:
+            yield RunLog()
+            return
+        log = self._running[name] = self._running.get(name) or self._ended.pop(name, RunLog())
+        log.running += 1
+        log.failure, log.limit, log.progress_ppm = "", "", 0
+        try:
+            yield log
+        finally:
+            log.running -= 1
+            if not log.running:
+                del self._running[name]
+                if log.failure or log.errors.end:
+                    self._ended[name] = log
+                if len(self._ended) > LOGS_MAX:
+                    del self._ended[next(iter(self._ended))]

@@ -1,0 +1,86 @@
+"""Calls a capability that is an HTTP service: the owner's own, or a program that `econode serve` or
+`econode.capability` hosts."""
+
+from dataclasses import fields
+
+import httpx
+import trio
+
+from econode.calling import (
+    DETAIL_CHARS_MAX,
+    REJECTING_STATUSES,
+    RunFailed,
+    fail_in_output,
+    make_code,
+)
+from econode.serving import FAILURE_HEADER, LIMIT_HEADER, REJECTION_HEADER, TASK_HEADER
+from node.text.causes import name_cause
+from node.work.limits import Limits
+
+_PASSING_STATUSES = (429, 502, 503, 504)
+_LIMITS = frozenset(each.name for each in fields(Limits))
+_PLAIN = {"accept-encoding": "identity"}
+
+
+async def call_service(
+    client: httpx.AsyncClient, url: str, data: bytes, name: bytes | None, output_bytes_max: int
+) -> bytes:
+    """The body of the service's answer to a POST of `data`. Raises RunFailed."""
+    headers = _PLAIN | {"content-type": "application/octet-stream"}
+    headers |= {TASK_HEADER: name.hex()} if name else {}
+    try:
+        async with client.stream("POST", url, content=data, headers=headers) as response:
+            is_plain = response.headers.get("content-encoding", "identity") == "identity"
+            if not response.is_success:
+                is_told = is_plain and _explains(response)
+                said = await _read_body(response, DETAIL_CHARS_MAX) if is_told else b""
+                raise _read_refusal(response, said[:DETAIL_CHARS_MAX].decode(errors="replace"))
+            if not is_plain:
+                raise RunFailed("refused", "the service compressed its answer")
+            output = await _read_body(response, output_bytes_max)
+    except httpx.TimeoutException as error:
+        is_passing = isinstance(error, httpx.ConnectTimeout)
+        raise RunFailed("timeout", f"{type(error).__name__}: {error}", is_passing) from None
+    except httpx.TransportError as error:
+        raise RunFailed("unreachable", name_cause(error), True) from None
+    if len(output) > output_bytes_max:
+        raise fail_in_output(None, output_bytes_max)
+    return output
+
+
+async def _read_body(response: httpx.Response, size_max: int) -> bytes:
+    """The body; it is cut off soon after `size_max` bytes."""
+    body = bytearray()
+    with trio.CancelScope() as enough:
+        async for chunk in response.aiter_raw():
+            body.extend(chunk)
+            if len(body) > size_max:
+                # Leaving the loop would strand httpx's inner generators; a cancelled read unwinds
+                # them.
+                enough.cancel()
+    return bytes(body)
+
+
+def _explains(response: httpx.Response) -> bool:
+    """Whether the body is meant for the buyer. Other error pages may hold the owner's secrets."""
+    return FAILURE_HEADER in response.headers or response.status_code in REJECTING_STATUSES
+
+
+def _read_refusal(response: httpx.Response, body: str) -> RunFailed:
+    """A hosted program classifies its failure itself (see `econode.serving`). For any other
+    service the status decides."""
+    headers, status = response.headers, response.status_code
+    answered, is_passing = f"the service answered {status}", status in _PASSING_STATUSES
+    if FAILURE_HEADER not in headers:
+        rejection = f"http {status}" if status in REJECTING_STATUSES else None
+        return RunFailed(
+            "refused", f"{answered}: {body}" if body else answered, is_passing, rejection
+        )
+    code, limit = headers.get(REJECTION_HEADER), headers.get(LIMIT_HEADER)
+    return RunFailed(
+        headers[FAILURE_HEADER],
+        body or answered,
+        is_passing,
+        make_code(code) if code else None,
+        limit if limit in _LIMITS else None,
+    )
