@@ -44,9 +44,11 @@ from node.work.health import Health
 from node.work.idle import IdleWorkers
 from node.work.limits import Limits as Limits
 from node.work.limits import read_limits as read_limits
+from node.work.pace import Pace
 from node.work.run_logs import RunLog, RunLogs
 from node.work.services import call_service
 from node.work.worker_process import Ended, OutputFlood, WorkerEnded, WorkerProcess, remove_tree
+from protocols.agents.workload import Load
 
 PROGRESS_NAME = "progress"
 """A run may write how far it is into this file of its working folder: a number of percent."""
@@ -150,6 +152,7 @@ class Executor:
         self._scratch = scratch.absolute()
         self._folder = (folder or Path.cwd()).absolute()
         self.health = Health(self._specs.values(), self._folder)
+        self._pace = Pace()
         self._idle = IdleWorkers()
         self._folders: dict[bytes, Path] = {}
         """Working folders of runs that go by a name."""
@@ -212,6 +215,13 @@ class Executor:
         if self._lent_slots.pop(capability_id, None) is not None:
             del self._specs[capability_id], self._lent_limits[capability_id]
             self.health.remove(capability_id)
+            self._pace.forget(capability_id)
+
+    def get_load(self, capability_id: bytes) -> Load:
+        """What the workers of a capability hold, and how long its last runs took."""
+        pool = self._lent_slots.get(capability_id, self._slots)
+        bytes_max = self.get_limits(capability_id).input_bytes_max
+        return self._pace.get_load(capability_id, pool, bytes_max)
 
     def get_limits(self, capability_id: bytes) -> Limits:
         """The limits that hold for a run of this capability."""
@@ -272,11 +282,14 @@ class Executor:
         scope = trio.CancelScope()
         self._calls.add(scope)
         try:
-            with scope:
+            with scope, self._pace.hold(capability_id, slots) as paced:
                 async with slots:
                     await open_files.wait_for_room()
+                    paced.began_s = trio.current_time()
                     run = _Run(data, name, log, limits, wall_s)
                     outcome = await self._execute_in_time(spec, run, self._client)
+                    if isinstance(outcome, Completed):
+                        self._pace.note_result(paced)
                     self._note_health(spec, outcome)
                     return outcome
         finally:
