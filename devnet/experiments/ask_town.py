@@ -18,6 +18,7 @@ from crdt.tasks import TaskRow, fold_task, get_task
 from identity.keys import PrivateKey, compute_peer_id
 from protocols.agents.asking import plan_asking
 from protocols.agents.plan import Findings, Output, Planner
+from protocols.agents.quotes import Seller, Supply
 from protocols.agents.strategies import Cost, cost_plus
 from protocols.ask.choice import Request
 from protocols.ask.rules import STAKES
@@ -131,6 +132,10 @@ class Town:
     def list_hints(self) -> dict[bytes, int]:
         """What agents' cards say: the least that each asks for any work."""
         return {key: min(c.base for c in each.costs.values()) for key, each in self.agents.items()}
+
+    def get_supply(self, capability: bytes) -> Supply:
+        """What agents' price lists say of a capability."""
+        return Supply([Seller(key, True, a.costs[capability]) for key, a in self.agents.items()])
 
     def run(self, job: Job, request: Request, terms: TaskTerms, budget: int) -> tuple[bool, int]:
         """Submit the request that was drawn last: whether the right result came, and the cost."""

@@ -232,4 +232,5 @@ def make_cost(agent: config.Agent, item: config.Capability) -> Cost:
         choose(item.margin_ppm, agent.margin_ppm),
         item.price_per_second or 0,
         sells_fuel=item.target in FUELLED,
+        per_mib=choose(item.price_per_mib, agent.price_per_mib),
     )

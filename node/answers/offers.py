@@ -47,9 +47,10 @@ class OfferRequest(Answer, frozen=True, forbid_unknown_fields=True, omit_default
 
 
 class Offer(Answer, frozen=True):
-    """A capability that a program lends. `price` is for each task, `price_per_kib` comes on top for
-    its input. `committees` have ordered the offer; `under_way` tasks may still need the program
-    when it was withdrawn. `obstacle`: why it gets no work now. `limits` are those in force."""
+    """A capability that a program lends. `price` is for each task, `price_per_kib` and
+    `price_per_mib` come on top for its input. `committees` have ordered the offer; `under_way`
+    tasks may still need the program when it was withdrawn. `obstacle`: why it gets no work now.
+    `limits` are those in force."""
 
     name: str
     version: str
@@ -64,6 +65,7 @@ class Offer(Answer, frozen=True):
     under_way: int
     withdrawn: bool
     obstacle: str = ""
+    price_per_mib: int = 0
     limits: OfferLimits = OfferLimits()
 
 
