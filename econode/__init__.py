@@ -23,6 +23,7 @@ from econode.errors import (
     TaskFailed,
 )
 from econode.proofs import check_proof
+from econode.runs import progress
 
 if TYPE_CHECKING:
     from econode.connection import Connection
@@ -41,6 +42,7 @@ __all__ = [
     "capability",
     "check_proof",
     "connect",
+    "progress",
 ]
 
 

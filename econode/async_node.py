@@ -159,6 +159,13 @@ class AsyncNode:
                     return
             await self._caller.sleep(LOOK_S)
 
+    async def logs(self, task: str, *, agent: str | None = None, offset: int = 0) -> Document:
+        """A piece of the standard error of a task's executor (`text`), and its progress. Pass the
+        `agent` and `offset` of one answer to get what follows it."""
+        return await self.ask(
+            "GET", f"/v1/tasks/{task}/logs", params={"agent": agent, "offset": offset}
+        )
+
     async def cancel(self, task: str) -> Document:
         """Take a task back: for nothing until somebody works on it."""
         return await self.ask("POST", f"/v1/tasks/{task}/cancel")

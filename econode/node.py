@@ -94,6 +94,9 @@ class Node:
     def watch(self, task: str) -> Iterator[Document]:
         return iterate(self._node.watch(task))
 
+    def logs(self, task: str, *, agent: str | None = None, offset: int = 0) -> Document:
+        return finish(self._node.logs(task, agent=agent, offset=offset))
+
     def cancel(self, task: str) -> Document:
         return finish(self._node.cancel(task))
 

@@ -3,6 +3,7 @@
 import ctypes
 import functools
 import os
+import sys
 import threading
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
@@ -41,6 +42,33 @@ def _call_until_cancelled(function: Callable[..., Any], data: bytes) -> bytes:
         raise_in(thread, None)  # one that came too late must not hit the code after the run
 
 
+class _ErrorCopier:
+    """Stands in for sys.stderr, and copies what the thread of a run writes into that run's log."""
+
+    def __init__(self, stream: Any) -> None:
+        self.stream = stream
+
+    def write(self, text: str) -> Any:
+        get_control().errors.write(text.encode(errors="replace"))
+        return self.stream.write(text)
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self.stream, name)
+
+
+@contextmanager
+def _copying_errors() -> Iterator[None]:
+    if sys.stderr is None or isinstance(sys.stderr, _ErrorCopier):
+        yield
+        return
+    sys.stderr = copier = _ErrorCopier(sys.stderr)
+    try:
+        yield
+    finally:
+        if sys.stderr is copier:
+            sys.stderr = copier.stream
+
+
 class Capability(Generic[P, R]):
     """A function that is called as before, and can be offered. Its tasks run in threads of this
     process, at most `jobs` at once, and get what it has loaded."""
@@ -74,7 +102,7 @@ class Capability(Generic[P, R]):
             raise Error("cannot-serve", f"it makes nothing of the sample: {tried}", remedy=remedy)
         host = Host(run, jobs=self._terms["jobs"])
         host.start()
-        with closing(host), Connection(home, None, None, "main") as node:
+        with closing(host), _copying_errors(), Connection(home, None, None, "main") as node:
             offer = self._renew(node, host)
             # A node that is started again must not choose anew how results are checked.
             self._terms["verification"] = offer["verification"]

@@ -5,6 +5,7 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
+from functools import partial
 
 TAIL_BYTES_MAX = 64 << 10
 """Of a run's standard error, the end that is kept."""
@@ -36,8 +37,10 @@ class Control:
 
     def __init__(self, task: str = "") -> None:
         self.task, self.errors = task, Tail()
-        self.read_progress: Callable[[], int] = lambda: 0
-        """Gives the progress in ppm."""
+        self._progress_ppm = 0
+        self.read_progress: Callable[[], int] = lambda: self._progress_ppm
+        self.report: Callable[[int], None] = partial(setattr, self, "_progress_ppm")
+        """These two get and set the progress in ppm. A run in another process replaces them."""
         self.is_cancelled = False
         self._lock = threading.RLock()
         self._stop: Callable[[], object] | None = None
@@ -79,3 +82,9 @@ _current: ContextVar[Control] = ContextVar("run")
 def get_control() -> Control:
     """The control of the run that this thread does; outside a run, one that nobody else has."""
     return _current.get(None) or Control()
+
+
+def progress(percent: float) -> None:
+    """Report how far the run is, from 0 to 100, from the thread that called the function. The buyer
+    sees it with `econode task logs`. Outside a run it does nothing."""
+    get_control().report(int(min(max(percent, 0), 100) * 10_000) if percent == percent else 0)

@@ -45,6 +45,14 @@ REJECTION_HEADER = "Econode-Rejection"
 """Beside FAILURE_HEADER: the input is at fault, and this is the rejection's code."""
 LIMIT_HEADER = "Econode-Limit"
 """Beside FAILURE_HEADER: the key of the limit that the run hit."""
+LOG_PATH = "/log"
+"""GET gives the standard error of the run that TASK_HEADER names, from the offset in LOG_HEADER."""
+LOG_HEADER = "Econode-Log"
+"""In an answer: how many bytes of standard error the run has written."""
+PROGRESS_HEADER = "Econode-Progress"
+"""In an answer of LOG_PATH: the run's progress, in ppm."""
+LOGS_MAX = 512
+"""Runs whose standard error is kept for the node to fetch."""
 LATE_SECONDS = 0.5
 """The node's clock for a run starts up to this much before the host's."""
 
@@ -129,6 +137,8 @@ class Host:
         self._server.host = self
         self.port: int = self._server.server_port
         self._is_started = False
+        self._controls: dict[str, Control] = {}
+        self._lock = threading.Lock()
         self._wall_s, self._output_bytes_max = float("inf"), INPUT_BYTES_MAX
 
     def adopt_limits(self, limits: Mapping[str, Any]) -> None:
@@ -152,6 +162,22 @@ class Host:
 
     def find(self, path: str) -> Run | None:
         return self._runs.get(path)
+
+    def open_control(self, task: str) -> Control:
+        """The control of a new run, which `get_control` finds until the node has its log."""
+        with self._lock:
+            control = self._controls[task] = Control(task)
+            if len(self._controls) > LOGS_MAX:
+                del self._controls[next(iter(self._controls))]
+        return control
+
+    def get_control(self, task: str) -> Control | None:
+        return self._controls.get(task)
+
+    def forget(self, control: Control) -> None:
+        with self._lock:
+            if self._controls.get(control.task) is control:
+                del self._controls[control.task]
 
     def answer(
         self, run: Run, data: bytes, task: str, control: Control | None = None
@@ -207,18 +233,35 @@ class _Handler(BaseHTTPRequestHandler):
         else:
             self._work(run, int(length))
 
+    def do_GET(self) -> None:
+        host, offset = self.server.host, self.headers.get(LOG_HEADER, "")
+        control = host.get_control(self.headers.get(TASK_HEADER, ""))
+        if not host.is_node(self.headers.get("Authorization", "")):
+            self._reply(401, b"this is for the node that it was offered to\n")
+        elif self.path != LOG_PATH or not (offset.isascii() and offset.isdigit()):
+            self._reply(404, b"there is only /log here, with an offset\n")
+        else:
+            control = control or Control()  # the run's request may still be on its way
+            start, text = control.errors.read(int(offset[:18]))
+            told = {LOG_HEADER: start + len(text), PROGRESS_HEADER: control.read_progress()}
+            self._reply(200, text, {name: str(value) for name, value in told.items()})
+
     def _work(self, run: Run, length: int) -> None:
         data = self.rfile.read(length)
         if len(data) < length:
             return  # the node ended in the middle
-        control = Control(self.headers.get(TASK_HEADER, ""))
+        host = self.server.host
+        control = host.open_control(self.headers.get(TASK_HEADER, ""))
         with self._cancelling(control):
-            outcome = self.server.host.answer(run, data, control.task, control)
+            outcome = host.answer(run, data, control.task, control)
+        if not control.errors.end or control.is_cancelled:
+            host.forget(control)
+        written = {LOG_HEADER: str(control.errors.end)}
         if isinstance(outcome, bytes):
-            self._reply(200, outcome)
+            self._reply(200, outcome, written)
             return
         status = 422 if outcome.rejection else 503 if outcome.is_passing else 500
-        headers = {
+        headers = written | {
             FAILURE_HEADER: outcome.reason,
             REJECTION_HEADER: outcome.rejection or "",
             LIMIT_HEADER: outcome.limit or "",

@@ -121,7 +121,8 @@ class _Worker:
         self._limits = limits
         self._connection, theirs = _SPAWN.Pipe()
         self._errors, their_errors = _SPAWN.Pipe(duplex=False)
-        given = (theirs, their_errors, target, folder, limits)
+        self._progress = _SPAWN.RawValue("i", 0)
+        given = (theirs, their_errors, self._progress, target, folder, limits)
         self._process = _SPAWN.Process(target=_work, args=given)
         self._process.start()
         theirs.close()
@@ -139,6 +140,7 @@ class _Worker:
     def run(self, data: bytes, seconds_max: float, control: Control) -> bytes | RunFailed:
         """Raises RunFailed when the process is of no use any more."""
         self._pass_errors(Control())  # written between two runs: no business of this one's buyer
+        self._progress.value, control.read_progress = 0, lambda: int(self._progress.value)
         try:
             self._connection.send_bytes(data)
         except OSError:
@@ -198,7 +200,12 @@ class _Worker:
 
 
 def _work(
-    connection: Connection, errors: Connection, target: str, folder: Path, limits: dict[str, int]
+    connection: Connection,
+    errors: Connection,
+    progress: Any,
+    target: str,
+    folder: Path,
+    limits: dict[str, int],
 ) -> None:
     """The process: what the function is, then a result for each input, until the other end is
     closed."""
@@ -209,6 +216,8 @@ def _work(
     errors.close()
     threading.Thread(target=_end_with_parent, daemon=True).start()
     rlimits.limit_process(limits)
+    control = Control()
+    control.report = partial(setattr, progress, "value")
     _forget_command()
     try:
         function = load(target, folder)
@@ -225,7 +234,8 @@ def _work(
             return
         if "cpu_s" in limits:
             rlimits.limit_cpu(limits["cpu_s"])
-        outcome = attempt(partial(call, function), data)
+        with control.as_current():
+            outcome = attempt(partial(call, function), data)
         rlimits.flush_errors()
         connection.send(outcome)
 

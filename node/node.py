@@ -17,6 +17,7 @@ from node.actors.driver import Actors
 from node.agents.bid_book import BidBook
 from node.agents.card_writer import CardWriter
 from node.agents.offers import Offers, list_capabilities
+from node.agents.run_reports import RunReports
 from node.audit.pruner import HOUR_MS, Pruner
 from node.consensus.driver import Listener
 from node.consensus.vote_log import VoteLog
@@ -61,6 +62,7 @@ from protocols.evidence import TellEvidence
 from protocols.genesis import Genesis
 from protocols.messages import GiveReceipt, WantReceipt
 from protocols.router import AnyHop
+from protocols.task_logs import GiveTaskLog, WantTaskLog
 
 logger = logging.getLogger("econode.node")
 
@@ -91,6 +93,7 @@ class Node(Means):
         self.docket = Docket(self)
         self.bids = BidBook(ledger)
         self.offers = Offers(config, self.executor, key.public, self._list_states)
+        self.reports = RunReports(self)
         self.card_writer = CardWriter(self, self.offers.costs)
         self.transport.reach.on_change = self.card_writer.look
         self.carrier = Carrier(self.places)
@@ -135,7 +138,9 @@ class Node(Means):
 
     def _hire(self, place: Place) -> Staff:
         tell_run = self._spans.tell_run if self._spans else lambda *_: None
-        return Staff(place, self.telemetry, self.docket, self.bids, self.offers, tell_run)
+        return Staff(
+            place, self.telemetry, self.docket, self.bids, self.offers, tell_run, self.reports
+        )
 
     def _list_states(self) -> list[EconomyState]:
         return [place.chain.state for place in self.places.values()]
@@ -181,6 +186,7 @@ class Node(Means):
             nursery.start_soon(self.invitations.run)
             nursery.start_soon(self._pruner.run)
             nursery.start_soon(self.offers.run)
+            nursery.start_soon(self.reports.links.run)
             nursery.start_soon(self._keep_peers)
             nursery.start_soon(self.disk.run)
             nursery.start_soon(keep_releasing)
@@ -201,6 +207,8 @@ class Node(Means):
                 place = self.places.get(message.committee)
                 if place is not None:
                     place.receipts.handle(peer, message)
+            case WantTaskLog() | GiveTaskLog():
+                self.reports.links.handle(peer, message)
             case TellEvidence():
                 self.docket.handle(peer, message)
             case _ if isinstance(message, AntiEntropyMessage):

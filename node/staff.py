@@ -8,10 +8,12 @@ from node.agents.agent import Agent, compute_agent_secret
 from node.agents.bid_book import BidBook
 from node.agents.bidder import Bidder
 from node.agents.collector import Collector
+from node.agents.failures import Failures
 from node.agents.key_giver import KeyGiver
 from node.agents.offers import Offers
 from node.agents.onward import go_onward
 from node.agents.reporter import Reporter
+from node.agents.run_reports import RunReports
 from node.agents.solver import Solver
 from node.agents.teller import Teller
 from node.place import Place
@@ -36,6 +38,7 @@ class Staff:
         bids: BidBook,
         offers: Offers,
         tell_run: TellRun,
+        reports: RunReports | None = None,
     ) -> None:
         self.place = place
         self._telemetry, self._docket = telemetry, docket
@@ -48,6 +51,8 @@ class Staff:
         self.teller = Teller(place)
         self.announcer = Announcer(place)
         self.reporter = Reporter(place)
+        self.reports = reports or RunReports(place.node)
+        self.failures = Failures(place, self.reports)
         self.anomalies = AnomalyDesk(place)
 
     def _tell_submitted(self, request: Request) -> None:
@@ -61,7 +66,7 @@ class Staff:
         )
         for listener in (
             *(place.account, self.agent, self.solver, self.bidder, self.reporter, self.announcer),
-            *(self.collector, self.key_giver, self.teller),
+            *(self.collector, self.key_giver, self.teller, self.failures),
             self._telemetry.meter(place, self.anomalies),
             FactLines(place),
             self._keeper,
@@ -83,6 +88,7 @@ class Staff:
             nursery.start_soon(self.key_giver.run)
             nursery.start_soon(self.teller.run)
             nursery.start_soon(self.reporter.run)
+            nursery.start_soon(self.failures.run)
             nursery.start_soon(self.anomalies.run)
             nursery.start_soon(go_onward, self.place)
             nursery.start_soon(self._keeper.recall, self.place.node.ledger, self.place.id)

@@ -58,6 +58,7 @@ from protocols.pbft.pool import Request
 from protocols.pbft.restore import make_core, restore
 from protocols.requests import load_admissible, load_batch
 from protocols.step import Certified, Fault, Persist, Send, Step
+from protocols.task_logs import GiveTaskLog, WantTaskLog
 
 FORGED_MAX = 8
 """Forged votes in one message after which the rest of it is not looked at."""
@@ -362,6 +363,8 @@ AnyHop = (
     | AntiEntropyMessage
     | TellEvidence
     | AboutActors
+    | WantTaskLog
+    | GiveTaskLog
 )
 """All hop messages there are."""
 

@@ -27,6 +27,7 @@ from protocols.light import Bundle
 from protocols.presence import KIND as PRESENCE_KIND
 from protocols.presence import Presence
 from protocols.router import AnyHop
+from protocols.task_logs import RunReport
 
 TARGET = Path(__file__).resolve().parents[2] / "docs" / "protocol.cddl"
 LINE_MAX = 96
@@ -106,7 +107,12 @@ def generate() -> str:
         parts.append("\n".join([f"; {comment}", *_join_choices(name, choices), ""]))
     former = [f"{name} = {kind.__name__}" for kind, name in FORMER_RULES.items()]
     parts.append("\n".join(["; former names of rules", *former, ""]))
-    for kind in (*payloads.values(), *FILES, *(k for _, u, _ in CHOICES for k in get_args(u))):
+    for kind in (
+        *payloads.values(),
+        *FILES,
+        RunReport,
+        *(k for _, u, _ in CHOICES for k in get_args(u)),
+    ):
         _collect(types.type_info(kind), found)
     parts += [_render_struct(info) for _, info in sorted(found.items())]
     return "\n".join(parts)

@@ -67,6 +67,7 @@ RIGHTS: dict[Right, tuple[str, ...]] = {
         "GET /v1/status",
         "GET /v1/tasks",
         "GET /v1/tasks/{prefix}",
+        "GET /v1/tasks/{prefix}/logs",
         "GET /v1/tasks/{prefix}/proof",
         "GET /v1/tasks/{prefix}/result",
         "GET /v1/upgrades",

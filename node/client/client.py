@@ -19,6 +19,7 @@ from node.answers.crossings import (
     ReopenRequest,
 )
 from node.answers.evidence import EvidenceItem, EvidenceList
+from node.answers.task_logs import TaskLog
 from node.answers.task_options import PLAIN, TaskOptions
 from node.client.actors import ActorClient
 from node.client.auctions import AuctionClient
@@ -153,6 +154,9 @@ class NodeClient(HttpClient):
 
     def task(self, prefix: str) -> service.Task:
         return self.ask(f"/v1/tasks/{quote(prefix)}", service.Task)
+
+    def task_log(self, prefix: str, agent: str | None = None, offset: int = 0) -> TaskLog:
+        return self.ask(f"/v1/tasks/{quote(prefix)}/logs", TaskLog, agent=agent, offset=offset)
 
     def result(self, prefix: str) -> bytes:
         return self.ask_bytes(f"/v1/tasks/{quote(prefix)}/result")

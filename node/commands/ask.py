@@ -189,7 +189,7 @@ def _show_end(
     if task.state not in DONE:
         shown = render_command("task show", shorten(task.id), home=home, committee=client.committee)
         remedy = f"see it: {shown}"
-        if (task.reason or "").endswith("invalid_answers"):
+        if "invalid_answers" in (task.reason or ""):
             remedy = "--questions must say how many questions the input holds"
         detail = f"task {shorten(task.id)} gave no result: {task.reason or task.state}"
         raise Problem("task-failed", detail, remedy=remedy)

@@ -32,6 +32,7 @@ from node.commands.task_ends import Saved, plan_saving, show_ended
 from node.commands.task_funding import describe, find, follow, has_ended
 from node.commands.task_inputs import FILES_MAX as FILES_MAX
 from node.commands.task_inputs import Sent, find_files, read_file, tell_part
+from node.commands.task_logs import logs
 from node.commands.task_prices import check_before_paying, tell_unwanted
 from node.commands.task_votes import describe_votes
 from node.commands.task_wait import Progress, tell_goes_on
@@ -367,5 +368,5 @@ def result(
     show_bytes({"id": found.id, "output": found.output}, data, output, json)
 
 
-for command in (accept, reject, cancel):
+for command in (logs, accept, reject, cancel):
     app.command(command.__name__)(command)

@@ -21,6 +21,7 @@ from node.links.backlog import LONG_BYTES
 from node.links.bans import FAULT, KEPT_OUT_SECONDS, VIOLATION, Bans
 from node.links.circuit import HOP_PROTOCOL, STOP_PROTOCOL, is_circuit
 from node.links.faults import Faults
+from node.links.features import Features
 from node.links.framing import (
     FRAME_BYTES_MAX,
     FrameSplitter,
@@ -111,9 +112,8 @@ class Transport:
         relay_limits: RelayLimits | None = None,
         list_own: Callable[[], Iterable[str]] | None = None,
     ) -> None:
-        self._seed, self._listen = seed, list(listen)
+        self._seed, self._listen, self._frame_bytes_max = seed, list(listen), frame_bytes_max
         self._allow, self._is_member_key = allow, is_member
-        self._frame_bytes_max = frame_bytes_max
         self.public_key = PrivateKey(seed).public
         self.protocol = f"/econode/1/{network_id.hex()[:16]}/frames"
         self._links: dict[bytes, Link] = {}
@@ -143,6 +143,7 @@ class Transport:
             is_dialable=lambda: bool(self.reach.is_dialable),
         )
         self._puncher = Puncher(self._host, self.public_key, self._list_members)
+        self.features = Features(self._host, self.protocol.removesuffix("/frames"))
         self.faults = Faults()
         self._gossip = Gossip(self._host, self.public_key, self.faults)
         self.gossip = self._gossip.messages

@@ -13,6 +13,7 @@ from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id, parse_peer_id
 from node.answers import service
 from node.answers.refusals import explain_reason
+from node.answers.task_logs import TaskLog
 from node.answers.task_options import TaskState
 from node.consensus.account import Ordered
 from node.crossings.funding import Funder
@@ -29,6 +30,7 @@ from node.owner.log_news import LogNews
 from node.owner.market import MarketService
 from node.owner.orders import order, order_fact, order_transfer, require_rules, tell_fact
 from node.owner.proofs import ProofService
+from node.owner.task_logs import read_task_log
 from node.owner.task_specs import list_notes, make_specs
 from node.owner.task_words import describe_task
 from node.owner.upgrades import UpgradeService
@@ -76,10 +78,10 @@ class CommitteeService:
         self, place: Place, staff: Staff, funder: Funder, walker: Walker, proofs: ProofService
     ) -> None:
         self._node = place.node
-        self._place = place
+        self._place, self._staff = place, staff
         self._committee = place.id
         self.news = LogNews(place)
-        self._waits = Waits(place.chain, place.node.logs.directory)
+        self._waits = Waits(place.chain, place.node.logs.directory, staff.failures.recall)
         self.views = ViewsService(place)
         self.auctions = AuctionService(place, staff.bidder, self.news)
         self.market = MarketService(place, staff.anomalies)
@@ -191,7 +193,13 @@ class CommitteeService:
     async def task(self, prefix: str) -> service.Task:
         """The one task whose id begins with `prefix` (PREFIX_MIN or more hex digits).
         Problems: not-found, ambiguous."""
-        return describe_task(await self._find_task(prefix), self._waits)
+        row = await self._find_task(prefix)
+        await self._staff.failures.explain(row)
+        return describe_task(row, self._waits)
+
+    async def task_log(self, prefix: str, agent: str | None, offset: int) -> TaskLog:
+        """See `read_task_log`."""
+        return await read_task_log(self._staff, await self._find_task(prefix), agent, offset)
 
     async def result(self, prefix: str) -> bytes:
         """The output of a task, fetched from its holders if this node lacks it. Problems:

@@ -30,7 +30,8 @@ def describe_task(row: TaskRow, waits: Waits) -> Task:
         verifiers=tuple(map(compute_peer_id, keys)),
         opened_ms=row.opened_ms,
         ended_ms=row.ended_ms,
-        reason=explain_unsold(row, waits.list_asks(row)) if row.reason == NO_BID else row.reason,
+        reason=waits.recall(row)
+        or (explain_unsold(row, waits.list_asks(row)) if row.reason == NO_BID else row.reason),
         verification=row.verification,
         progress_ppm=row.progress_ppm if row.output is None else PPM,
         scores=tuple(

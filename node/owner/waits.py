@@ -1,7 +1,7 @@
 """Explains why tasks wait although nothing is wrong with this node."""
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import cast
 
 from crdt.directory import Directory
@@ -20,8 +20,14 @@ NO_BID = "no bid that counts"
 class Waits:
     """What one committee's market says of its queued tasks, read once for each entry of its log."""
 
-    def __init__(self, chain: Chain, directory: Directory | None = None) -> None:
-        """`directory` has the agents' price lists."""
+    def __init__(
+        self,
+        chain: Chain,
+        directory: Directory | None = None,
+        recall: Callable[[TaskRow], str | None] = lambda _: None,
+    ) -> None:
+        """`directory` has the agents' price lists. `recall` gives a failed run's reason in full."""
+        self.recall = recall
         self._chain, self._directory = chain, directory or Directory()
         self._position = -2
         self._names: dict[bytes, str] = {}

@@ -46,11 +46,11 @@ from node.work.limits import Limits as Limits
 from node.work.limits import read_limits as read_limits
 from node.work.pace import Pace
 from node.work.run_logs import RunLog, RunLogs
-from node.work.services import call_service
+from node.work.services import call_hosted, call_service
 from node.work.worker_process import Ended, OutputFlood, WorkerEnded, WorkerProcess, remove_tree
 from protocols.agents.workload import Load
 
-PROGRESS_NAME = "progress"
+PROGRESS_NAME = worker.PROGRESS_NAME
 """A run may write how far it is into this file of its working folder: a number of percent."""
 _PROGRESS_BYTES_MAX = 16
 DETAIL_CHARS_MAX = worker.DETAIL_BYTES_MAX
@@ -391,8 +391,10 @@ class Executor:
 
     async def _run_http(self, client: httpx.AsyncClient, spec: CapabilitySpec, run: _Run) -> bytes:
         """Raises RunFailed."""
-        url = str(spec.target)
-        return await call_service(client, url, run.data, run.name, run.limits.output_bytes_max)
+        url, bytes_max = str(spec.target), run.limits.output_bytes_max
+        if run.name and spec.id in self._lent_slots:
+            return await call_hosted(client, url, run.data, run.name, bytes_max, run.log)
+        return await call_service(client, url, run.data, run.name, bytes_max)
 
 
 def _convert(failed: RunFailed) -> Failed:

@@ -1,6 +1,7 @@
 """Calls a capability that is an HTTP service: the owner's own, or a program that `econode serve` or
 `econode.capability` hosts."""
 
+from contextlib import suppress
 from dataclasses import fields
 
 import httpx
@@ -13,23 +14,99 @@ from econode.calling import (
     fail_in_output,
     make_code,
 )
-from econode.serving import FAILURE_HEADER, LIMIT_HEADER, REJECTION_HEADER, TASK_HEADER
+from econode.runs import TAIL_BYTES_MAX
+from econode.serving import (
+    FAILURE_HEADER,
+    LIMIT_HEADER,
+    LOG_HEADER,
+    LOG_PATH,
+    PROGRESS_HEADER,
+    REJECTION_HEADER,
+    TASK_HEADER,
+)
 from node.text.causes import name_cause
 from node.work.limits import Limits
+from node.work.run_logs import RunLog
+
+LOG_SECONDS = 0.5
+"""Between two requests for the standard error of a hosted program's run."""
+LOG_SECONDS_MAX = 2.0
+"""The wait for one answer."""
 
 _PASSING_STATUSES = (429, 502, 503, 504)
 _LIMITS = frozenset(each.name for each in fields(Limits))
 _PLAIN = {"accept-encoding": "identity"}
 
 
-async def call_service(
-    client: httpx.AsyncClient, url: str, data: bytes, name: bytes | None, output_bytes_max: int
+class _Follower:
+    """Copies the standard error and the progress of a hosted program's run into a log."""
+
+    def __init__(self, client: httpx.AsyncClient, url: str, name: bytes, log: RunLog) -> None:
+        self._client, self._name, self._log = client, name, log
+        self._url = httpx.URL(url).copy_with(path=LOG_PATH)
+        self.offset = 0
+
+    async def follow(self) -> None:
+        while True:
+            await trio.sleep(LOG_SECONDS)
+            if not await self.fetch():
+                return
+
+    async def fetch(self) -> bool:
+        """False if the program serves no log."""
+        headers = _PLAIN | {TASK_HEADER: self._name.hex(), LOG_HEADER: str(self.offset)}
+        with trio.move_on_after(LOG_SECONDS_MAX), suppress(httpx.HTTPError):
+            async with self._client.stream("GET", self._url, headers=headers) as response:
+                if LOG_HEADER not in response.headers:
+                    return False
+                self._log.errors.write(await _read_body(response, TAIL_BYTES_MAX))
+                self.offset = _read_number(response.headers, LOG_HEADER)
+                progress_ppm = _read_number(response.headers, PROGRESS_HEADER)
+                self._log.progress_ppm = min(progress_ppm, 1_000_000)
+        return True
+
+
+def _read_number(headers: httpx.Headers, name: str) -> int:
+    text = headers.get(name, "")[:18]
+    return int(text) if text.isascii() and text.isdigit() else 0
+
+
+async def call_hosted(
+    client: httpx.AsyncClient, url: str, data: bytes, name: bytes, bytes_max: int, log: RunLog
 ) -> bytes:
-    """The body of the service's answer to a POST of `data`. Raises RunFailed."""
+    """`call_service` for a program that is lent to the node, whose standard error goes to `log`."""
+    follower, told = _Follower(client, url, name, log), httpx.Headers()
+    outcome: bytes | Exception
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(follower.follow)
+        try:
+            outcome = await call_service(client, url, data, name, bytes_max, told)
+        except (RunFailed, OSError) as failed:  # out of a nursery they would come as a group
+            outcome = failed
+        nursery.cancel_scope.cancel()
+    if _read_number(told, LOG_HEADER) > follower.offset:
+        await follower.fetch()
+    if isinstance(outcome, Exception):
+        raise outcome
+    return outcome
+
+
+async def call_service(
+    client: httpx.AsyncClient,
+    url: str,
+    data: bytes,
+    name: bytes | None,
+    output_bytes_max: int,
+    told: httpx.Headers | None = None,
+) -> bytes:
+    """The body of the service's answer to a POST of `data`; `told` gets its headers. Raises
+    RunFailed."""
     headers = _PLAIN | {"content-type": "application/octet-stream"}
     headers |= {TASK_HEADER: name.hex()} if name else {}
     try:
         async with client.stream("POST", url, content=data, headers=headers) as response:
+            if told is not None:
+                told.update(response.headers)
             is_plain = response.headers.get("content-encoding", "identity") == "identity"
             if not response.is_success:
                 is_told = is_plain and _explains(response)

@@ -1,7 +1,7 @@
 """The child side of a capability: a supervisor, and under it the process that runs user code.
 
 Started by `node/work/worker_process.py` as `python -I worker.py CONFIG`; it imports only the
-standard library and two small modules of `econode`, so it starts quickly and runs whatever the
+standard library and small modules of `econode`, so it starts quickly and runs whatever the
 user's module does to the environment.
 
 The supervisor is single-threaded and forks once. Its child is a session of its own with resource
@@ -44,6 +44,7 @@ if __name__ == "__main__":  # -I leaves the project out of the path where it is 
     sys.path.append(os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)))))
 
 from econode import rlimits
+from econode.runs import Control
 
 STATUS_OUTPUT = b"o"  # the call returned bytes
 STATUS_RAISED = b"x"  # the call failed; the process is sound and stays
@@ -59,6 +60,7 @@ REQUEST_INPUT = struct.Struct(">Q")
 REPLY = struct.Struct(">cI")
 
 DETAIL_BYTES_MAX = 1024
+PROGRESS_NAME = "progress"
 CPU_SIGNAL = signal.SIGXCPU
 # A helper process that ends together with its parent may be some milliseconds late.
 STRAY_GRACE_S = 0.25
@@ -216,11 +218,14 @@ def serve(limits: dict[str, Any]) -> None:
         os.dup2(null, descriptor)
     folder = os.getcwd()
     functions: dict[str, Callable[[bytes], Any]] = {}
+    control = Control()
+    control.report = functools.partial(_write_progress, os.path.join(folder, PROGRESS_NAME))
     while (request := _read_request(requests, limits["input_bytes_max"])) is not None:
         target, data = request
         os.chdir(folder)
         rlimits.limit_cpu(limits["cpu_s"])
-        status, payload = _call(functions, target, data, limits["output_bytes_max"])
+        with control.as_current():
+            status, payload = _call(functions, target, data, limits["output_bytes_max"])
         del data, request
         rlimits.flush_errors()
         if stray_count(STRAY_GRACE_S):
@@ -228,6 +233,11 @@ def serve(limits: dict[str, Any]) -> None:
         # The beginning goes with the head: the node wakes up once for a short reply.
         _write_all(replies, REPLY.pack(status, len(payload)) + payload[:4096])
         _write_all(replies, memoryview(payload)[4096:])
+
+
+def _write_progress(path: str, progress_ppm: int) -> None:
+    with contextlib.suppress(OSError), open(path, "w") as file:
+        file.write(str(progress_ppm / 10_000))
 
 
 def _call(

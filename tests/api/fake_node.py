@@ -34,6 +34,7 @@ from crdt.facts import COMMON, Fact, Move
 from crdt.stake import StakeView
 from identity import keys
 from node.answers import service
+from node.answers.task_logs import TaskLog
 from node.api.server import Api, bind
 from node.grants.book import GrantBook
 from node.home.config import Config
@@ -325,6 +326,10 @@ class FakeNode(FakeViews):
         ended = msgspec.structs.replace(found, state=state, reason=reason)
         self._tasks[found.id] = ended
         return ended
+
+    async def task_log(self, prefix: str, agent: str | None, offset: int) -> TaskLog:
+        found = await self.task(prefix)
+        return TaskLog(task=found.id, state=found.state, agent=agent, offset=offset)
 
     async def result(self, prefix: str) -> bytes:
         output = (await self.task(prefix)).output

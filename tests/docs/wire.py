@@ -21,6 +21,7 @@ MODULES = (
     "protocols.economy.operations.votes",
     "protocols.economy.operations.cells",
     "protocols.blob_messages",
+    "protocols.task_logs",
     "protocols.actors.messages",
     "crdt.facts",
     "crdt.facts_committees",

@@ -18,12 +18,13 @@ from devnet.vectors import check
 from devnet.vectors.check import CHECKS
 from devnet.vectors.consensus_traces import PLACE as TRACED
 from devnet.vectors.places import CLIENT, FIRST, NETWORK
-from identity import keys, sealing
+from identity import keys, schema, sealing
 from identity.envelope import parse
 from identity.errors import InvalidBytes, InvalidKey, InvalidSchema, InvalidSeal
 from node.joining.founding import BOND, FREE, read_founder
 from node.links.framing import FrameSplitter, FrameViolation
 from node.links.yamux import YamuxViolation
+from node.owner.task_logs import make_readable
 from protocols.agents.price_list import decode_prices, encode_prices
 from protocols.agents.strategies import Cost
 from protocols.archive import read_records
@@ -44,6 +45,7 @@ from protocols.light_state import decode_state, verify_state
 from protocols.messages import VIEW_CHANGE_BYTES_MAX
 from protocols.presence import read_presence
 from protocols.requests import parse_request
+from protocols.task_logs import RunReport, decode_report
 from protocols.votes.answers import InvalidAnswers, parse_form, unpack
 from protocols.votes.fold import Vote, count_votes
 from tests.crdt.logs import NETWORK as LOGS_NETWORK
@@ -140,6 +142,17 @@ def read_answers(data: bytes) -> str | None:
     return found
 
 
+def read_run_report(data: bytes) -> None:
+    """An agent's report, up to the text that a terminal gets."""
+    text, _ = make_readable(decode_report(data))
+    assert "\x1b" not in text
+
+
+def make_run_reports() -> list[bytes]:
+    report = RunReport(True, 5, 2, 40, "für\x1b[2J\r\n".encode(), "KeyError: 'a'", "wall_s")
+    return [schema.encode(report)]
+
+
 def read_account(data: bytes) -> None:
     keys.check_public_key(keys.parse_peer_id(data.decode(errors="replace")))
 
@@ -208,6 +221,7 @@ TARGETS: dict[str, Target] = {
     "price_list": Target(
         decode_prices, (InvalidBytes,), lambda: [encode_prices({NETWORK: Cost(9)})]
     ),
+    "run_report": Target(read_run_report, (InvalidBytes,), make_run_reports),
     "item": judge("item-card", "item-*"),
     "chunk": judge("checkpoint-state"),
     "state": Target(economy.load_state, (InvalidBytes,), economy.list_states),

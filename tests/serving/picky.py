@@ -8,6 +8,8 @@ import threading
 import time
 import urllib.error
 
+import econode
+
 
 class Überraschung(Exception):
     pass
@@ -80,3 +82,13 @@ def reserve(data):
 def complain(data):
     sys.stderr.write(data.decode())
     return b""
+
+
+def narrate(data):
+    """Writes a line and its progress, and waits for the file that `data` names."""
+    print("begun", file=sys.stderr)
+    econode.progress(40)
+    while not os.path.exists(data):
+        time.sleep(0.01)
+    sys.stderr.write("done")
+    return data

@@ -235,3 +235,24 @@ async def test_each_run_has_its_own_standard_error(start):
     for name in (b"first", b"second"):
         offset, text = executor.logs.get(name).errors.read(0)
         assert (offset, text) == (len(name) * 20_000 - 65_536, (name * 20_000)[-65_536:])
+
+
+@pytest.mark.parametrize("way", ["config", "serve", "command", "offered"])
+async def test_standard_error_and_progress_reach_the_node_as_they_come(start, stack, tmp_path, way):
+    spec, go = configure("python", "picky:narrate"), tmp_path / "go"
+    executor = await start(spec)
+    if way == "serve":
+        spec = lend(executor, host_function(stack, "narrate"))
+    elif way == "command":
+        wait = "read f; until [ -e $f ]; do sleep 0.01; done"
+        script = f"sh -c 'echo begun >&2; echo 40 > $TMPDIR/progress; {wait}; printf done >&2'"
+        spec = lend(executor, host_command(stack, script))
+    elif way == "offered":
+        stack.enter_context(offering._copying_errors())
+        spec = lend(executor, host_thread(stack, picky.narrate))
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(executor.execute, spec.id, bytes(go), b"task")
+        await until(lambda: executor.read_progress(b"task") == 400_000)
+        await until(lambda: executor.logs.get(b"task").errors.read(0) == (0, b"begun\n"))
+        go.touch()
+    assert executor.logs.get(b"task").errors.read(0) == (0, b"begun\ndone")

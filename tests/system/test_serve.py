@@ -203,6 +203,11 @@ def test_a_limit_of_the_program_holds_at_its_node_and_is_shown(network, folder):
         wait_until(lambda: "hold" in list_offered(network), "an offer")
         (offer,) = seller.client.offers.list().offers
         assert (offer.limits.wall_s, offer.limits.output_bytes_max) == (1, 1024)
-        submit(network, "hold", bytes(2000))
+        task = submit(network, "hold", bytes(2000))
         serving.wait_for("2000 bytes (limit output_bytes_max = 1024); raise it with --limit")
+        buyer = network.nodes[0].client
+        reason = wait_until(lambda: buyer.task(task).reason, "a reason")
+        assert f"2000 bytes (limit output_bytes_max = 1024) (agent {seller.peer_id}); " in reason
+        assert "raise output_bytes_max" in reason
+        assert "2000 bytes" not in wait_until(lambda: seller.client.task(task).reason, "a reason")
         assert serving.end() == 0

@@ -5,9 +5,10 @@ from typing import Annotated
 from fastapi import Query, Request, Response
 
 from node.answers import service
+from node.answers.task_logs import TaskLog
 from node.answers.task_options import TaskState
 from node.api.bodies import AddRoute, answer, give_bytes, parse
-from node.api.checks import CommitteeName, HexCursor, Prefix, Proof
+from node.api.checks import Amount, CommitteeName, HexCursor, PeerId, Prefix, Proof
 from node.owner.service import NodeService
 from protocols.genesis import MAIN_COMMITTEE
 
@@ -23,6 +24,7 @@ class TaskRoutes:
         route("GET", "/v1/tasks", self._list, service.TaskPage)
         route("GET", "/v1/tasks/{prefix}", self._show, service.Task)
         route("GET", "/v1/tasks/{prefix}/result", self._result, bytes, problems=(409,))
+        route("GET", "/v1/tasks/{prefix}/logs", self._logs, TaskLog, problems=(409,))
         route(
             *("POST", "/v1/tasks/{prefix}/answer", self._answer, service.Task),
             body=service.TaskAnswer,
@@ -65,6 +67,17 @@ class TaskRoutes:
             task = await node.task(prefix.lower())
             return answer(await self._node.proofs.prove(node.get_id(), "result", task.id))
         return give_bytes(await self._node.at(committee).result(prefix.lower()))
+
+    async def _logs(
+        self,
+        prefix: Prefix,
+        agent: PeerId | None = None,
+        offset: Amount = 0,
+        committee: CommitteeName = MAIN_COMMITTEE,
+    ) -> Response:
+        """The standard error and progress of a task's executor, which this node asks for them. Only
+        the requester's node gets them. `agent` and `offset` are those of the answer before."""
+        return answer(await self._node.at(committee).task_log(prefix.lower(), agent, offset))
 
     async def _answer(
         self, request: Request, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE

@@ -1,0 +1,51 @@
+"""This node's side of task logs: what it reports of its own runs, and how it gets others'."""
+
+from node.place import Means
+from node.replication.task_logs import TaskLogs
+from protocols.task_logs import FAILURE_CHARS_MAX, TEXT_BYTES_MAX, RunReport, WantTaskLog
+
+
+class RunReports:
+    """`links` carries the questions and answers."""
+
+    def __init__(self, node: Means) -> None:
+        self._node = node
+        self.links = TaskLogs(node.key, node.transport, self._list_members, self._answer)
+
+    async def ask(self, committee: bytes, task: bytes, agent: bytes, offset: int) -> RunReport:
+        """An agent's report on a task that this node opened. Raises ReportUnavailable."""
+        if agent == self._node.key.public:
+            return self._make(task, offset)
+        return await self.links.ask(committee, task, agent, offset)
+
+    def _list_members(self, committee: bytes) -> tuple[bytes, ...]:
+        place = self._node.places.get(committee)
+        return () if place is None else place.committee.members
+
+    async def _answer(self, asked: WantTaskLog) -> RunReport | None:
+        place = self._node.places.get(asked.committee)
+        if place is None:
+            return None
+        if self._node.executor.logs.get(asked.task) is None and place.is_account(asked.requester):
+            return RunReport()  # this node may not even know the task yet
+        task = place.chain.state.books.tasks.get(asked.task)
+        row = task or await self._node.ledger.get_task(place.id, asked.task)
+        if row is None or row.requester != asked.requester:
+            return None
+        return self._make(asked.task, asked.offset)
+
+    def _make(self, task: bytes, offset: int) -> RunReport:
+        executor = self._node.executor
+        log = executor.logs.get(task)
+        if log is None:
+            return RunReport()
+        start, text = log.errors.read(offset, TEXT_BYTES_MAX)
+        return RunReport(
+            running=log.running > 0,
+            progress_ppm=executor.read_progress(task),
+            offset=start,
+            end=log.errors.end,
+            text=text,
+            failure=log.failure[:FAILURE_CHARS_MAX],
+            limit=log.limit,
+        )

@@ -1,0 +1,60 @@
+"""Finds out whether a peer takes hop messages that earlier releases count as faults.
+
+A node shows that it has such a feature by accepting a protocol id of that name. The stream carries
+nothing: negotiating it is the whole question, and a peer without the feature declines at no cost.
+"""
+
+from typing import Any
+from weakref import WeakKeyDictionary
+
+import trio
+
+from node.links.host import Host
+from node.links.link import RESET_SECONDS_MAX
+from node.links.yamux import shield_for
+
+ASK_AGAIN_SECONDS = 10.0
+"""A refusal is believed for so long: a busy peer may have reset the stream."""
+
+
+class Features:
+    """`prefix` begins the protocol ids of this network."""
+
+    def __init__(self, host: Host, prefix: str) -> None:
+        self._host, self._prefix = host, prefix
+        self._known: WeakKeyDictionary[Any, dict[str, tuple[bool, float]]] = WeakKeyDictionary()
+        """By connection and feature: the answer, and until when it holds."""
+        self._asking: WeakKeyDictionary[Any, trio.Lock] = WeakKeyDictionary()
+
+    def announce(self, feature: str) -> None:
+        self._host.serve(f"{self._prefix}/{feature}", _accept)
+
+    async def ask(self, peer: bytes, feature: str) -> bool | None:
+        """Whether the peer has the feature; None if it is not connected."""
+        connection = self._host.get_connection(peer)
+        if connection is None:
+            return None
+        known = self._known.setdefault(connection, {})
+        async with self._asking.setdefault(connection, trio.Lock()):
+            if feature not in known or known[feature][1] < trio.current_time():
+                has_it = await self._negotiate(connection, feature)
+                seconds = float("inf") if has_it else ASK_AGAIN_SECONDS
+                known[feature] = has_it, trio.current_time() + seconds
+        return None if connection.is_closed else known[feature][0]
+
+    async def _negotiate(self, connection: Any, feature: str) -> bool:
+        try:
+            stream = await self._host.open_stream(connection, f"{self._prefix}/{feature}")
+        except Exception:  # declined, or one of libp2p's many ways to say that the link ended
+            return False
+        with shield_for(RESET_SECONDS_MAX):
+            await stream.reset()
+        return True
+
+
+async def _accept(stream: Any) -> None:
+    """A reset could overtake the answer of the negotiation, so this side only closes."""
+    with trio.move_on_after(RESET_SECONDS_MAX):
+        await stream.close()
+        await stream.read(1)
+    await stream.reset()

@@ -1,0 +1,164 @@
+"""Asks agents for reports of their runs, answers such questions, and passes them on between peers
+that have no link (`protocols/task_logs.py`)."""
+
+import secrets
+from collections.abc import Awaitable, Callable, Collection
+from dataclasses import dataclass, field
+
+import trio
+
+from identity.errors import EconodeError, InvalidBytes, InvalidSeal
+from identity.keys import PrivateKey
+from node.links.rate import RateLimit
+from node.links.transport import Transport
+from protocols.bounded import put_newest
+from protocols.router import encode_frame
+from protocols.task_logs import (
+    FEATURE,
+    GiveTaskLog,
+    Obstacle,
+    RunReport,
+    WantTaskLog,
+    open_report,
+    seal_report,
+)
+
+ANSWER_SECONDS_MAX = 3.0
+"""The wait for a report, over all ways that are tried."""
+ROUTES_MAX = 3
+"""Members through which a question is tried."""
+QUESTIONS_MAX = 256
+"""Questions of others that are being answered or passed on."""
+QUESTIONS_PER_SECOND_MAX = 100
+"""Of one requester; as many may come at once."""
+REQUESTERS_MAX = 1_024
+PASSED_ON_MAX = 1_024
+"""Questions whose answers this node would pass back."""
+
+_WHY: dict[Obstacle | None, str] = {
+    "unlinked": "it is not connected to this node or to a member",
+    "outdated": "it, or every member in between, runs an older program",
+    None: f"it gave no answer within {ANSWER_SECONDS_MAX:.0f} s",
+}
+
+Report = Callable[[WantTaskLog], Awaitable[RunReport | None]]
+"""This node's report for a question; None if the asker is not the task's requester."""
+
+
+class ReportUnavailable(EconodeError):
+    """The agent's report cannot be had; the message says why."""
+
+
+@dataclass(slots=True)
+class _Waiting:
+    peer: bytes
+    arrived: trio.Event = field(default_factory=trio.Event)
+    answer: GiveTaskLog | None = None
+
+
+class TaskLogs:
+    """`list_members` gives the members of a committee, by its id."""
+
+    def __init__(
+        self,
+        key: PrivateKey,
+        transport: Transport,
+        list_members: Callable[[bytes], Collection[bytes]],
+        report: Report,
+    ) -> None:
+        self._key, self._transport = key, transport
+        self._list_members, self._report = list_members, report
+        self._waiting: dict[bytes, _Waiting] = {}
+        self._passed_on: dict[tuple[bytes, bytes], bytes] = {}
+        """By agent and nonce, the requester."""
+        self._rates: dict[bytes, RateLimit] = {}
+        self._nursery: trio.Nursery | None = None
+        transport.features.announce(FEATURE)
+
+    async def run(self) -> None:
+        """Answer questions until cancelled."""
+        async with trio.open_nursery() as self._nursery:
+            try:
+                await trio.sleep_forever()
+            finally:
+                self._nursery = None
+
+    def handle(self, peer: bytes, message: WantTaskLog | GiveTaskLog) -> None:
+        """What is not expected is dropped: it may be late, and a member cannot check what it passes
+        on."""
+        if isinstance(message, WantTaskLog):
+            self._take_question(peer, message)
+        elif (waiting := self._waiting.get(message.nonce)) and waiting.peer == peer:
+            waiting.answer = message
+            waiting.arrived.set()
+        elif requester := self._passed_on.pop((peer, message.nonce), None):
+            self._transport.send(requester, encode_frame(message))
+
+    async def ask(self, committee: bytes, task: bytes, agent: bytes, offset: int) -> RunReport:
+        """The agent's report on a task of this node. Raises ReportUnavailable."""
+        me, members = self._key.public, self._list_members(committee)
+        linked = {link.peer for link in self._transport.links() if link.connected}
+        routes = [agent] if agent in linked else sorted(linked.intersection(members))[:ROUTES_MAX]
+        obstacle: Obstacle | None = "unlinked"
+        for peer in routes:
+            nonce = secrets.token_bytes(16)
+            asked = WantTaskLog(task, me, agent, nonce, offset, committee=committee)
+            with trio.move_on_after(ANSWER_SECONDS_MAX / len(routes)) as timer:
+                found = await self._ask_through(peer, asked)
+                if isinstance(found, RunReport):
+                    return found
+                obstacle = found
+            obstacle = None if timer.cancelled_caught else obstacle
+        raise ReportUnavailable(_WHY[obstacle])
+
+    async def _ask_through(self, peer: bytes, asked: WantTaskLog) -> RunReport | Obstacle | None:
+        if obstacle := await self._find_obstacle(peer):
+            return obstacle
+        waiting = self._waiting[asked.nonce] = _Waiting(peer)
+        try:
+            self._transport.send(peer, encode_frame(asked))
+            await waiting.arrived.wait()
+        finally:
+            del self._waiting[asked.nonce]
+        assert waiting.answer is not None
+        try:
+            return waiting.answer.obstacle or open_report(self._key, asked, waiting.answer.sealed)
+        except (InvalidSeal, InvalidBytes):
+            return None
+
+    async def _find_obstacle(self, peer: bytes) -> Obstacle | None:
+        has_it = await self._transport.features.ask(peer, FEATURE)
+        return None if has_it else "unlinked" if has_it is None else "outdated"
+
+    def _take_question(self, peer: bytes, asked: WantTaskLog) -> None:
+        members, me = self._list_members(asked.committee), self._key.public
+        is_direct = peer == asked.requester
+        is_allowed = (
+            (is_direct or peer in members) if asked.agent == me else is_direct and me in members
+        )
+        if not is_allowed or self._nursery is None:
+            return
+        rate = self._rates.get(asked.requester)
+        if rate is None:
+            rate = RateLimit(QUESTIONS_PER_SECOND_MAX, QUESTIONS_PER_SECOND_MAX)
+            put_newest(self._rates, asked.requester, rate, REQUESTERS_MAX)
+        if rate.take(trio.current_time()) and len(self._nursery.child_tasks) < QUESTIONS_MAX:
+            self._nursery.start_soon(
+                self._answer if asked.agent == me else self._pass_on, peer, asked
+            )
+
+    async def _answer(self, peer: bytes, asked: WantTaskLog) -> None:
+        report = await self._report(asked)
+        if report is not None:
+            sealed = seal_report(self._key, asked, report)
+            answer = GiveTaskLog(asked.nonce, sealed, committee=asked.committee)
+            self._transport.send(peer, encode_frame(answer))
+
+    async def _pass_on(self, requester: bytes, asked: WantTaskLog) -> None:
+        with trio.move_on_after(ANSWER_SECONDS_MAX):
+            if obstacle := await self._find_obstacle(asked.agent):
+                answer = GiveTaskLog(asked.nonce, b"", obstacle, committee=asked.committee)
+                self._transport.send(requester, encode_frame(answer))
+            else:
+                put_newest(self._passed_on, (asked.agent, asked.nonce), requester, PASSED_ON_MAX)
+                self._transport.send(asked.agent, encode_frame(asked))

@@ -1,0 +1,80 @@
+"""Messages by which a requester reads the standard error, progress and failure of its task's run.
+
+They travel between the requester and the agent, through one member if the two have no link. The
+report is encrypted for the requester, because it can quote a sealed input.
+"""
+
+import hmac
+from typing import Annotated, Literal
+
+import msgspec
+
+from crdt.facts_tasks import Ppm
+from identity import schema, sealing
+from identity.keys import PrivateKey
+from identity.schema import U63, Digest, Key
+from protocols.messages import Hop
+
+FEATURE = "task-logs"
+"""The last part of the protocol id by which a peer shows that it takes these messages."""
+TEXT_BYTES_MAX = 16 * 1024
+"""Standard error in one report."""
+FAILURE_CHARS_MAX = 1_024
+REPORT_BYTES_MAX = 24 * 1024
+
+Nonce = Annotated[bytes, msgspec.Meta(min_length=16, max_length=16)]
+Obstacle = Literal["unlinked", "outdated"]
+
+
+class WantTaskLog(Hop, frozen=True, tag="want_task_log"):
+    """The requester of a task asks an agent for a report of its run, with its standard error from
+    `offset` on."""
+
+    task: Digest
+    requester: Key
+    agent: Key
+    nonce: Nonce
+    offset: U63
+
+
+class GiveTaskLog(Hop, frozen=True, tag="give_task_log"):
+    """The answer to the question with this nonce: a sealed `RunReport`, or the reason why the
+    member in between cannot reach the agent."""
+
+    nonce: Nonce
+    sealed: Annotated[bytes, msgspec.Meta(max_length=REPORT_BYTES_MAX + sealing.OVERHEAD_BYTES)]
+    obstacle: Obstacle | None = None
+
+
+class RunReport(msgspec.Struct, frozen=True):
+    """An agent's unchecked account of its runs of one task. `text` is its standard error from
+    `offset` on, of which there are `end` bytes so far. `limit` names the setting that the failed
+    run hit. An agent that remembers nothing leaves everything out."""
+
+    running: bool = False
+    progress_ppm: Ppm = 0
+    offset: U63 = 0
+    end: U63 = 0
+    text: Annotated[bytes, msgspec.Meta(max_length=TEXT_BYTES_MAX)] = b""
+    failure: Annotated[str, msgspec.Meta(max_length=FAILURE_CHARS_MAX)] = ""
+    limit: Annotated[str, msgspec.Meta(max_length=64)] = ""
+
+
+def seal_report(agent: PrivateKey, asked: WantTaskLog, report: RunReport) -> bytes:
+    return sealing.seal(_derive_secret(agent, asked.requester, asked), schema.encode(report))
+
+
+def open_report(requester: PrivateKey, asked: WantTaskLog, sealed: bytes) -> RunReport:
+    """Raises InvalidSeal for what the agent did not seal for this question, or InvalidBytes."""
+    key = sealing.derive_key(_derive_secret(requester, asked.agent, asked), sealed)
+    return decode_report(sealing.unseal(key, sealed))
+
+
+def decode_report(data: bytes) -> RunReport:
+    """Raises InvalidBytes."""
+    return schema.decode(data, RunReport, size_max=REPORT_BYTES_MAX)
+
+
+def _derive_secret(me: PrivateKey, other: bytes, asked: WantTaskLog) -> bytes:
+    about = b"econode/task-log" + asked.task + asked.nonce
+    return hmac.digest(sealing.agree(me, other), about, "sha256")
