@@ -2,6 +2,8 @@
 
 import ctypes
 import functools
+import hashlib
+import logging
 import os
 import sys
 import threading
@@ -17,6 +19,8 @@ from econode.serving import Host, RunFailed, attempt, call, name_capability, rea
 
 RENEW_S = 1.0
 """Between two renewals of the offer, which ends by itself after a few seconds without any."""
+TRIAL_S = 0.1
+"""The same while the node compares its results with those of recent tasks."""
 SAMPLE = b"to be or not to be\n"
 LIMITS = ("wall_s", "input_bytes_max", "output_bytes_max")
 """The keys of [limits] that can hold for a thread. The others hold for whole processes."""
@@ -74,7 +78,7 @@ class Capability(Generic[P, R]):
     process, at most `jobs` at once, and get what it has loaded."""
 
     def __init__(self, function: Callable[P, R], terms: dict[str, Any], sample: bytes) -> None:
-        self._function, self._sample = function, sample
+        self._function, self._sample, self._warning = function, sample, ""
         self._terms = {
             "name": name_capability(function),
             "specification": read_specification(function),
@@ -106,6 +110,12 @@ class Capability(Generic[P, R]):
             offer = self._renew(node, host)
             # A node that is started again must not choose anew how results are checked.
             self._terms["verification"] = offer["verification"]
+            if "on_trial" in offer:  # else the node is older, and refuses the field
+                digests = (hashlib.sha256(each).hexdigest() for each in (self._sample, tried))
+                self._terms["sample"] = dict(zip(("input", "output"), digests, strict=True))
+            while offer.get("on_trial"):
+                threading.Event().wait(TRIAL_S)
+                offer = self._renew(node, host)
             ending = threading.Event()
             renewing = threading.Thread(
                 target=self._keep_offered, args=(home, host, ending), daemon=True
@@ -122,6 +132,9 @@ class Capability(Generic[P, R]):
         body = {**self._terms, "port": host.port, "secret": host.secret}
         offer = node.ask("POST", "/v1/offers", body=body)
         host.adopt_limits(offer.get("limits", {}))
+        said, self._warning = self._warning, offer.get("obstacle") or offer.get("warning", "")
+        if self._warning and self._warning != said:
+            logging.getLogger("econode").warning("%s", self._warning)
         return offer
 
     def _keep_offered(

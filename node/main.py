@@ -151,6 +151,7 @@ async def _serve(
         )
         try:
             await stop.wait()
+            await node.withdraw()
             await node.actors.leave()
             await node.driver.resign()
         finally:

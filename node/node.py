@@ -16,8 +16,11 @@ from identity.keys import PrivateKey, compute_peer_id
 from node.actors.driver import Actors
 from node.agents.bid_book import BidBook
 from node.agents.card_writer import CardWriter
+from node.agents.departure import depart
 from node.agents.offers import Offers, list_capabilities
 from node.agents.run_reports import RunReports
+from node.agents.samples import Samples
+from node.agents.trials import Trials
 from node.audit.pruner import HOUR_MS, Pruner
 from node.consensus.driver import Listener
 from node.consensus.vote_log import VoteLog
@@ -93,6 +96,8 @@ class Node(Means):
         self.docket = Docket(self)
         self.bids = BidBook(ledger)
         self.offers = Offers(config, self.executor, key.public, self._list_states)
+        self.trials, self.samples = Trials(self, self.offers), Samples(self, self.offers)
+        self.offers.holds_back = self.trials.holds_back
         self.reports = RunReports(self)
         self.card_writer = CardWriter(self, self.offers.costs)
         self.transport.reach.on_change = self.card_writer.look
@@ -116,13 +121,24 @@ class Node(Means):
         self._pruner = Pruner(self)
         self._absences = Absences(self)
         self._peers: list[PeerAddress] = []
+        self._collect_alarms()
+
+    def _collect_alarms(self) -> None:
+        self.warnings += (
+            lambda: [
+                text for each in self.staff.values() for text in each.penalties.list_warnings()
+            ],
+            lambda: self.samples.warnings.values(),
+        )
         self.alarms += (
+            lambda: [text for each in self.staff.values() for text in each.penalties.list_alarms()],
+            self.trials.list_alarms,
             self.docket.list_alarms,
             self.logs.list_alarms,
-            ledger.troubles.list_alarms,
+            self.ledger.troubles.list_alarms,
             lambda: list_outdated(self.places.values()),
             self.border_guard.list_alarms,
-            hooks.list_alarms,
+            self.hooks.list_alarms,
             self.invitations.list_alarms,
             self._absences.list_alarms,
             list_shifts,
@@ -186,6 +202,8 @@ class Node(Means):
             nursery.start_soon(self.invitations.run)
             nursery.start_soon(self._pruner.run)
             nursery.start_soon(self.offers.run)
+            nursery.start_soon(self.trials.run)
+            nursery.start_soon(self.samples.run)
             nursery.start_soon(self.reports.links.run)
             nursery.start_soon(self._keep_peers)
             nursery.start_soon(self.disk.run)
@@ -195,6 +213,10 @@ class Node(Means):
                 nursery.start_soon(self.neighbours.run)
             if self._span_sender:
                 nursery.start_soon(self._span_sender.run)
+
+    async def withdraw(self) -> None:
+        """Before the node stops: take back its offers and its work, within a bounded time."""
+        await depart(self.offers, [(each.place, each.agent) for each in self.staff.values()])
 
     def handle(self, peer: bytes, message: AnyHop) -> None:
         """Handle hop messages that are not about consensus. Raises InvalidBytes."""

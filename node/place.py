@@ -72,6 +72,8 @@ class Means:
         """By committee; the founding one's is there once the node has started."""
         self.alarms: list[Callable[[], Iterable[str]]] = []
         """Each gives what one part knows that the owner must know at once, in words."""
+        self.warnings: list[Callable[[], Iterable[str]]] = []
+        """The same for what the owner should look at, while the node works."""
         self.actor_peers: dict[bytes, bool] = {}
         """Hosts of actors, which this node dials, too, and whether it hosts a group with them."""
         self.started_ms = read_timer_ms()

@@ -22,6 +22,7 @@ from node.watch.anomalies import AnomalyDesk
 from node.watch.evidence import Docket
 from node.watch.fact_lines import FactLines, tell_submitted
 from node.watch.metrics import Telemetry
+from node.watch.penalties import Penalties
 from node.watch.spans import TellRun
 from node.watch.versions import Announcer
 from protocols.pbft.pool import Request
@@ -53,6 +54,7 @@ class Staff:
         self.reporter = Reporter(place)
         self.reports = reports or RunReports(place.node)
         self.failures = Failures(place, self.reports)
+        self.penalties = Penalties(place, offers.get_name)
         self.anomalies = AnomalyDesk(place)
 
     def _tell_submitted(self, request: Request) -> None:
@@ -66,7 +68,7 @@ class Staff:
         )
         for listener in (
             *(place.account, self.agent, self.solver, self.bidder, self.reporter, self.announcer),
-            *(self.collector, self.key_giver, self.teller, self.failures),
+            *(self.collector, self.key_giver, self.teller, self.failures, self.penalties),
             self._telemetry.meter(place, self.anomalies),
             FactLines(place),
             self._keeper,
@@ -89,6 +91,7 @@ class Staff:
             nursery.start_soon(self.teller.run)
             nursery.start_soon(self.reporter.run)
             nursery.start_soon(self.failures.run)
+            nursery.start_soon(self.penalties.run)
             nursery.start_soon(self.anomalies.run)
             nursery.start_soon(go_onward, self.place)
             nursery.start_soon(self._keeper.recall, self.place.node.ledger, self.place.id)

@@ -31,7 +31,15 @@ from node.replication.blobs import BlobUnavailable
 from node.watch.spans import TellRun
 from node.work.executor import Completed
 from protocols.agents.answering import select_offerable
-from protocols.agents.plan import Failure, Outcome, Output, Planner, Rejection, list_work
+from protocols.agents.plan import (
+    Failure,
+    Outcome,
+    Output,
+    Planner,
+    Rejection,
+    list_judging,
+    list_work,
+)
 from protocols.agents.strategies import STRATEGIES
 from protocols.economy.model import Duty
 from protocols.economy.operations.operation import Offer
@@ -42,6 +50,8 @@ logger = logging.getLogger("econode.agent")
 
 PAYMENTS = frozenset({Paid, PaidAll, FeesShared})
 """Facts that give an agent nothing to do."""
+STOPPED = Failure("unreachable")
+"""What a node that stops reports. After this failure the rules may ask the agent again."""
 RUNS_MAX = 64
 """Runs that may wait for a worker or run at once; more wait in the committed state."""
 BLOBS_SEARCHED_MAX = 10_000
@@ -78,7 +88,7 @@ class Agent(Woken):
         self._runs = Runs(place, tell_run, self._note_run_ended, RUNS_MAX)
         self._run_ended = trio.Event()
         self._began_at = self._offered_at = float("-inf")
-        self._was_behind = False
+        self._was_behind = self._has_given_up = False
         self._changes = 0
         """See `Offers.changes`: how many the last offer knew of."""
         self._finder = Finder(
@@ -115,6 +125,11 @@ class Agent(Woken):
                     self._finder.start(nursery, self._outcomes)
                     self._submit()
 
+    def give_up(self) -> None:
+        """Report every run as failed from now on: the node stops, and silence would cost more."""
+        self._has_given_up = True
+        self._news.set()
+
     def _offer(self) -> None:
         """Say what this agent can do, at first and whenever the committee paused it."""
         is_changed = self._offers.changes != self._changes
@@ -127,7 +142,12 @@ class Agent(Woken):
         if offered == (wanted or None) or state.is_banned(me):
             return
         is_early = trio.current_time() < self._began_at + LEASE_SECONDS
-        if is_early and offered is not None and set(wanted) < set(offered):
+        if (
+            is_early
+            and not self._offers.is_closed
+            and offered is not None
+            and set(wanted) < set(offered)
+        ):
             return  # programs that lent the rest before a restart do so again in a moment
         if state.get_standing_bond(me) < state.parameters.bond_min:
             return  # refused, for a fee
@@ -142,6 +162,9 @@ class Agent(Woken):
             has_failed = isinstance(self._outcomes[task], Failure)
             if found is None or (has_failed and found.round != round_):
                 del self._outcomes[task], self._rounds[task]
+        for duty in list_work(state, me, self._outcomes) if self._has_given_up else ():
+            if duty.kind == "work":
+                self._keep(duty, STOPPED)
         duties = [
             duty
             for duty in list_work(state, me, self._outcomes)
@@ -223,12 +246,17 @@ class Agent(Woken):
         away = self._offers.list_away()
         asked = {task.capability for task in place.chain.state.books.bidding.values()}
         loads = {id_: self._node.executor.get_load(id_) for id_ in asked}
+        found = self._finder.get_findings()
+        if self._has_given_up:
+            unjudged = list_judging(place.chain.state, self._node.key.public, found)
+            failed = {(duty.task, duty.round): STOPPED for duty in unjudged}
+            found = replace(found, scores={**failed, **found.scores})
         for body in self._planner.plan_operations(
             place.chain.state,
             self._outcomes,
             account.get_pending(),
             held,
-            replace(self._finder.get_findings(), away=away, loads=loads),
+            replace(found, away=away, loads=loads),
         ):
             if account.try_submit(body) is None:
                 return

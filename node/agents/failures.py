@@ -9,12 +9,13 @@ from typing import TypeVar
 
 import trio
 
-from crdt.facts import Awarded, Fact, InputRejected, TaskEnded, WorkFailed, load_own_fact
+from crdt.facts import Awarded, Fact, InputRejected, TaskEnded, WorkFailed
 from crdt.tasks import REJECTED, TaskRow
 from identity.keys import compute_peer_id
 from identity.schema import U63_MAX
 from node.agents.run_reports import RunReports
 from node.consensus.listeners import Woken
+from node.ledger.history import read_task_facts
 from node.logger.lines import escape
 from node.place import Place
 from node.replication.task_logs import ReportUnavailable
@@ -29,7 +30,6 @@ ASKING_MAX = 8
 """Agents' reports that are asked for at once, in the background."""
 ASK_AGAIN_SECONDS = 10.0
 """An agent that could not be asked is left alone for so long."""
-FACTS_MAX = 64
 
 F = TypeVar("F", bound=Fact)
 
@@ -151,11 +151,8 @@ class Failures(Woken):
 
     async def _read(self, row: TaskRow, kind: type[F]) -> list[F]:
         """The task's newest facts of a kind, newest first."""
-        tag = str(kind.__struct_config__.tag)
-        rows = await self._place.node.ledger.read_facts(
-            self._place.id, count_max=FACTS_MAX, kind=tag, task=row.task, newest_first=True
-        )
-        return [fact for each in rows if isinstance(fact := load_own_fact(each.data), kind)]
+        found = await read_task_facts(self._place.node.ledger, self._place.id, row.task, kind)
+        return [fact for _, fact in found]
 
     async def _hear(self, row: TaskRow, cause: _Cause) -> tuple[RunReport, str]:
         """The agent's report, or an empty one and why."""

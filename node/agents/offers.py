@@ -20,6 +20,7 @@ from node.logger.lines import about
 from node.machine.beat import await_beat
 from node.scripts.forms import FUELLED
 from node.work.executor import Executor, Limits
+from protocols.agents.samples import Sample
 from protocols.agents.strategies import STRATEGIES, Cost, Strategy
 from protocols.economy.model import Task
 from protocols.economy.state import EconomyState
@@ -44,6 +45,7 @@ class Loan:
     is_lost: bool = False
     """Its lease has ended, and that was told."""
     limits: Limits | None = None
+    sample: Sample | None = None
 
 
 class Offers:
@@ -64,7 +66,12 @@ class Offers:
         self.loans: dict[str, Loan] = {}
         """By name."""
         self.changes = 0
-        """How often the owner began or ended a loan."""
+        """How often the owner began or ended a loan, or a trial ended."""
+        self.exact: dict[bytes, config.Capability] = {}
+        """The entries of the capabilities that others run again, by id."""
+        self.holds_back: Callable[[bytes], bool] = lambda _: False
+        """Whether a capability's trial keeps it from being offered."""
+        self.is_closed = False
         pairs = pair_judges(settings, list_capabilities)
         for item, (spec, judge) in zip(settings.capability, pairs, strict=True):
             self._judges[spec.id] = None if judge is None else judge.id
@@ -86,6 +93,15 @@ class Offers:
         """Ids of what judges results of each capability."""
         return self._judges
 
+    def get_name(self, capability: bytes) -> str | None:
+        spec = self._specs.get(capability)
+        return None if spec is None else spec.name
+
+    def close(self) -> None:
+        """Offer nothing any more: the node stops."""
+        self.is_closed = True
+        self.note_change()
+
     def list_offered(self) -> tuple[OfferedCapability, ...]:
         """What the agents should offer now."""
         look = self._executor.health.is_offered
@@ -103,6 +119,8 @@ class Offers:
     def _is_sound(self, capability: bytes, look: Callable[[bytes], bool]) -> bool:
         """What `look` says of the capability and of its judge."""
         loans = self.loans.values()
+        if self.is_closed or self.holds_back(capability):
+            return False
         if any(each.spec.id == capability and not self.is_running(each) for each in loans):
             return False
         judge = self._judges[capability]
@@ -143,13 +161,13 @@ class Offers:
         was_withdrawn, loan.is_withdrawn = loan.is_withdrawn, True
         loan.until = trio.current_time() + LEASE_SECONDS
         if not was_withdrawn:
-            self._note_change()
+            self.note_change()
         return self._tidy(loan)
 
     def count_under_way(self, loan: Loan) -> int:
         """Tasks that this node may have to work for."""
         return sum(
-            task.capability == loan.spec.id and _is_busy(task, self._me)
+            task.capability == loan.spec.id and is_busy(task, self._me)
             for state in self._states()
             for task in state.books.tasks.values()
         )
@@ -172,7 +190,7 @@ class Offers:
                 loan.spec.name,
                 extra=about("loan_lost", capability=loan.spec.id),
             )
-            self._note_change()
+            self.note_change()
         under_way = self.count_under_way(loan)
         if not under_way:
             self._forget(loan)
@@ -180,7 +198,8 @@ class Offers:
             self._stop(loan)  # it will not come back: others should do the work soon
         return under_way
 
-    def _note_change(self) -> None:
+    def note_change(self) -> None:
+        """Have the agents bring their offers up to date at once."""
         self.changes += 1
         self._executor.health.tell_change()
 
@@ -198,16 +217,18 @@ class Offers:
     def _forget(self, loan: Loan) -> None:
         self._stop(loan)
         del self.loans[loan.item.name]
-        for known in (self._specs, self._costs, self._strategies, self._judges):
+        for known in (self._specs, self._costs, self._strategies, self._judges, self.exact):
             known.pop(loan.spec.id, None)
 
     def _learn(self, item: config.Capability, spec: CapabilitySpec) -> None:
         self._specs[spec.id], self._costs[spec.id] = spec, make_cost(self._agent, item)
+        if spec.verification == "exact":
+            self.exact[spec.id] = item
         if item.strategy is not None:
             self._strategies[spec.id] = STRATEGIES[item.strategy]
 
 
-def _is_busy(task: Task, me: bytes) -> bool:
+def is_busy(task: Task, me: bytes) -> bool:
     """Whether `me` may win the task, or has to work for it."""
     if task.stage in ("bid_commit", "bid_reveal"):
         bid = task.bids.get(me)

@@ -11,6 +11,7 @@ from node.answers.answer import Answer
 
 JOBS_MAX = 256
 _NAME = r"^[a-z0-9](?:[a-z0-9._-]{0,62}[a-z0-9])?$"
+_Digest = Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{64}$", max_length=64)]
 _Size = Annotated[int, msgspec.Meta(ge=1, le=64 << 20)]
 
 
@@ -20,6 +21,14 @@ class OfferLimits(Answer, frozen=True, forbid_unknown_fields=True, omit_defaults
     wall_s: Annotated[float, msgspec.Meta(gt=0, le=30 * 86_400)] | None = None
     input_bytes_max: _Size | None = None
     output_bytes_max: _Size | None = None
+
+
+class OfferSample(Answer, frozen=True, forbid_unknown_fields=True):
+    """SHA-256, in hex, of the input that a program was tried with and of its result. The node
+    publishes them for an `exact` offer, and compares them with those of other offers."""
+
+    input: _Digest
+    output: _Digest
 
 
 class OfferRequest(Answer, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -44,13 +53,16 @@ class OfferRequest(Answer, frozen=True, forbid_unknown_fields=True, omit_default
     price: Annotated[int, msgspec.Meta(ge=0, le=U63_MAX)] | None = None
     jobs: Annotated[int, msgspec.Meta(ge=1, le=JOBS_MAX)] = 1
     limits: OfferLimits | None = None
+    sample: OfferSample | None = None
 
 
 class Offer(Answer, frozen=True):
     """A capability that a program lends. `price` is for each task, `price_per_kib` and
     `price_per_mib` come on top for its input. `committees` have ordered the offer; `under_way`
     tasks may still need the program when it was withdrawn. `obstacle`: why it gets no work now.
-    `limits` are those in force."""
+    `limits` are those in force. `on_trial`: the node is repeating recent checked tasks with it,
+    and offers it only if the results are equal. `warning`: its sample's result differs from those
+    of other offers."""
 
     name: str
     version: str
@@ -67,6 +79,8 @@ class Offer(Answer, frozen=True):
     obstacle: str = ""
     price_per_mib: int = 0
     limits: OfferLimits = OfferLimits()
+    on_trial: bool = False
+    warning: str = ""
 
 
 class Offers(Answer, frozen=True):
@@ -74,3 +88,17 @@ class Offers(Answer, frozen=True):
 
     offers: tuple[Offer, ...]
     next: str | None = None
+
+
+class ReofferRequest(Answer, frozen=True, forbid_unknown_fields=True):
+    """`risk_bond` must be true: the next outvoted result costs the bond and the seat."""
+
+    risk_bond: bool = False
+
+
+class Reoffered(Answer, frozen=True):
+    """A capability that `committees` offer again after a strike, and what that risks."""
+
+    name: str
+    committees: tuple[str, ...]
+    warning: str

@@ -99,6 +99,8 @@ class Status(Answer, frozen=True):
     none has said."""
     relays: tuple[str, ...] = ()
     """Members through which others reach this node if it cannot be dialled."""
+    warnings: tuple[str, ...] = ()
+    """What the owner should look at while the node works, such as the fines of the last day."""
 
 
 class Peer(Answer, frozen=True):

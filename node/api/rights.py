@@ -140,6 +140,7 @@ RIGHTS: dict[Right, tuple[str, ...]] = {
         "POST /v1/actors/stop",
         "POST /v1/hooks",  # the node calls any address that it is given here
         "POST /v1/invitations",
+        "POST /v1/offers/{name}/again",  # it stakes the whole bond
         "POST /v1/shutdown",
         "POST /v1/tokens",
     ),

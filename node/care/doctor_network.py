@@ -137,6 +137,8 @@ def check_peers(home: Home) -> Iterator[Finding]:
         yield Finding("peers", "ok", message)
     for alarm in status.alarms:
         yield Finding("peers", "fail", alarm, "do what it says; econode evidence list shows proofs")
+    for warning in status.warnings:
+        yield Finding("selling", "warn", warning, "do what it says")
     if "observing" in status.roles:
         message = "this member observes: it has forgotten some of what it signed"
         yield Finding("peers", "warn", message, "it signs again once the others have passed it")

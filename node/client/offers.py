@@ -21,3 +21,7 @@ class OfferClient:
 
     def withdraw(self, name: str) -> service.Offer:
         return self._client.change("DELETE", f"/v1/offers/{quote(name, safe='')}", service.Offer)
+
+    def reoffer(self, name: str, risk_bond: bool = False) -> service.Reoffered:
+        path, wanted = f"/v1/offers/{quote(name, safe='')}/again", service.ReofferRequest(risk_bond)
+        return self._client.change("POST", path, service.Reoffered, wanted)

@@ -54,6 +54,7 @@ def status(
         ("version", now.version),
     ]
     pairs += [("halted", tell_halt(halt)) for halt in now.halts]
+    pairs += [("warning", warning) for warning in now.warnings]
     pairs += [("ALARM", alarm) for alarm in now.alarms]
     if now.frozen_borders:
         pairs.append(("ALARM", f"frozen: the border to {', '.join(now.frozen_borders)}"))

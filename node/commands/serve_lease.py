@@ -10,7 +10,7 @@ from typing import Any
 import msgspec
 
 from econode.serving import Ended, Host
-from node.answers.offers import Offer, OfferRequest
+from node.answers.offers import Offer, OfferRequest, OfferSample
 from node.client.client import NodeClient, connect
 from node.commands.common import hint, render_pairs, shorten, show
 from node.commands.serve_program import Program
@@ -44,7 +44,7 @@ def lend(home: Home, program: Program, terms: dict[str, Any], as_json: bool) -> 
     wanted = OfferRequest(**terms, **given)
     host.start()
     with closing(host), closing(_Lease(home, host, wanted, as_json)) as lease:
-        return _Session(lease, events, as_json).run()
+        return _Session(lease, events, as_json).run(program.tried[0] if program.tried else None)
 
 
 class _Lease:
@@ -54,14 +54,16 @@ class _Lease:
     def __init__(self, home: Home, host: Host, wanted: OfferRequest, as_json: bool) -> None:
         self._home, self._host, self._wanted, self._as_json = home, host, wanted, as_json
         self._client: NodeClient | None = None
-        self._obstacle = ""
+        self._obstacle = self._warning = ""
         self.offer: Offer | None = None
 
-    def begin(self) -> Offer:
+    def begin(self, sample: OfferSample | None) -> Offer:
         """Raises Problem for what is refused."""
         self.offer = self._lend()
         # A node that is started again must not choose anew: that would be another capability.
         self._wanted = msgspec.structs.replace(self._wanted, verification=self.offer.verification)
+        if self.offer.limits.wall_s is not None:  # else the node is older, and refuses the field
+            self._wanted = msgspec.structs.replace(self._wanted, sample=sample)
         return self.offer
 
     def renew(self) -> None:
@@ -69,6 +71,8 @@ class _Lease:
         try:
             offer = self._lend()
         except Problem as problem:
+            if problem.type == "results-differ":
+                self.withdraw()
             if problem.status not in _AWAY:
                 raise
             self.close()
@@ -80,7 +84,9 @@ class _Lease:
             hint("the node is back: offered again", self._as_json)
         if offer.obstacle and offer.obstacle != self._obstacle:
             hint(f"it gets no work now: {offer.obstacle}", self._as_json)
-        self.offer, self._obstacle = offer, offer.obstacle
+        if offer.warning and offer.warning != self._warning:
+            hint(f"warning: {offer.warning}", self._as_json)
+        self.offer, self._obstacle, self._warning = offer, offer.obstacle, offer.warning
 
     def withdraw(self) -> int:
         """Take no more work; how many tasks are under way. Repeat it until none is."""
@@ -114,8 +120,8 @@ class _Session:
         self._lease, self._events, self._as_json = lease, events, as_json
         self._done = self._failed = 0
 
-    def run(self) -> dict[str, Any]:
-        first = self._lease.begin()
+    def run(self, sample: OfferSample | None) -> dict[str, Any]:
+        first = self._lease.begin(sample)
         before = {each: signal.signal(each, self._stop) for each in _STOPS}
         try:
             if self._wait_ordered(first):
@@ -138,6 +144,8 @@ class _Session:
         """Show what is offered once a committee has ordered it. False when it is to end before."""
         patient_until = time.monotonic() + PATIENCE_SECONDS
         while self._lease.offer is None or not self._lease.offer.committees:
+            if self._lease.offer and (self._lease.offer.on_trial or self._lease.offer.obstacle):
+                patient_until = max(patient_until, time.monotonic() + PATIENCE_SECONDS)
             if time.monotonic() > patient_until:
                 hint("no committee has ordered the offer yet: see `econode status`", self._as_json)
                 patient_until = float("inf")
@@ -172,9 +180,16 @@ class _Session:
             self._show(ended)
 
     def _show(self, ended: Ended) -> None:
-        self._done += not ended.failure
-        self._failed += bool(ended.failure)
         how = _describe(ended)
+        if (
+            self._lease.offer is not None
+            and self._lease.offer.on_trial
+            and not self._lease.offer.committees
+        ):
+            how += ", repeated to compare"
+        else:
+            self._done += not ended.failure
+            self._failed += bool(ended.failure)
         what = shorten(ended.task) or "judged"
         line = (
             f"{time.strftime('%H:%M:%S')}  {what:<12}  {ended.input_bytes} bytes in, {how}"

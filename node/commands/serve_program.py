@@ -1,6 +1,7 @@
 """What does the work of `econode serve`: a function in processes of its own; or a command or a URL,
 which the node's own executor runs in a thread, with the limits of config.toml."""
 
+import hashlib
 import logging
 import secrets
 import shlex
@@ -8,7 +9,7 @@ import tempfile
 import threading
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import ExitStack, closing, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from queue import SimpleQueue
@@ -20,6 +21,7 @@ from econode import rlimits
 from econode.runs import Control, get_control
 from econode.serving import CannotServe, Run, RunFailed, attempt
 from econode.workers import Workers
+from node.answers.offers import OfferSample
 from node.home.capability import CapabilitySpec, InvalidCapability
 from node.home.config_file import load_config
 from node.home.folder import Home
@@ -44,6 +46,8 @@ class Program:
     specification: str = ""
     hint: str = ""
     """What may be wrong where it refuses an input."""
+    tried: list[OfferSample] = field(default_factory=list)
+    """The digests of the samples that it was tried with, and of their results."""
 
 
 @contextmanager
@@ -115,6 +119,7 @@ def _try(program: Program, sample: bytes) -> bytes:
             where="config.toml, [limits] output_bytes_max",
             remedy="return less, or raise the limit: --limit output_bytes_max=VALUE",
         )
+    program.tried.append(OfferSample(*(hashlib.sha256(x).hexdigest() for x in (sample, outcome))))
     return outcome
 
 

@@ -35,6 +35,7 @@ from node.commands import (
     network,
     proof,
     recipes,
+    reoffer,
     reputation,
     run,
     serve,
@@ -54,7 +55,7 @@ from node.version import get_version
 COMMANDS_GROUP = "econode.commands"
 _TITLES = {
     "Run a node": "init join id start dashboard status peers doctor config token hook completion",
-    "Buy and sell": "ask run task graph serve auction market variable mcp a2a",
+    "Buy and sell": "ask run task graph serve reoffer auction market variable mcp a2a",
     "Credits and members": "stake invite member committee genesis upgrade",
     "Share with others": "actor data cell lock elect once barrier count",
     "Know your peers": "directory reputation",
@@ -155,6 +156,7 @@ app.add_typer(committee.app, name="committee")
 app.command("ask")(ask.ask)
 run.register(app)
 serve.register(app)
+reoffer.register(app)
 app.add_typer(task.app, name="task")
 app.add_typer(graph.app, name="graph")
 app.add_typer(auction.app, name="auction")

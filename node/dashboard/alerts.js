@@ -30,6 +30,7 @@ export function listAlerts(store) {
   if (status.roles.includes("observing")) {
     found.push(warn("This member only observes: it may have forgotten some of what it signed.", "consensus"));
   }
+  for (const text of status.warnings ?? []) found.push(warn(text, "accounts"));
   const lag = status.position - status.certified_position;
   if (lag > CERTIFICATE_LAG_MAX) {
     found.push(warn(`${lag} entries wait for a quorum's certificate.`, "consensus"));

@@ -92,6 +92,13 @@ class Capability(Section, frozen=True, kw_only=True, forbid_unknown_fields=True)
         Annotated[int, Meta(ge=0, le=10_000_000)] | None,
         Meta(description="Millionths of the cost that cost_plus adds."),
     ] = None
+    sample: Annotated[
+        Annotated[str, Meta(max_length=4_096)] | None,
+        Meta(
+            description="For exact: an input that is run at each start. The digest of its result is"
+            " published, and you are warned if other offers got another one for the same input."
+        ),
+    ] = None
 
 
 class Want(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):

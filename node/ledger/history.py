@@ -8,14 +8,17 @@ from pathlib import Path
 from typing import Any, Generic, TypeVar
 
 from crdt.auctions import AuctionRow
-from crdt.facts import DeliveryEnded, decode_fact
+from crdt.facts import DeliveryEnded, Fact, decode_fact, load_own_fact
 from crdt.tasks import TaskRow
 from identity.schema import U63_MAX
 from node.ledger.file import open_readonly
+from node.ledger.reader import LedgerReader
 from node.pages import parse_place
 
 Row = TypeVar("Row", TaskRow, AuctionRow)
+F = TypeVar("F", bound=Fact)
 
+TASK_FACTS_MAX = 64
 ID_DIGITS = 64
 ENDINGS_MAX = 5_000
 _PLACES: dict[type[TaskRow] | type[AuctionRow], tuple[str, str, str, str]] = {
@@ -85,6 +88,36 @@ def read_own_tasks(path: Path, committee: bytes, requester: bytes) -> list[TaskR
             (committee, ENDINGS_MAX, committee, requester),
         ).fetchall()
     return [TaskRow(*row[1:]) for row in found]
+
+
+def read_checked_tasks(
+    path: Path, committee: bytes, capability: bytes, count_max: int
+) -> list[TaskRow]:
+    """The capability's tasks whose results verifiers confirmed, newest first, among the ENDINGS_MAX
+    tasks that ended last."""
+    with open_readonly(path) as connection:
+        found = connection.execute(
+            "SELECT t.* FROM (SELECT task, position FROM records INDEXED BY records_by_kind "
+            "WHERE committee = ?1 AND kind = 'task_ended' ORDER BY position DESC, item DESC "
+            "LIMIT ?2) r CROSS JOIN tasks t ON t.committee = ?1 AND t.task = r.task "
+            "WHERE t.capability = ?3 AND t.state = 'settled' AND t.verification = 'exact' "
+            "AND length(t.verifiers) > 0 AND t.output IS NOT NULL "
+            "ORDER BY r.position DESC LIMIT ?4",
+            (committee, ENDINGS_MAX, capability, count_max),
+        ).fetchall()
+    return [TaskRow(*row[1:]) for row in found]
+
+
+async def read_task_facts(
+    ledger: LedgerReader, committee: bytes, task: bytes, kind: type[F]
+) -> list[tuple[int, F]]:
+    """A task's newest facts of one kind, newest first, each with its agreed time."""
+    tag = str(kind.__struct_config__.tag)
+    rows = await ledger.read_facts(
+        committee, count_max=TASK_FACTS_MAX, kind=tag, task=task, newest_first=True
+    )
+    found = ((row.time_ms, load_own_fact(row.data)) for row in rows)
+    return [(time_ms, fact) for time_ms, fact in found if isinstance(fact, kind)]
 
 
 def read_cost(path: Path, committee: bytes, row: TaskRow) -> int:

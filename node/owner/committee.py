@@ -46,7 +46,7 @@ from node.replication.blobs import BlobUnavailable
 from node.replication.receipts import NotHeld
 from node.staff import Staff
 from node.version import get_version
-from node.watch.alarms import list_alarms
+from node.watch.alarms import list_alarms, list_warnings
 from protocols.economy.members.accounts import PAY_ALL_SINCE
 from protocols.economy.model import compute_task_id
 from protocols.economy.operations.operation import (
@@ -136,6 +136,7 @@ class CommitteeService:
             frozen_borders=tuple(b.committee for b in list_borders(place) if b.frozen),
             roles=tuple(roles),
             alarms=list_alarms(node),
+            warnings=list_warnings(node),
             semantics=place.chain.state.committee.semantics,
             halts=self._waits.list_halts(),
             dialable=node.transport.reach.is_dialable,

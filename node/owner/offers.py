@@ -1,5 +1,6 @@
 """Capabilities that other programs of the owner lend this node, behind the local API."""
 
+from collections.abc import Sequence
 from dataclasses import replace
 
 import msgspec
@@ -9,14 +10,20 @@ from node.agents.offers import LEASE_SECONDS, Loan
 from node.answers import offers as service
 from node.home.capability import InvalidCapability, check_answers, make_spec
 from node.home.config import Capability
+from node.machine.local_time import tell_clock
 from node.node import Node
-from node.owner.orders import require_rules
+from node.owner.orders import order, require_rules
+from node.place import Place
 from node.problem import Problem, not_found
 from node.work.health import find_silence
 from node.work.limits import read_limits
+from protocols.agents.answering import select_offerable
+from protocols.agents.samples import Sample
 from protocols.agents.task_plan import list_bidders
-from protocols.economy.operations.operation import CAPABILITIES_MAX
+from protocols.economy.model import Strike
+from protocols.economy.operations.operation import CAPABILITIES_MAX, Offer
 from protocols.economy.semantics import VOTES_SINCE
+from protocols.economy.tasks.strikes import STRIKE_MS
 
 
 class OfferService:
@@ -31,7 +38,7 @@ class OfferService:
     async def lend(self, wanted: service.OfferRequest) -> service.Offer:
         """Offer something, or renew its lease. Answers before a committee has ordered the offer.
         Problems: agent-disabled, banned, bond-too-small, already-offered, too-many-offers,
-        invalid-answers, no-judge, no-service."""
+        invalid-answers, no-judge, no-service, results-differ."""
         self._check_agent()
         loans, name = self._offers.loans, wanted.name
         self._check_answers(wanted)
@@ -43,7 +50,64 @@ class OfferService:
             async with self._lock:
                 await self._check_new(item, loans.get(name))
         limits = replace(self._limits, **msgspec.to_builtins(wanted.limits or {}))
-        return self._describe(self._offers.lend(item, wanted.jobs, limits))
+        loan = self._offers.lend(item, wanted.jobs, limits)
+        if wanted.sample is not None and item.verification == "exact":
+            digests = map(bytes.fromhex, (wanted.sample.input, wanted.sample.output))
+            loan.sample = Sample(loan.spec.id, *digests)
+        if difference := self._node.trials.get_difference(loan.spec.id):
+            raise _results_differ(difference)
+        return self._describe(loan)
+
+    async def reoffer(self, name: str, risk_bond: bool) -> service.Reoffered:
+        """Offer a capability in spite of its strikes. Problems: not-found, bond-at-risk,
+        results-differ, cannot-run, and those of `lend` about the agent."""
+        self._check_agent()
+        struck = [
+            each
+            for each in self._list_struck()
+            if self._offers.get_name(each[1].capability) == name
+        ]
+        if not struck:
+            remedy = "`econode status` shows the strikes; a served program must be running"
+            raise not_found("capability with a strike", name, remedy)
+        until = tell_clock(max(strike.time_ms for _, strike in struck) + STRIKE_MS)
+        warning = (
+            f"if {name} is outvoted again before {until}, this account loses its whole bond and "
+            "its seat, and is banned"
+        )
+        if not risk_bond:
+            remedy = f"nothing was offered; to take that risk: econode reoffer {name} --risk-bond"
+            raise Problem("bond-at-risk", warning, remedy=remedy, status=409)
+        ids = {strike.capability for _, strike in struck}
+        for id_ in ids:
+            await self._check_corrected(id_)
+        for place, strike in struck:
+            wanted = select_offerable(place.chain.state, self._offers.list_offered())
+            await order(place, Offer(wanted, again=(strike.capability,)))
+        return service.Reoffered(name, tuple(place.name for place, _ in struck), warning)
+
+    def _list_struck(self) -> Sequence[tuple[Place, Strike]]:
+        return [
+            (place, strike)
+            for place in self._node.places.values()
+            for strike in place.chain.state.list_strikes(self._node.key.public)
+            if strike.renewed_ms is None
+        ]
+
+    async def _check_corrected(self, capability: bytes) -> None:
+        trials = self._node.trials
+        if difference := trials.get_difference(capability) or await trials.compare(capability):
+            raise _results_differ(difference)
+        if all(each.id != capability for each in self._offers.list_offered()):
+            why = self._node.executor.health.get_obstacle(capability) or "it is not ready"
+            detail = f"capability {self._offers.get_name(capability)} cannot run now: {why}"
+            raise Problem("cannot-run", detail, remedy="try again once it runs", status=409)
+
+    def _find_obstacle(self, capability: bytes) -> str:
+        for place, strike in self._list_struck():
+            if strike.capability == capability:
+                return self._node.staff[place.id].penalties.explain_strike(strike)
+        return self._node.executor.health.get_obstacle(capability)
 
     async def list(self) -> tuple[service.Offer, ...]:
         await trio.lowlevel.checkpoint()
@@ -81,7 +145,9 @@ class OfferService:
             )
         me, states = node.key.public, [place.chain.state for place in node.places.values()]
         if all(state.is_banned(me) for state in states):
-            raise Problem("banned", "this node's account was banned for a lie", status=409)
+            raise Problem(
+                "banned", "this node's account is banned", remedy="see `econode status`", status=409
+            )
         missing = [state.parameters.bond_min - state.get_standing_bond(me) for state in states]
         if min(missing) > 0:
             raise Problem(
@@ -160,7 +226,9 @@ class OfferService:
             ),
             under_way=self._offers.count_under_way(loan),
             withdrawn=loan.is_withdrawn,
-            obstacle=self._node.executor.health.get_obstacle(id_),
+            obstacle=self._find_obstacle(id_),
+            on_trial=self._node.trials.is_pending(id_),
+            warning=self._node.samples.warnings.get(id_, ""),
             limits=service.OfferLimits(
                 limits.wall_s, limits.input_bytes_max, limits.output_bytes_max
             ),
@@ -196,3 +264,7 @@ def _already_offered(item: Capability, by_whom: str, remedy: str) -> Problem:
         remedy=f"{remedy} another name",
         status=409,
     )
+
+
+def _results_differ(difference: str) -> Problem:
+    return Problem("results-differ", difference, remedy="nothing was offered", status=409)

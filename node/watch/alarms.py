@@ -5,3 +5,7 @@ from node.place import Means
 
 def list_alarms(node: Means) -> tuple[str, ...]:
     return tuple(alarm for part in node.alarms for alarm in part())
+
+
+def list_warnings(node: Means) -> tuple[str, ...]:
+    return tuple(warning for part in node.warnings for warning in part())

@@ -323,13 +323,11 @@ class FakeNode(FakeViews):
 
     async def _end_task(self, prefix: str, state: service.TaskState, reason: str) -> service.Task:
         found = await self.task(prefix)
-        ended = msgspec.structs.replace(found, state=state, reason=reason)
-        self._tasks[found.id] = ended
+        ended = self._tasks[found.id] = msgspec.structs.replace(found, state=state, reason=reason)
         return ended
 
     async def task_log(self, prefix: str, agent: str | None, offset: int) -> TaskLog:
-        found = await self.task(prefix)
-        return TaskLog(task=found.id, state=found.state, agent=agent, offset=offset)
+        return TaskLog(task=prefix, state=(await self.task(prefix)).state, offset=offset)
 
     async def result(self, prefix: str) -> bytes:
         output = (await self.task(prefix)).output

@@ -32,3 +32,8 @@ class FakeOffers:
         if name not in self._offers:
             raise not_found("offer", name)
         return self._offers.pop(name)
+
+    async def reoffer(self, name, risk_bond):
+        if name not in self._offers:
+            raise not_found("capability with a strike", name)
+        return service.Reoffered(name=name, committees=("main",), warning="")

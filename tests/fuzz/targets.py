@@ -26,6 +26,7 @@ from node.links.framing import FrameSplitter, FrameViolation
 from node.links.yamux import YamuxViolation
 from node.owner.task_logs import make_readable
 from protocols.agents.price_list import decode_prices, encode_prices
+from protocols.agents.samples import Sample, decode_samples, encode_samples
 from protocols.agents.strategies import Cost
 from protocols.archive import read_records
 from protocols.auction.verify import InvalidResult
@@ -220,6 +221,9 @@ TARGETS: dict[str, Target] = {
     "fact": judge("fact-accepted", "fact-*"),
     "price_list": Target(
         decode_prices, (InvalidBytes,), lambda: [encode_prices({NETWORK: Cost(9)})]
+    ),
+    "samples": Target(
+        decode_samples, (InvalidBytes,), lambda: [encode_samples({NETWORK: Sample(*[NETWORK] * 3)})]
     ),
     "run_report": Target(read_run_report, (InvalidBytes,), make_run_reports),
     "item": judge("item-card", "item-*"),

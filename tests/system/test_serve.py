@@ -184,16 +184,13 @@ def test_a_node_that_is_started_again_offers_it_again(network, folder):
     seller = network.nodes[1]
     with Serving(seller, folder, "words:count_words") as serving:
         wait_until(lambda: "count-words" in list_offered(network), "an offer")
-        start = network.nodes[0].client.status().position + 1
         assert seller.stop() == 0
+        wait_until(lambda: "count-words" not in list_offered(network), "a withdrawn offer")
         serving.wait_for("the node is away")
         seller.start()
         serving.wait_for("offered again\n")
         wait_until(lambda: seller.client.offers.list().offers[0].committees, "an offer that stands")
         assert wait_delivered(network, submit(network, "count-words", b"a b")) == b"2"
-        entries = network.nodes[0].client.facts(start, 256).entries
-        facts = [fact for entry in entries for fact in entry.facts]
-        assert not [fact for fact in facts if fact["kind"] == "offered"]  # it stood all the time
         assert serving.end() == 0
 
 
@@ -210,4 +207,23 @@ def test_a_limit_of_the_program_holds_at_its_node_and_is_shown(network, folder):
         assert f"2000 bytes (limit output_bytes_max = 1024) (agent {seller.peer_id}); " in reason
         assert "raise output_bytes_max" in reason
         assert "2000 bytes" not in wait_until(lambda: seller.client.task(task).reason, "a reason")
+        assert serving.end() == 0
+
+
+def test_a_node_that_stops_hands_back_its_work_and_loses_nothing(network, folder):
+    buyer, seller = network.nodes[0].client, network.nodes[2]
+    with Serving(seller, folder, "words:hold") as serving:
+        wait_until(lambda: "hold" in list_offered(network), "an offer")
+        start = buyer.status().position + 1
+        task = submit(network, "hold", b"wait")
+        wait_until((folder / "begun").exists, "a task that has begun")
+        assert seller.stop() == 0
+        wait_until(lambda: "failed: unreachable" in buyer.task(task).reason, "a report", 5)
+        serving.wait_for("the node cancelled the run")
+        (folder / "go").touch()
+        seller.start()
+        assert wait_delivered(network, task) == b"wait"
+        facts = [fact for entry in buyer.facts(start, 256).entries for fact in entry.facts]
+        assert "paused" not in {fact["kind"] for fact in facts}
+        assert seller.client.status().warnings == ()
         assert serving.end() == 0

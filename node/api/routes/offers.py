@@ -25,6 +25,10 @@ class OfferRoutes:
         route("POST", "/v1/offers", self._lend, service.Offer, body=service.OfferRequest)
         route("GET", "/v1/offers", self._list, service.Offers, problems=(409,))
         route("DELETE", "/v1/offers/{name}", self._withdraw, service.Offer)
+        route(
+            *("POST", "/v1/offers/{name}/again", self._reoffer, service.Reoffered),
+            body=service.ReofferRequest,
+        )
 
     async def _lend(self, request: Request) -> Response:
         """Offer what a program on this machine does. Repeat it, without an Idempotency-Key, before
@@ -42,3 +46,9 @@ class OfferRoutes:
         """Offer it no longer. Repeat it until nothing is under way, and keep the program running
         until then: else others have to do that work."""
         return answer(await self._node.offers.withdraw(name))
+
+    async def _reoffer(self, request: Request, name: OfferName) -> Response:
+        """Offer a capability, lent or of config.toml, again after a strike. The node first repeats
+        the task of the strike, and refuses if the result still differs."""
+        wanted = parse(await request.body(), service.ReofferRequest)
+        return answer(await self._node.offers.reoffer(name, wanted.risk_bond))

@@ -1,0 +1,119 @@
+"""Publishes the digests of this node's sample results, and warns where other offers' differ."""
+
+import hashlib
+import logging
+from contextlib import suppress
+from functools import lru_cache
+
+import trio
+
+from crdt.items import Data
+from econode.offering import SAMPLE
+from identity.errors import InvalidBytes
+from identity.keys import compute_peer_id
+from node.agents.offers import Offers
+from node.home.capability import make_spec
+from node.logger.lines import about
+from node.machine.beat import await_beat
+from node.place import Means
+from node.text.differences import show_digest
+from node.work.executor import Completed, ExecutorClosed
+from protocols.agents.samples import SAMPLES, Sample, decode_samples, encode_samples
+
+logger = logging.getLogger("econode.agent")
+
+LOOK_SECONDS = 1.0
+RUN_SECONDS_MAX = 60.0
+"""For the sample of a capability of config.toml."""
+LISTS_KEPT_MAX = 256
+_USUAL = hashlib.sha256(SAMPLE).digest()
+
+
+class Samples:
+    """A lent capability brings its sample's digests. One of config.toml is run on its `sample`, or
+    on the usual one once another offer has published a result for that."""
+
+    def __init__(self, node: Means, offers: Offers) -> None:
+        self._node, self._offers = node, offers
+        entries = node.config.capability if node.config.agent.enabled else ()
+        self._unsampled = {
+            make_spec(item).id: item.sample for item in entries if item.verification == "exact"
+        }
+        self._configured: dict[bytes, Sample] = {}
+        self.warnings: dict[bytes, str] = {}
+        """By capability."""
+
+    async def run(self) -> None:
+        """Until cancelled."""
+        async with trio.open_nursery() as nursery:
+            while True:
+                await await_beat(LOOK_SECONDS)
+                if not self._node.main.seat.catch_up.is_behind():
+                    self._start_runs(nursery)
+                    lent = {each.spec.id: each.sample for each in self._offers.loans.values()}
+                    own = self._configured | {id_: each for id_, each in lent.items() if each}
+                    self._publish(own)
+                    self._compare(own)
+
+    def _start_runs(self, nursery: trio.Nursery) -> None:
+        for id_, text in list(self._unsampled.items()):
+            is_wanted = text is not None or any(
+                each.input == _USUAL for each in self._read_others(id_).values()
+            )
+            if is_wanted and self._node.executor.health.can_run(id_):
+                del self._unsampled[id_]
+                nursery.start_soon(self._run, id_, SAMPLE if text is None else text.encode())
+
+    async def _run(self, capability: bytes, data: bytes) -> None:
+        with trio.move_on_after(RUN_SECONDS_MAX), suppress(ExecutorClosed):
+            outcome = await self._node.executor.execute(capability, data)
+            if isinstance(outcome, Completed):
+                digests = (hashlib.sha256(each).digest() for each in (data, outcome.output))
+                self._configured[capability] = Sample(capability, *digests)
+
+    def _publish(self, own: dict[bytes, Sample]) -> None:
+        me, logs = self._node.key.public, self._node.logs
+        known, wanted = logs.directory.get_data(me, *SAMPLES), encode_samples(own) if own else None
+        is_current = wanted == (None if known is None else known.value)
+        if not is_current and logs.directory.has_room(me, SAMPLES, len(wanted or b"")):
+            logs.append([Data(*SAMPLES, wanted)])
+
+    def _compare(self, own: dict[bytes, Sample]) -> None:
+        before = self.warnings
+        self.warnings = {id_: text for id_, each in own.items() if (text := self._explain(each))}
+        for id_ in self.warnings.keys() - before.keys():
+            logger.warning("%s", self.warnings[id_], extra=about("sample_differs", capability=id_))
+
+    def _explain(self, own: Sample) -> str | None:
+        """A warning unless most of those who tried the same input, this node included, agree with
+        this node: a single stranger should not alarm everybody."""
+        others = self._read_others(own.capability)
+        tried = {agent: each.output for agent, each in others.items() if each.input == own.input}
+        differing = sorted(agent for agent, output in tried.items() if output != own.output)
+        if len(differing) < len(tried) + 1 - len(differing):
+            return None
+        return (
+            f"capability {self._offers.get_name(own.capability)} gives another result for its "
+            f"sample than {len(differing)} of {len(tried)} other offers: {show_digest(own.output)} "
+            f"here, {show_digest(tried[differing[0]])} at {compute_peer_id(differing[0])}. An "
+            "outvoted result is fined: make the results equal, or offer it as `accepted`"
+        )
+
+    def _read_others(self, capability: bytes) -> dict[bytes, Sample]:
+        """The samples of the other agents that offer the capability now."""
+        node, found = self._node, {}
+        for place in node.places.values():
+            for agent, offered in place.chain.state.offers():
+                told = node.logs.directory.get_data(agent, *SAMPLES)
+                sample = _decode(told.value).get(capability) if told else None
+                if sample and agent != node.key.public and any(c.id == capability for c in offered):
+                    found[agent] = sample
+        return found
+
+
+@lru_cache(LISTS_KEPT_MAX)
+def _decode(data: bytes) -> dict[bytes, Sample]:
+    try:
+        return decode_samples(data)
+    except InvalidBytes:  # its author's affair
+        return {}

@@ -1,0 +1,197 @@
+"""Repeats recent checked tasks before a capability is offered as `exact`.
+
+A machine whose results differ would be outvoted and fined. The trial finds that out for free. It is
+bounded in tasks and time, and a trial that can compare nothing holds nothing back.
+"""
+
+import hashlib
+import logging
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+
+import trio
+
+from crdt.facts import Awarded, TaskOpened, WorkCommitted
+from crdt.tasks import TaskRow
+from identity.sealing import is_sealed
+from node.agents.offers import Offers
+from node.home.config import Capability
+from node.ledger.history import read_checked_tasks, read_task_facts
+from node.logger.lines import about
+from node.place import Means, Place
+from node.replication.blob_store import StoreFull
+from node.replication.blobs import BlobUnavailable
+from node.text.differences import show_both, show_digest
+from node.work.executor import Completed, ExecutorClosed
+
+logger = logging.getLogger("econode.agent")
+
+CANDIDATES_MAX, TASKS_MAX = 16, 3
+"""The newest checked tasks of a committee that are considered, and those that are repeated."""
+TRIAL_SECONDS_MAX = 30.0
+PROVEN_SECONDS_MAX = 2.0
+"""The same for a node whose own results are among the recent accepted ones, as after a restart."""
+HEARING_SECONDS_MAX = 3.0
+"""After a start, the wait for the members to say whether this node is behind."""
+FETCH_SECONDS_MAX = 3.0
+"""The wait for the accepted result, to show it beside this node's."""
+_POLL_SECONDS = 0.05
+
+
+@dataclass(frozen=True, slots=True)
+class _Case:
+    """A checked task; its executor took `run_s`."""
+
+    place: Place
+    row: TaskRow
+    lease_ms: int
+    run_s: float
+
+
+class Trials:
+    """Of all `exact` capabilities of a node; `run` it."""
+
+    def __init__(self, node: Means, offers: Offers) -> None:
+        self._node, self._offers = node, offers
+        self._begun: dict[bytes, Capability] = {}
+        self._verdicts: dict[bytes, tuple[Capability, str]] = {}
+        """By id: the entry that was tried, and how its result differed; "" if none did."""
+        self._news = trio.Event()
+        node.executor.health.on_change.append(lambda: self._news.set())
+
+    def is_pending(self, capability: bytes) -> bool:
+        item = self._offers.exact.get(capability)
+        return item is not None and self._verdicts.get(capability, (None, ""))[0] is not item
+
+    def get_difference(self, capability: bytes) -> str:
+        """Why the capability failed its trial; "" if it has not."""
+        item, difference = self._verdicts.get(capability, (None, ""))
+        return difference if item is self._offers.exact.get(capability) else ""
+
+    def holds_back(self, capability: bytes) -> bool:
+        """Whether it must not be offered. An offer that outlived a crash stays during its trial."""
+        if not self.is_pending(capability):
+            return bool(self.get_difference(capability))
+        me, places = self._node.key.public, self._node.places.values()
+        agents = filter(None, (place.chain.state.get_agent(me) for place in places))
+        return not any(each.id == capability for agent in agents for each in agent.capabilities)
+
+    def list_alarms(self) -> list[str]:
+        return list(filter(None, map(self.get_difference, self._verdicts)))
+
+    async def run(self) -> None:
+        """Try each capability once it can run, until cancelled."""
+        with trio.move_on_after(HEARING_SECONDS_MAX):
+            while not self._node.main.seat.catch_up.has_heard():
+                await trio.sleep(_POLL_SECONDS)
+        async with trio.open_nursery() as nursery:
+            while True:
+                self._news, exact = trio.Event(), self._offers.exact
+                for known in (self._begun, self._verdicts):
+                    for id_ in known.keys() - exact.keys():
+                        del known[id_]
+                for id_, item in exact.items():
+                    if self._begun.get(id_) is not item and self._node.executor.health.can_run(id_):
+                        self._begun[id_] = item
+                        nursery.start_soon(self._decide, id_, item)
+                await self._news.wait()
+
+    async def _decide(self, capability: bytes, item: Capability) -> None:
+        while self._node.main.seat.catch_up.is_behind():
+            await trio.sleep(_POLL_SECONDS)
+        with suppress(ExecutorClosed):
+            difference = await self.compare(capability)
+            if self._offers.exact.get(capability) is item:
+                self._verdicts[capability] = (item, difference)
+                if difference:
+                    logger.error(
+                        "%s", difference, extra=about("trial_failed", capability=capability)
+                    )
+                self._offers.note_change()
+
+    async def compare(self, capability: bytes) -> str:
+        """How a result of this node differs from an accepted one; "" if none is seen to. The task
+        of a strike is repeated first. Raises ExecutorClosed."""
+        cases, is_proven = await self._list_cases(capability)
+        compared = 0
+        with trio.move_on_after(PROVEN_SECONDS_MAX if is_proven else TRIAL_SECONDS_MAX) as timer:
+            for case in cases:
+                if compared == TASKS_MAX:
+                    break
+                if trio.current_time() + case.run_s > timer.deadline:
+                    continue
+                own = await self._repeat(case)
+                if isinstance(own, bytes) and hashlib.sha256(own).digest() == case.row.output:
+                    compared += 1
+                elif own is not None:
+                    timer.deadline = float("inf")
+                    return await self._explain(case, own)
+        return ""
+
+    async def _list_cases(self, capability: bytes) -> tuple[list[_Case], bool]:
+        node, cases, has_strike = self._node, [], False
+        me = node.key.public
+        for place in list(node.places.values()):
+            await node.ledger.flush()
+            given = (node.home.ledger_path, place.id, capability, CANDIDATES_MAX)
+            rows = await trio.to_thread.run_sync(read_checked_tasks, *given)
+            for strike in place.chain.state.list_strikes(me):
+                if strike.capability == capability:
+                    has_strike, row = True, await node.ledger.get_task(place.id, strike.task)
+                    if row is not None and row.output is not None:
+                        rows = [row, *(each for each in rows if each.task != row.task)]
+            cases += await self._make_cases(place, rows)
+        is_proven = any(me in _split(case.row.holders) for case in cases)
+        return cases, is_proven and not has_strike
+
+    async def _make_cases(self, place: Place, rows: Sequence[TaskRow]) -> list[_Case]:
+        cases = []
+        for row in rows:
+            found = await read_task_facts(self._node.ledger, place.id, row.task, TaskOpened)
+            if not found or found[0][1].terms.sealed is True:
+                continue
+            awards = await read_task_facts(self._node.ledger, place.id, row.task, Awarded)
+            seals = await read_task_facts(self._node.ledger, place.id, row.task, WorkCommitted)
+            ended_ms = next((ms for ms, seal in seals if seal.party == row.winner), None)
+            if awards and ended_ms is not None:
+                run_s = (ended_ms - awards[0][0]) / 1_000
+                cases.append(_Case(place, row, found[0][1].terms.lease_ms, run_s))
+        return cases
+
+    async def _repeat(self, case: _Case) -> bytes | str | None:
+        """This node's result, or its rejection in words; None if there is nothing to compare."""
+        node, row = self._node, case.row
+        holders = [*_split(row.holders), *case.place.committee.members]
+        others = [key for key in dict.fromkeys(holders) if key != node.key.public]
+        try:
+            data = await node.blobs.fetch(row.input, row.input_bytes, others)
+        except (BlobUnavailable, StoreFull):
+            return None
+        if is_sealed(data):
+            return None
+        outcome = await node.executor.execute(row.capability, data, row.task, case.lease_ms)
+        if isinstance(outcome, Completed):
+            return outcome.output
+        return f"no result ({outcome.detail})" if outcome.rejection else None
+
+    async def _explain(self, case: _Case, own: bytes | str) -> str:
+        row, me = case.row, self._node.key.public
+        assert row.output is not None
+        ours = own if isinstance(own, str) else show_digest(hashlib.sha256(own).digest())
+        theirs = show_digest(row.output)
+        with trio.move_on_after(FETCH_SECONDS_MAX), suppress(BlobUnavailable, StoreFull):
+            holders = [key for key in _split(row.holders) if key != me]
+            accepted = await self._node.blobs.fetch(row.output, row.output_bytes, holders)
+            if isinstance(own, bytes):
+                ours, theirs = show_both(own, accepted)
+        return (
+            f"capability {self._offers.get_name(row.capability)} is not offered, because it would "
+            f"be outvoted: for the input of task {row.task.hex()[:12]} it gives {ours}, and the "
+            f"accepted result is {theirs}. Make its results equal (libraries, threads, rounding) "
+            "and start it again, or offer it as `accepted` or under another version"
+        )
+
+
+def _split(keys: bytes) -> list[bytes]:
+    return [keys[i : i + 32] for i in range(0, len(keys), 32)]

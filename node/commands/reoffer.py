@@ -1,0 +1,37 @@
+"""econode reoffer: offers a capability again after a strike."""
+
+from typing import Annotated
+
+import typer
+
+from node.commands.common import HomeOption, JsonOption, open_client, show
+
+
+def reoffer(
+    name: Annotated[str, typer.Argument(metavar="NAME", help="The capability's name.")],
+    risk_bond: Annotated[
+        bool,
+        typer.Option("--risk-bond", help="Do it: the next outvoted result costs bond and seat."),
+    ] = False,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Offer a capability again after a strike.
+
+    A capability whose result was outvoted stays withdrawn for 30 days. If you offer it before then
+    and it is outvoted again, the account loses its whole bond and its seat, and is banned.
+
+    Correct it first. The node repeats the task of the strike, and refuses if the result still
+    differs. A served program must be running.
+
+    \b
+    Example:
+      econode reoffer word-count --risk-bond
+    """
+    with open_client(home) as client:
+        done = client.offers.reoffer(name, risk_bond)
+    show(done, json, lambda: [f"{done.name} is offered again", done.warning])
+
+
+def register(app: typer.Typer) -> None:
+    app.command("reoffer")(reoffer)

@@ -1,0 +1,234 @@
+"""Tells the owner of each fine, pause, strike and ban of its account: the cause and the way back.
+
+Bans and strikes last, so they are alarms that follow from the state. Fines and pauses are events:
+they are logged, and shown as warnings for a day.
+"""
+
+import logging
+from collections import deque
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+
+import trio
+
+from crdt import facts
+from crdt.facts import Fact, load_own_fact
+from crdt.tasks import REJECTED
+from identity.sealing import is_sealed
+from node.consensus.listeners import Woken
+from node.logger.lines import about, escape
+from node.machine.local_time import tell_clock
+from node.place import Place
+from node.replication.blob_store import BlobAbsent, BlobError, StoreFull
+from node.replication.blobs import BlobUnavailable
+from node.text.differences import show_both, show_digest
+from protocols.economy.model import Strike
+from protocols.economy.tasks.strikes import STRIKE_MS
+from protocols.genesis import MAIN_COMMITTEE
+from protocols.step import Executed
+
+logger = logging.getLogger("econode.agent")
+
+SHOWN_MS = 24 * 3_600_000
+EVENTS_MAX, EVENTS_SHOWN = 1_000, 3
+"""Fines and pauses that are counted, and the newest ones that are shown in full."""
+RECALLED_MAX = 256
+"""After a restart: the newest facts of each kind in which the account's are looked for."""
+FETCH_SECONDS_MAX = 10.0
+"""The wait for the others' result, to show it beside this node's."""
+
+_BURNING: dict[type[Fact], str] = {
+    facts.Awarded: "its sealed bid for task {} was not opened in time",
+    facts.Unsold: "its sealed bid for task {} was not opened in time",
+    facts.Settled: "its run of task {} failed, was late or gave no accepted result",
+    facts.AuctionEnded: "its sealed bid in auction {} was not opened in time",
+    facts.TermEnded: "as the holder of variable {} it set no value, or missed its target",
+}
+_KINDS: tuple[type[Fact], ...] = (*_BURNING, facts.Outvoted, facts.Slashed, facts.Paused)
+_NEW_HOME = (
+    "A ban is for good. To sell again, join with a new home (`econode join`) and move the free "
+    "credits there (`econode stake pay`)"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class _Event:
+    position: int
+    time_ms: int
+    burned: int
+    text: str
+
+
+class Penalties(Woken):
+    """A driver's listener for one committee; `run` it. `get_name` names a capability."""
+
+    def __init__(self, place: Place, get_name: Callable[[bytes], str | None]) -> None:
+        super().__init__()
+        self._place, self._get_name, self._me = place, get_name, place.node.key.public
+        self._events: deque[_Event] = deque(maxlen=EVENTS_MAX)
+        self._results: dict[bytes, tuple[str, str]] = {}
+        """By the task of a strike: this node's result and the others', for showing."""
+        self._slashed: facts.Slashed | None = None
+        self._where = "" if place.name == MAIN_COMMITTEE else f" in committee {place.name}"
+
+    def on_executed(self, executed: Executed) -> None:
+        for event in self._read(executed.position, executed.time_ms, executed.find(*_KINDS)):
+            self._events.append(event)
+            logger.warning("%s", event.text, extra=about("penalty", committee=self._place.name))
+            self._news.set()
+
+    async def run(self) -> None:
+        """Recall the last day, then fetch the results of each strike, until cancelled."""
+        await self._recall()
+        while True:
+            self._news = trio.Event()
+            strikes = self._place.chain.state.list_strikes(self._me)
+            self._results = {
+                s.task: self._results[s.task] for s in strikes if s.task in self._results
+            }
+            for strike in strikes:
+                if strike.task not in self._results and strike.renewed_ms is None:
+                    self._results[strike.task] = await self._show(strike)
+                    extra = about("strike", capability=strike.capability, task=strike.task)
+                    logger.error("%s", self.explain_strike(strike), extra=extra)
+            await self._news.wait()
+
+    def list_alarms(self) -> list[str]:
+        """What keeps the account from selling until its owner acts."""
+        state = self._place.chain.state
+        if state.is_banned(self._me):
+            return [self._explain_ban()]
+        strikes = state.list_strikes(self._me)
+        alarms = [self.explain_strike(each) for each in strikes if each.renewed_ms is None]
+        missing = state.parameters.bond_min - state.get_standing_bond(self._me)
+        if missing > 0 and (strikes or any(each.burned for each in self._events)):
+            option = f" --committee {self._place.name}" if self._where else ""
+            alarms.append(
+                f"the bond of this account{self._where} is {missing} credits short of what an "
+                f"agent needs: `econode stake bond {missing}{option}`"
+            )
+        return alarms
+
+    def list_warnings(self) -> list[str]:
+        """The fines and pauses of the last day, and the strikes that were overridden."""
+        state = self._place.chain.state
+        if state.is_banned(self._me):
+            return []
+        recent = [each for each in self._events if state.time_ms - each.time_ms < SHOWN_MS]
+        found = [f"at {tell_clock(e.time_ms)} {e.text}" for e in recent[-EVENTS_SHOWN:]]
+        if earlier := recent[:-EVENTS_SHOWN]:
+            found.append(
+                f"{len(earlier)} earlier fines and pauses of the last day burned "
+                f"{sum(each.burned for each in earlier)} credits: see `penalty` in node.log"
+            )
+        return found + [
+            f"capability {self._name(each.capability)} is offered again after a strike"
+            f"{self._where}: another outvoted result before "
+            f"{tell_clock(each.time_ms + STRIKE_MS)} costs the bond and the seat"
+            for each in state.list_strikes(self._me)
+            if each.renewed_ms is not None
+        ]
+
+    def explain_strike(self, strike: Strike) -> str:
+        own, others = self._results.get(strike.task) or _show_digests(strike)
+        name = self._name(strike.capability)
+        return (
+            f"strike: {name} was outvoted in task {strike.task.hex()[:12]}{self._where}, "
+            f"so the account was fined and the offer is withdrawn. This node got {own}, the others "
+            f"got {others}. Make its results equal to theirs (libraries, threads, rounding), then "
+            f"offer it again: `econode reoffer {name}`. The strike ends at "
+            f"{tell_clock(strike.time_ms + STRIKE_MS)}"
+        )
+
+    def _explain_ban(self) -> str:
+        slashed, cause = self._slashed, "an outvoted result or contradicting votes"
+        if slashed is not None and slashed.task is not None:
+            cause = f"an outvoted result in task {slashed.task.hex()[:12]} (`econode task show`)"
+        elif slashed is not None:
+            cause = "contradicting votes, as two nodes with one key sign (`econode evidence list`)"
+        bond = "its bond" if slashed is None else f"its bond of {slashed.amount} credits"
+        return (
+            f"this account is banned{self._where} for {cause}: {bond} burned, and it can neither "
+            f"sell nor be a member. {_NEW_HOME}"
+        )
+
+    def _name(self, capability: bytes) -> str:
+        return self._get_name(capability) or capability.hex()[:12]
+
+    def _read(self, position: int, time_ms: int, found: Sequence[Fact]) -> Iterator[_Event]:
+        for fact in found:
+            burned = sum(
+                move.amount
+                for move in fact.moves
+                if move.source == self._me
+                and move.target_bucket == "burned"
+                and move.source_bucket != "escrow"
+            )
+            if text := self._describe(fact, burned):
+                yield _Event(position, time_ms, burned, text)
+
+    def _describe(self, fact: Fact, burned: int) -> str | None:
+        account, subject = f"this account{self._where}", (fact.subject or b"").hex()[:12]
+        match fact:
+            case facts.Slashed(offender=self._me):
+                self._slashed = fact
+                return self._explain_ban()
+            case facts.Paused(agent=self._me):
+                return (
+                    f"{account} was paused, because its node missed the deadline of a bid, a "
+                    "heartbeat or a result. The node offers again by itself; if this recurs, check "
+                    "its load, clock and links with `econode doctor`"
+                )
+            case facts.Outvoted(party=self._me):
+                return (
+                    f"{account} was fined {burned} credits: its result of task {subject} was "
+                    f"outvoted. It got {show_digest(fact.output)}, the others got "
+                    f"{show_digest(fact.result)}. Find out why {self._name(fact.capability)} gives "
+                    "other results on this machine"
+                )
+        if not burned or type(fact) not in _BURNING:
+            return None
+        return (
+            f"{account} was fined {burned} credits of a deposit: "
+            f"{_BURNING[type(fact)].format(subject)}. It goes on selling; node.log tells what went "
+            "wrong. Stop a node with Ctrl-C or SIGTERM, so that it hands back its work"
+        )
+
+    async def _recall(self) -> None:
+        """The events before this start, as far as they are among the newest of their kinds."""
+        ledger, state = self._place.node.ledger, self._place.chain.state
+        if self._me not in state.books.agents:
+            return
+        earlier: list[_Event] = []
+        for kind in _KINDS:
+            tag = str(kind.__struct_config__.tag)
+            for row in await ledger.read_facts(
+                self._place.id, count_max=RECALLED_MAX, kind=tag, newest_first=True
+            ):
+                if self._me in row.data:
+                    earlier += self._read(row.position, row.time_ms, [load_own_fact(row.data)])
+        events = sorted({*earlier, *self._events}, key=lambda each: (each.position, each.text))
+        self._events = deque(events, maxlen=EVENTS_MAX)
+
+    async def _show(self, strike: Strike) -> tuple[str, str]:
+        """Both results; their digests where the bytes are sealed, or cannot be had."""
+        node, digests = self._place.node, _show_digests(strike)
+        await self._place.flush()
+        row = await node.ledger.get_task(self._place.id, strike.task)
+        failures = (BlobAbsent, BlobError, BlobUnavailable, StoreFull)
+        with trio.move_on_after(FETCH_SECONDS_MAX), suppress(*failures):
+            if row is not None and row.reason.startswith(REJECTED):
+                return digests[0], f"no result ({escape(row.reason)})"
+            if row is not None and row.output is not None:
+                own = await node.blobs.store.get(strike.output)
+                holders = [row.holders[i : i + 32] for i in range(0, len(row.holders), 32)]
+                if not is_sealed(own):
+                    return show_both(
+                        own, await node.blobs.fetch(row.output, row.output_bytes, holders)
+                    )
+        return digests
+
+
+def _show_digests(strike: Strike) -> tuple[str, str]:
+    return show_digest(strike.output), show_digest(strike.result)

@@ -1,0 +1,42 @@
+"""The digests of an agent's results for its samples, which it publishes beside its card.
+
+They let the owner of a new `exact` offer see that its machine differs before any task is checked.
+They are application data, which older programs keep and ignore, and they bind nobody.
+"""
+
+from collections.abc import Mapping
+from typing import Annotated
+
+import msgspec
+
+from crdt.directory import Place
+from crdt.items import CAPABILITIES_MAX
+from identity import schema
+from identity.schema import Digest
+
+SAMPLES = Place("econode", "samples")
+"""The namespace and the key of the list."""
+LIST_BYTES_MAX = 16 * 1024
+
+
+class Sample(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """SHA-256 of an input, and of the result that the capability gave for it."""
+
+    capability: Digest
+    input: Digest
+    output: Digest
+
+
+class _SampleList(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    samples: Annotated[tuple[Sample, ...], msgspec.Meta(max_length=CAPABILITIES_MAX)]
+
+
+def encode_samples(samples: Mapping[bytes, Sample]) -> bytes:
+    chosen = [samples[id_] for id_ in sorted(samples)[:CAPABILITIES_MAX]]
+    return schema.encode(_SampleList(tuple(chosen)))
+
+
+def decode_samples(data: bytes) -> dict[bytes, Sample]:
+    """By capability. Raises InvalidBytes."""
+    found = schema.decode(data, _SampleList, size_max=LIST_BYTES_MAX)
+    return {each.capability: each for each in found.samples}
