@@ -42,7 +42,7 @@ from protocols.agents.plan import (
 )
 from protocols.agents.strategies import STRATEGIES
 from protocols.economy.model import Duty
-from protocols.economy.operations.operation import Offer
+from protocols.economy.operations.operation import BLOB_BYTES_MAX, Offer
 from protocols.economy.tasks.strikes import drop_struck
 from protocols.step import Executed
 
@@ -226,6 +226,8 @@ class Agent(Woken):
             ended = about("capability_ended", task=duty.task, round=duty.round, wall_ms=wall_ms)
             logger.info("", extra=ended)
             output = outcome.output if key is None else seal_result(key, blob, outcome.output)
+            if len(output) > BLOB_BYTES_MAX:  # sealing adds some bytes
+                return Failure("output"), False
             await self._outputs.keep(output)
         except InvalidSeal as error:
             return refuse_unreadable(duty, error), False

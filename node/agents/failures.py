@@ -36,9 +36,9 @@ F = TypeVar("F", bound=Fact)
 _SILENT = "the executor gave no result in time"
 _OWN_WORDS = ("the executor's capability failed", "too few agents gave answers")
 _LIMITS = frozenset(each.name for each in fields(Limits))
-_SEE_LOGS = "`econode task logs` shows its standard error"
+_SEE_LOGS = "`econode task logs TASK` shows its standard error"
 _REMEDIES = {
-    "crashed": f"submit it again, or tell the agent's owner; {_SEE_LOGS}",
+    "crashed": "submit it again, or tell the agent's owner",
     "timeout": "split the work, or ask the agent's owner to raise the limit wall_s or cpu_s",
     "memory": "split the work, or ask the agent's owner to raise the limit memory_bytes",
     "output": "split the work, or ask the agent's owner to raise the limit output_bytes_max",
@@ -170,14 +170,16 @@ class Failures(Woken):
             away = (trio.current_time() + ASK_AGAIN_SECONDS, str(error))
             put_newest(self._away, cause.agent, away, KEPT_MAX)
             return RunReport(), str(error)
-        report = RunReport(failure=report.failure, limit=report.limit)
+        report = RunReport(end=report.end, failure=report.failure, limit=report.limit)
         put_newest(self._heard, key, report, KEPT_MAX)
         return report, ""
 
 
 def _join(cause: _Cause, report: RunReport) -> str:
     """The headline with the agent's words. "KeyError" is not said twice."""
-    detail = escape(report.failure)
+    detail = escape(report.failure).replace(
+        "`", "'"
+    )  # commands in backticks are this node's advice
     for repeated in (cause.word, cause.word.replace("exit", "exit code", 1)):
         if detail == repeated or detail.startswith(f"{repeated}:"):
             return cause.headline + detail.removeprefix(repeated)
@@ -192,4 +194,5 @@ def _advise(row: TaskRow, cause: _Cause, report: RunReport) -> str:
             f"split the work, or ask the agent's owner to raise {report.limit} ([limits] in "
             "config.toml, or `econode serve --limit`)"
         )
-    return _REMEDIES.get(cause.word, _REMEDIES["crashed"])
+    remedy = _REMEDIES.get(cause.word, _REMEDIES["crashed"])
+    return f"{remedy}; {_SEE_LOGS}" if report.end else remedy

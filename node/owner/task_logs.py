@@ -36,7 +36,7 @@ async def read_task_log(staff: Staff, row: TaskRow, agent: str | None, offset: i
         raise Problem(
             "logs-unavailable",
             f"agent {name} cannot be asked for its log: {error}",
-            remedy="`econode task show` tells what the committee knows of the task",
+            remedy="`econode task show TASK` tells what the committee knows of the task",
             status=409,
         ) from None
     text, size = make_readable(report)

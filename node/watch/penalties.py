@@ -23,6 +23,7 @@ from node.place import Place
 from node.replication.blob_store import BlobAbsent, BlobError, StoreFull
 from node.replication.blobs import BlobUnavailable
 from node.text.differences import show_both, show_digest
+from node.work.executor import Failed, Reason
 from protocols.economy.model import Strike
 from protocols.economy.tasks.strikes import STRIKE_MS
 from protocols.genesis import MAIN_COMMITTEE
@@ -46,6 +47,7 @@ _BURNING: dict[type[Fact], str] = {
     facts.TermEnded: "as the holder of variable {} it set no value, or missed its target",
 }
 _KINDS: tuple[type[Fact], ...] = (*_BURNING, facts.Outvoted, facts.Slashed, facts.Paused)
+_OUTVOTED = Failed(Reason.CRASHED, "it rejects inputs for which others get results")
 _NEW_HOME = (
     "A ban is for good. To sell again, join with a new home (`econode join`) and move the free "
     "credits there (`econode stake pay`)"
@@ -73,7 +75,12 @@ class Penalties(Woken):
         self._where = "" if place.name == MAIN_COMMITTEE else f" in committee {place.name}"
 
     def on_executed(self, executed: Executed) -> None:
-        for event in self._read(executed.position, executed.time_ms, executed.find(*_KINDS)):
+        found = executed.find(*_KINDS)
+        for fact in found:
+            if isinstance(fact, facts.Outvoted) and fact.party == self._me:
+                # Code that rejects every input gets no strike; this pauses it.
+                self._place.node.executor.health.note(fact.capability, _OUTVOTED)
+        for event in self._read(executed.position, executed.time_ms, found):
             self._events.append(event)
             logger.warning("%s", event.text, extra=about("penalty", committee=self._place.name))
             self._news.set()

@@ -6,6 +6,7 @@ import pytest
 
 from node.answers.service import TaskRequest
 from node.home.config import Capability
+from node.work.health import FAILURES_MAX
 from protocols.genesis import Parameters
 from tests.system.network import BOND, Network, wait_until
 from tests.system.test_serve import Serving
@@ -15,6 +16,8 @@ import os, sys, time
 given = sys.stdin.read()
 while given == "hang" and os.path.exists(sys.argv[1] + "/hangs"):
     time.sleep(0.05)
+if os.path.exists(sys.argv[1] + "/broken"):
+    sys.exit(2)
 path = sys.argv[1] + "/differs"
 differs = os.path.exists(path) and given in open(path).read()
 print(given, 0.6 if differs else 0.1 + 0.2 + 0.3)
@@ -144,3 +147,12 @@ def test_a_killed_node_is_told_of_its_pause_and_its_fine(network):
     assert task[:12] in wait_told(odd, "warnings", "credits of a deposit")
     assert "was paused" in odd.econode("doctor").out
     assert "was paused" in odd.read_log()
+
+
+def test_code_that_rejects_every_input_is_paused_by_its_fines(network):
+    odd = network.nodes[3]
+    (odd.home.path / "broken").touch()
+    for number in range(FAILURES_MAX):
+        run(network, b"%d" % number)
+    wait_told(odd, "warnings", f"{FAILURES_MAX - 3} earlier fines and pauses")
+    assert "it keeps failing: crashed: it rejects inputs for which others" in odd.read_log()

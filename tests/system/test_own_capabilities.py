@@ -15,10 +15,12 @@ from tests.system.network import Network, wait_until
 BUDGET = 100
 DURATION_MS = 60_000
 REASONS = {
-    "crashes": "the executor's capability failed: crashed",
-    "hangs": "the executor's capability failed: timeout",
-    "floods": "the executor's capability failed: output",
-    "eats_memory": "the executor's capability failed: memory",
+    "crashes": "the executor's capability failed: crashed: killed by SIGABRT",
+    "hangs": "the executor's capability failed: timeout: it ran too long (limit wall_s = 1)",
+    "floods": "the executor's capability failed: output: its result is too large: 8388608 bytes "
+    "(limit output_bytes_max = 65536)",
+    "eats_memory": "the executor's capability failed: memory: out of memory "
+    "(limit memory_bytes = 268435456)",
 }
 
 
@@ -86,25 +88,23 @@ def test_the_readmes_service_by_http_and_by_the_command(market, tmp_path):
 
 
 def test_misbehaving_capabilities_are_graded_failures_and_no_faults_of_nodes(market):
-    """Crash, hang, flood, memory: every agent that tries is graded poor and loses a tenth of its
-    deposit, the task fails with its reason, the budget comes back and all processes live on."""
+    """Crash, hang, flood, memory: every agent that tries is graded poor and loses no
+    credits, the task fails with its reason, the budget comes back and all processes live on."""
     pids = [node.pid for node in market.nodes]
     before = market.nodes[0].client.stake()
     start = market.nodes[0].client.status().position + 1
     tasks = {name: submit(market, name, b"x")[0] for name in MISBEHAVING}
     ended = {name: wait_ended(market, task) for name, task in tasks.items()}
     assert {name: task.state for name, task in ended.items()} == dict.fromkeys(tasks, "failed")
-    assert {name: task.reason for name, task in ended.items()} == REASONS
+    assert {name: task.reason.partition(" (agent ")[0] for name, task in ended.items()} == REASONS
     page = market.nodes[0].client.facts(start, 256)
     settled = [f for e in page.entries for f in e.facts if f["kind"] == "settled"]
     assert {fact["grade"] for fact in settled} == {"poor"}
     agents = {node.peer_id for node in market.nodes[1:]}
     for task in tasks.values():
         assert {f["executor"] for f in settled if f["task"] == task} == agents
-    deposit = BUDGET * FAST.deposit_ppm // 1_000_000
-    burned = deposit * FAST.failure_slash_ppm // 1_000_000
     after = market.nodes[0].client.stake()
-    assert after.burned - before.burned == burned * len(settled)
+    assert after.burned == before.burned
     assert after.conserved
     assert held(after) == held(before)
     scores = market.nodes[0].client.reputation().scores

@@ -9,7 +9,7 @@ def reverse(data):
 
 
 def crashes(data):
-    os._exit(7)
+    os.abort()
 
 
 def hangs(data):
