@@ -14,6 +14,7 @@ from identity.keys import compute_peer_id, parse_peer_id
 from node.agents import once
 from node.answers import service
 from node.answers.refusals import explain_reason
+from node.answers.task_logs import TaskLog
 from node.answers.task_options import TaskState
 from node.consensus.account import Ordered
 from node.crossings.funding import Funder
@@ -31,6 +32,7 @@ from node.owner.market import MarketService
 from node.owner.orders import order, order_fact, order_transfer, require_rules, tell_fact
 from node.owner.pacing import count_escrow, take_affordable
 from node.owner.proofs import ProofService
+from node.owner.task_logs import read_task_log
 from node.owner.task_specs import list_cuts, list_notes, make_specs
 from node.owner.task_words import describe_task
 from node.owner.upgrades import UpgradeService
@@ -46,7 +48,7 @@ from node.replication.blobs import BlobUnavailable
 from node.replication.receipts import NotHeld
 from node.staff import Staff
 from node.version import get_version
-from node.watch.alarms import list_alarms
+from node.watch.alarms import list_alarms, list_warnings
 from protocols.economy.members.accounts import PAY_ALL_SINCE
 from protocols.economy.model import compute_task_id
 from protocols.economy.operations.operation import (
@@ -79,10 +81,10 @@ class CommitteeService:
         self, place: Place, staff: Staff, funder: Funder, walker: Walker, proofs: ProofService
     ) -> None:
         self._node = place.node
-        self._place = place
+        self._place, self._staff = place, staff
         self._committee = place.id
         self.news = LogNews(place)
-        self._waits = Waits(place.chain, place.node.logs.directory)
+        self._waits = Waits(place.chain, place.node.logs.directory, staff.failures.recall)
         self._promised = 0
         """Credits for the tasks that are being opened."""
         self.views = ViewsService(place)
@@ -139,6 +141,7 @@ class CommitteeService:
             frozen_borders=tuple(b.committee for b in list_borders(place) if b.frozen),
             roles=tuple(roles),
             alarms=list_alarms(node),
+            warnings=list_warnings(node),
             semantics=place.chain.state.committee.semantics,
             halts=self._waits.list_halts(),
             dialable=node.transport.reach.is_dialable,
@@ -213,7 +216,12 @@ class CommitteeService:
         Problems: not-found, ambiguous."""
         row = await self._find_task(prefix)
         await self._waits.recall_names(self._place, [row])
+        await self._staff.failures.explain(row)
         return describe_task(row, self._waits)
+
+    async def task_log(self, prefix: str, agent: str | None, offset: int) -> TaskLog:
+        """See `read_task_log`."""
+        return await read_task_log(self._staff, await self._find_task(prefix), agent, offset)
 
     async def result(self, prefix: str) -> bytes:
         """The output of a task, fetched from its holders if this node lacks it. Problems:
