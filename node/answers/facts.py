@@ -22,6 +22,7 @@ PEER_FIELDS = frozenset(
             "bidders",
             "winner",
             "party",
+            "parties",
         ),
         *("verifiers", "executor", "rater", "holders", "offender", "source", "target"),
         *("opener", "silent", "members", "joined", "left", "expelled", "orderers", "invited"),
