@@ -24,6 +24,7 @@ from econode.errors import (
     TaskFailed,
 )
 from econode.proofs import check_proof
+from econode.runs import progress
 
 if TYPE_CHECKING:
     from econode.connection import Connection
@@ -43,6 +44,7 @@ __all__ = [
     "capability",
     "check_proof",
     "connect",
+    "progress",
 ]
 
 

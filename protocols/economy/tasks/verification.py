@@ -22,7 +22,7 @@ from protocols.economy.model import (
 )
 from protocols.economy.operations.operation import RevealWork, WorkCommitment, WorkOpening
 from protocols.economy.task_terms import compute_check_ms
-from protocols.economy.tasks.bidding import count_holders, find_round
+from protocols.economy.tasks.bidding import count_holders, find_round, retry_task
 from protocols.economy.tasks.checks import begin_checks, has_refused, note_refusal
 from protocols.economy.tasks.outputs import begin_delivery
 from protocols.economy.tasks.retries import note_failure
@@ -33,7 +33,13 @@ from protocols.economy.tasks.sealed import (
     may_agree,
     note_unreadable,
 )
-from protocols.economy.tasks.settlement import Result, end_undecided, fail_round, settle
+from protocols.economy.tasks.settlement import (
+    Result,
+    end_undecided,
+    fail_round,
+    settle,
+    settle_unopened,
+)
 from protocols.economy.tasks.slashing import pause
 from protocols.genesis import PPM
 
@@ -57,7 +63,6 @@ def commit_work(books: Books, signer: bytes, item: WorkCommitment) -> None:
         books.emit(WorkFailed(task=task.id, round=task.round, party=signer, reason=item.failure))
         note_failure(books, task, signer, item.failure)
         note_unreadable(task, signer, item.failure)
-        note_refusal(books, task, signer)
     if task.stage == "lease":
         task.committed_ms = books.time_ms
     books.hear(task, signer)
@@ -136,7 +141,10 @@ def close_lease(books: Books, task: Task) -> None:
         end_undecided(books, task)
     elif work is None:
         pause(books, executor)
-        fail_round(books, task, books.parameters.timeout_slash_ppm)
+        # A requester can name a lease or heartbeats that an honest executor is likely to miss.
+        silent_ms = task.stage_deadline_ms - task.beat_ms
+        is_hurried = task.under_v5 and silent_ms < books.parameters.work_phase_ms
+        fail_round(books, task, 0 if is_hurried else books.parameters.timeout_slash_ppm)
     elif work.commitment is None:
         # From version 5 on it is free to say so: the requester's input may be the cause.
         fail_round(books, task, 0 if task.under_v5 else books.parameters.failure_slash_ppm)
@@ -182,6 +190,10 @@ def evaluate(books: Books, task: Task) -> None:
         task.works[party].commitment = None  # nobody opens late, after having seen the others
     found = _find_agreement(books, task)
     if found is not None:
+        # Only now is a failure the verifier's own: a requester can make every verifier fail.
+        for party, work in task.works.items():
+            if work.commitment is None:
+                note_refusal(books, task, party)
         settle(books, task, *found)
         return
     if _ask_more(books, task):
@@ -189,7 +201,8 @@ def evaluate(books: Books, task: Task) -> None:
     executor = task.executor
     assert executor is not None
     if task.works[executor].output is None:
-        fail_round(books, task, books.parameters.timeout_slash_ppm)
+        settle_unopened(books, task)
+        retry_task(books, task, executor)
     else:
         end_undecided(books, task)
 
