@@ -14,6 +14,7 @@ import enum
 import os
 import shutil
 import signal
+import ssl
 from collections.abc import Iterable, Sequence
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
@@ -23,6 +24,7 @@ import httpx
 import trio
 
 import node
+from econode.authorities import make_context
 from econode.calling import (
     RunFailed,
     classify_exit,
@@ -31,6 +33,7 @@ from econode.calling import (
     make_code,
     name_limit,
 )
+from econode.errors import Error
 from identity.errors import EconodeError
 from node.home.capability import CapabilitySpec, InvalidCapability
 from node.machine import open_files
@@ -168,7 +171,7 @@ class Executor:
             follow_redirects=False,
             timeout=httpx.Timeout(None, connect=HTTP_CONNECT_S_MAX),  # wall_s bounds the rest
             limits=httpx.Limits(max_keepalive_connections=0),
-            verify=self._calls_https(),  # certificates take 30 ms to read
+            verify=self._calls_https() and _choose_trust(),  # certificates take 30 ms to read
         ) as client:
             try:
                 specs = self._specs.values()
@@ -399,6 +402,15 @@ class Executor:
         if run.name and spec.id in self._lent_slots:
             return await call_hosted(client, url, run.data, run.name, bytes_max, run.log)
         return await call_service(client, url, run.data, run.name, bytes_max)
+
+
+def _choose_trust() -> ssl.SSLContext:
+    """Trusts nobody where the owner's authorities cannot be read: each call then fails and says
+    so, and the node lives."""
+    try:
+        return make_context()
+    except Error:
+        return ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 
 
 def _convert(failed: RunFailed) -> Failed:

@@ -92,3 +92,18 @@ async def test_a_hook_trusts_the_authority_that_the_owner_names(stranger, tmp_pa
             with pytest.raises(NotTaken) as raised:  # the service reads, and does not answer
                 await post.send(event, "1")
         assert (said in str(raised.value), len(received)) == (True, count)
+
+
+@pytest.mark.parametrize(("file", "count"), [("absent.pem", 0), ("service.pem", 1)])
+async def test_a_service_is_called_under_the_named_authority(
+    tmp_path, stranger, monkeypatch, file, count
+):
+    port, received = stranger
+    monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / file))
+    async with trio.open_nursery() as nursery:
+        spec = CapabilitySpec("a", "1", "http", f"https://localhost:{port}/")
+        executor = Executor([spec], Limits(), 1, tmp_path / "scratch", tmp_path)
+        await nursery.start(lambda task_status: executor.run(task_status=task_status))
+        await executor.execute(spec.id, b"secret")
+        nursery.cancel_scope.cancel()
+    assert min(len(received), 1) == count
