@@ -37,6 +37,12 @@ InputOption = Annotated[
         show_default=False,
     ),
 ]
+OutOption = Annotated[
+    Path | None,
+    typer.Option(
+        "--out", metavar="DIR", help="Save the files that it writes here.", show_default=False
+    ),
+]
 ForceOption = Annotated[bool, typer.Option("--force", help="Replace files in the folder of --out.")]
 FuelOption = Annotated[
     int | None,
@@ -70,12 +76,7 @@ def run(
         list[Path] | None,
         typer.Option("--file", metavar="FILE", help="A file that it can open by name; repeatable."),
     ] = None,
-    out: Annotated[
-        Path | None,
-        typer.Option(
-            "--out", metavar="DIR", help="Save the files that it writes here.", show_default=False
-        ),
-    ] = None,
+    out: OutOption = None,
     force: ForceOption = False,
     fuel: FuelOption = None,
     budget: BudgetOption = None,

@@ -12,7 +12,6 @@ from crdt.tasks import TaskRow
 from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id, parse_peer_id
 from node.agents import once
-from node.agents.specifications import find_specification
 from node.answers import service
 from node.answers.refusals import explain_reason
 from node.answers.task_logs import TaskLog
@@ -30,6 +29,7 @@ from node.owner.graphs import GraphService
 from node.owner.history import HistoryService
 from node.owner.log_news import LogNews
 from node.owner.market import MarketService
+from node.owner.offered import list_offered
 from node.owner.orders import order, order_fact, order_transfer, require_rules, tell_fact
 from node.owner.pacing import count_escrow, take_affordable
 from node.owner.proofs import ProofService
@@ -280,22 +280,7 @@ class CommitteeService:
 
     async def capabilities(self) -> service.Capabilities:
         await trio.lowlevel.checkpoint()
-        known: dict[bytes, tuple[facts.OfferedCapability, list[bytes]]] = {}
-        for agent, offered in self._place.chain.state.offers():
-            for item in offered:
-                known.setdefault(item.id, (item, []))[1].append(agent)
-        return service.Capabilities(
-            capabilities=tuple(
-                service.OfferedBy(
-                    id=item.id.hex(),
-                    name=item.name,
-                    version=item.version,
-                    agents=tuple(map(compute_peer_id, agents)),
-                    specification=find_specification(self._node.logs.directory, item, agents),
-                )
-                for item, agents in known.values()
-            )
-        )
+        return list_offered(self._place.chain.state.offers(), self._node.logs.directory)
 
     # --- credits ------------------------------------------------------------------------------
 
