@@ -38,6 +38,11 @@ _MACHINE_CLASS = re.compile(
     r"|ModuleNotFoundError|KeyboardInterrupt|BrokenProcessPool|gaierror|SSLError"
 )
 """By name, because libraries have their own: httpx.ConnectError, torch.OutOfMemoryError."""
+_NO_MEMORY = re.compile(
+    r"MemoryError|[Oo]ut of memory|memory exhausted|bad_alloc|memory allocation of \d+ bytes failed"
+)
+_NO_NATIVE_THREAD = re.compile("failed to create new OS thread|unable to create native thread")
+"""The JVM, Go, Node.js, C++ and Rust print a stack after these, so every line is searched."""
 _NO_THREAD = "can't start new thread"
 _NO_LIBRARY = "cannot open shared object file"
 
@@ -161,9 +166,9 @@ def classify_message(code: str, errors: str) -> tuple[str | None, str | None]:
     for number, limit in _LIMIT_OF_ERRNO.items():
         if _tells_of(line, number):
             return None, limit
-    if name.endswith("MemoryError") or line.lower().endswith(("out of memory", "memory exhausted")):
+    if _NO_MEMORY.search(errors):
         return None, "memory_bytes"
-    if line.endswith(_NO_THREAD):
+    if line.endswith(_NO_THREAD) or _NO_NATIVE_THREAD.search(errors):
         return None, "processes_max"
     if _MACHINE_CLASS.fullmatch(name) or any(_tells_of(line, each) for each in _MACHINE_ERRNOS):
         return None, None

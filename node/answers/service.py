@@ -191,7 +191,7 @@ class TaskRequest(Answer, frozen=True, forbid_unknown_fields=True):
 class TaskBatch(Answer, frozen=True, forbid_unknown_fields=True):
     """Tasks with one budget (credits, each) and one duration from opening to deadline. Without a
     budget the node chooses one for each task from what agents ask for its input; without a
-    duration, a day (an hour before version 5 of the rules).
+    duration, a week (an hour before version 5 of the rules).
 
     A request opens all of its tasks or none. If it is `paced`, it opens as many of the first ones
     as free credits pay; the problem must-wait says that tasks under way must end first."""

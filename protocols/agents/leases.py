@@ -12,8 +12,8 @@ from protocols.economy.semantics import WORK_SINCE
 from protocols.economy.task_terms import compute_chosen_lease_ms
 from protocols.genesis import Parameters
 
-DURATION_MS = 24 * 3_600_000
-"""From opening to deadline where the requester names none."""
+DURATION_MS = 7 * 24 * 3_600_000
+"""From opening to deadline where the requester names none: a queue of long runs takes days."""
 FORMER_DURATION_MS = 3_600_000
 """The default before version 5, where a verifier that died holds a task for its whole lease."""
 

@@ -22,6 +22,7 @@ from protocols.economy.operations.operation import (
     Operation,
     RevealWork,
     Transfer,
+    Unbond,
     WorkOpening,
 )
 from protocols.economy.operations.upgrades import AnnounceSemantics, ConsentUpgrade
@@ -440,3 +441,69 @@ def test_older_rules_order_no_field_of_version_5(body):
     check_operation(Operation(1, body), 5)
     with pytest.raises(InvalidSchema, match="since version 5"):
         check_operation(Operation(1, body), 4)
+
+
+# --- stallers ----------------------------------------------------------------------------------
+
+
+class Stalled(Town):
+    """m4 declines all bids, claims every slot, and never ends a run."""
+
+    def act(self, name):
+        if name != "m4":
+            return super().act(name)
+        self.queues[name].clear()
+        return [
+            CommitBids(tuple(BidCommitment(bid.task, bid.round, None, 64) for bid in body.bids))
+            if isinstance(body, CommitBids)
+            else body
+            for body in super().act(name)
+        ]
+
+
+def test_a_verifier_that_only_sends_heartbeats_is_replaced():
+    town = Stalled(("m1", "m2", "m3", "m4"), run_ms=100)
+    town.submit(60)
+    assert town.until(wait_ms=200) < 120_000
+    assert any(town.keys["m4"] in fact.verifiers for fact in town.of(facts.VerifiersDrawn))
+    assert (town.outcomes(), town.gain("m4")) == (["settled"] * 60, 0)
+    burns = [move for fact in town.log for move in fact.moves if move.target_bucket == "burned"]
+    assert {move.source for move in burns} <= {town.keys["m4"]}
+
+
+def test_a_verifier_that_only_sends_heartbeats_holds_up_no_second_draw():
+    town = Stalled(("m1", "m2", "m3", "m4"), run_ms=100)
+    town.ask("m3", 100)
+    town.submit(12)
+    assert town.until(wait_ms=200) < 180_000
+    assert any(fact.escalated for fact in town.of(facts.VerifiersDrawn))
+    assert town.outcomes() == ["settled"] * 12
+
+
+def test_a_task_that_waits_for_a_busy_agent_holds_up_none_that_an_idle_one_can_do():
+    town = Town(("m1", "m2"), run_ms=600_000, verification="accepted")
+    town.run(town.open("m1", 2, 15, duration_ms=HOUR_MS))
+    town.until(facts.Awarded)
+    town.submit()
+    assert town.until(facts.Awarded) < 2_000
+    assert town.names[town.of(facts.Awarded)[-1].winner] == "m1"
+
+
+def test_a_result_of_an_input_that_others_reject_is_unpaid_but_no_offence():
+    town = Town()
+    town.ask("m1", 5)
+    town.finds = {"m2": Rejection("http 413"), "m3": Rejection("http 413")}
+    town.submit()
+    town.until()
+    assert (town.gain("m1"), town.burned(), town.of(facts.Outvoted)) == (0, 0, [])
+
+
+def test_a_sealed_bid_holds_the_least_bond():
+    town = Town()
+    town.run(town.sign("alice", Transfer(town.keys["bob"], 1_100)))
+    town.run(town.sign("bob", Bond(1_000)))
+    town.run(*town.offer("bob"))
+    town.submit()
+    (task,) = town.state.tasks()
+    town.run(town.sign("bob", CommitBids((BidCommitment(task.task, 1, digest("seal")),))))
+    assert [fact.reason for fact in town.run(town.sign("bob", Unbond(1_000)))] == ["bond_needed"]

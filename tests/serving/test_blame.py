@@ -256,3 +256,15 @@ async def test_standard_error_and_progress_reach_the_node_as_they_come(start, st
         await until(lambda: executor.logs.get(b"task").errors.read(0) == (0, b"begun\n"))
         go.touch()
     assert executor.logs.get(b"task").errors.read(0) == (0, b"begun\ndone")
+
+
+@pytest.mark.parametrize(
+    "errors",
+    [
+        'Exception in thread "main" java.lang.OutOfMemoryError: Java heap space\n\tat Main.main',
+        "fatal error: runtime: out of memory\n\ngoroutine 1 [running]:\nmain.main()",
+        "memory allocation of 8000000000 bytes failed\nnote: run with `RUST_BACKTRACE=1`",
+    ],
+)
+def test_a_lack_of_memory_is_no_rejection_although_a_stack_follows(errors):
+    assert classify_exit(1, errors) == (None, "memory_bytes")

@@ -77,7 +77,7 @@ def test_a_task_without_terms_costs_what_sellers_ask(buyer):
     task = buyer.task(result.task)
     assert (result, result.checked, task["budget"]) == (b"hello", True, 18)
     assert 10 <= result.price <= 18
-    assert task["deadline_ms"] - task["opened_ms"] == 24 * 3_600_000
+    assert task["deadline_ms"] - task["opened_ms"] == 7 * 24 * 3_600_000
     prices = {each["name"]: each for each in buyer.ask("GET", "/v1/market/prices")["prices"]}
     assert prices["echo"]["recent"][0] == result.price
     assert buyer.ask_for("even", "hello").price <= 15

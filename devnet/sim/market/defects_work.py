@@ -75,7 +75,11 @@ WORK: tuple[Defect, ...] = (
     make(
         "crying_is_free",
         "a party that calls good input bad is not fined",
-        (f"{TASKS}.settlement:settle", "(code and task.works", "(task.works"),
+        (
+            f"{TASKS}.settlement:settle",
+            "if party not in liars:",
+            "if party not in liars and not task.works[party].rejection:",
+        ),
     ),
     make(
         "first_difference_bans",

@@ -65,7 +65,7 @@ def release_due(books: Books) -> None:
 
 
 def _compute_bond_needed(books: Books, account: bytes) -> int:
-    """The bond that the account cannot take back while it is a member or holds agreements."""
+    """The bond that the account cannot take back while it is a member, bids or holds agreements."""
     needed = 0
     if books.committee.is_member(account) or account in books.joining:
         needed = books.parameters.member_bond_min
@@ -73,6 +73,9 @@ def _compute_bond_needed(books: Books, account: bytes) -> int:
     if agent is not None and agent.active:
         bonds = [task.bond_min for task in books.tasks.values() if task.executor == account]
         needed = max(needed, books.parameters.bond_min, *bonds)
+    bids = (task.bids.get(account) for task in books.bidding.values() if task.under_v5)
+    if any(bid and bid.commitment for bid in bids):  # it is fined if it keeps a bid closed
+        needed = max(needed, books.parameters.bond_min)
     return needed
 
 

@@ -2,7 +2,8 @@
 
 A drawn agent cannot choose its moment: its workers may be busy, and the run may be long. So it has
 as long as the whole task had, and shows by heartbeats that it is alive. One that falls silent is
-dropped while the others go on.
+dropped while the others go on. Heartbeats prove no work, so an agent that the task can do without
+has only a few times as long as the executor took.
 """
 
 from collections.abc import Iterable
@@ -17,20 +18,46 @@ BEATS_PER_INTERVAL_MAX = 4
 """Heartbeats that are heard in one interval: each is a fact in the log."""
 REFUSAL_MS = 600_000
 """How long a verifier that gave no result is drawn after the others."""
+WAIT_MS_MAX = 24 * 3_600_000
+"""The longest wait for a check, unless the run or its named lease was longer."""
+PATIENCE_RUNS = 4
+"""An agent that the task can do without has so many times the run, or `work_phase_ms`."""
 
 
 def begin_checks(
-    books: Books, task: Task, stage: Phase, drawn: tuple[bytes, ...], time_ms: int
+    books: Books,
+    task: Task,
+    stage: Phase,
+    drawn: tuple[bytes, ...],
+    time_ms: int,
+    *,
+    has_substitutes: bool = False,
 ) -> None:
-    """Wait for the sealed results of `drawn`, for `time_ms` at least."""
+    """Wait for the sealed results of `drawn`, for `time_ms` at least. `has_substitutes`: enough
+    others can be drawn if none of these gives a result."""
     if not task.under_v5:
         books.enter_stage(task, stage, drawn, time_ms)
         return
     if task.verification != "votes" or task.has_open_lease:
-        time_ms = max(time_ms, task.deadline_ms - task.opened_ms)
+        long_ms = 0 if has_substitutes else min(task.deadline_ms - task.opened_ms, WAIT_MS_MAX)
+        time_ms = max(time_ms, long_ms, _compute_patience_ms(books, task))
     task.checks_ms = books.time_ms + time_ms
     task.beats = dict.fromkeys(drawn, books.time_ms + compute_key_ms(books.parameters, task.terms))
     _await(books, task, stage, drawn)
+
+
+def hurry(books: Books, task: Task) -> None:
+    """Enough results are sealed to decide: those who are still running have little time left."""
+    if task.under_v5 and task.waiting:
+        task.checks_ms = min(task.checks_ms, books.time_ms + _compute_patience_ms(books, task))
+        reschedule(books, task)
+
+
+def is_alive(books: Books, task: Task, party: bytes) -> bool:
+    """Whether the heartbeats of a drawn agent reach beyond the stage's deadline."""
+    if party not in task.beats:
+        return False
+    return task.beats[party] + compute_beat_ms(books.parameters, task) > task.stage_deadline_ms
 
 
 def hear_beat(books: Books, task: Task, signer: bytes) -> None:
@@ -70,8 +97,7 @@ def drop_silent(books: Books, task: Task) -> bool:
         return False
     if task.stage_deadline_ms >= task.checks_ms:
         return False
-    heard_ms = task.stage_deadline_ms - compute_beat_ms(books.parameters, task)
-    alive = tuple(key for key in task.waiting if task.beats[key] > heard_ms)
+    alive = tuple(key for key in task.waiting if is_alive(books, task, key))
     lacks_key = task.terms.sealed and any(key not in task.keys for key in task.waiting)
     if not alive or lacks_key:
         return False
@@ -92,6 +118,13 @@ def note_refusal(books: Books, task: Task, party: bytes) -> None:
 def has_refused(books: Books, key: bytes) -> bool:
     refused_ms = books.agents[key].refused_ms
     return refused_ms is not None and books.time_ms < refused_ms + REFUSAL_MS
+
+
+def _compute_patience_ms(books: Books, task: Task) -> int:
+    """Where agents vote there is no executor: the time since the opening stands for its run."""
+    rules, ended_ms = books.parameters, task.committed_ms
+    run_ms = books.time_ms - task.opened_ms if ended_ms is None else ended_ms - task.awarded_ms
+    return PATIENCE_RUNS * max(run_ms, rules.work_phase_ms) + compute_key_ms(rules, task.terms)
 
 
 def _await(books: Books, task: Task, stage: Phase, parties: tuple[bytes, ...]) -> None:

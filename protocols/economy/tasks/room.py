@@ -30,9 +30,9 @@ def choose_bidders(books: Books, task: Task) -> list[bytes] | Literal["blocked",
     agents = list_undeclined(books, task)
     rooms = {key: count_room(books, key, task.capability) for key in agents}
     if not any(rooms.values()):
-        present = [key for key in books.list_workers(task) if not books.agents[key].paused]
-        is_for_all = agents == present and task.bond_min == books.parameters.bond_min
-        return "full" if agents and is_for_all else "blocked"
+        sellers = books.list_eligible(task.capability, b"", None)
+        has_room = any(count_room(books, key, task.capability) for key in sellers)
+        return "blocked" if has_room or not agents else "full"
     bidding = sum(other.capability == task.capability for other in books.bidding.values())
     if bidding >= min(sum(rooms.values()), books.parameters.awards_active_max):
         return "full"

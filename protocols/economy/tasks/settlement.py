@@ -133,7 +133,9 @@ def settle(books: Books, task: Task, result: Result, holders: tuple[bytes, ...])
         for party, work in sorted(task.works.items())
         if work.output is not None and (work.output, work.output_bytes) != result
     ]
-    liars = [party for party in wrong if strikes.is_slashed(books, task, party)]
+    # A machine with higher limits may do what others reject: that is unpaid, but no offence.
+    guilty = wrong if code is None else []
+    liars = [party for party in guilty if strikes.is_slashed(books, task, party)]
     executor = task.executor
     assert executor is not None
     if executor in liars:
@@ -144,8 +146,8 @@ def settle(books: Books, task: Task, result: Result, holders: tuple[bytes, ...])
         grade = settle_unopened(books, task)
     else:
         grade = _pay(books, task, compute_verdict(books, task, is_excellent=code is None))
-    for party in wrong:
-        if party not in liars and not (code and task.works[party].rejection):
+    for party in guilty:
+        if party not in liars:
             strikes.outvote(books, task, party, result[0])
     right = [key for key in holders if key in task.verifiers]
     output = result[0] if code is None else None

@@ -23,7 +23,7 @@ from protocols.economy.model import (
 from protocols.economy.operations.operation import RevealWork, WorkCommitment, WorkOpening
 from protocols.economy.task_terms import compute_check_ms
 from protocols.economy.tasks.bidding import count_holders, find_round, retry_task
-from protocols.economy.tasks.checks import begin_checks, has_refused, note_refusal
+from protocols.economy.tasks.checks import begin_checks, has_refused, hurry, is_alive, note_refusal
 from protocols.economy.tasks.outputs import begin_delivery
 from protocols.economy.tasks.retries import note_failure
 from protocols.economy.tasks.room import count_waves
@@ -66,6 +66,16 @@ def commit_work(books: Books, signer: bytes, item: WorkCommitment) -> None:
     if task.stage == "lease":
         task.committed_ms = books.time_ms
     books.hear(task, signer)
+    if _can_decide(books, task):
+        hurry(books, task)
+
+
+def _can_decide(books: Books, task: Task) -> bool:
+    """Whether the sealed results or scores may be enough without those that are missing."""
+    if task.verification == "exact":
+        return may_agree(books, task)
+    sealed = [key for key in task.verifiers if key in task.works and task.works[key].commitment]
+    return len(sealed) > task.terms.panel // 2
 
 
 def reveal_works(
@@ -160,7 +170,8 @@ def close_work(books: Books, task: Task) -> None:
     if end_withheld(books, task):
         return
     for verifier in tuple(task.waiting):
-        pause(books, verifier)
+        if not is_alive(books, task, verifier):
+            pause(books, verifier)
         note_refusal(books, task, verifier)
     escalated = task.stage == "extra_commit"
     is_guarded = task.terms.sealed or task.under_v5
@@ -219,11 +230,14 @@ def _ask_more(books: Books, task: Task) -> bool:
 
 def _draw(books: Books, task: Task, count: int, *, escalated: bool) -> None:
     count = min(count, task.draws_max - len(task.verifiers))
-    drawn = tuple(sorted(_list_pool(books, task)[: max(0, count)]))
+    pool = _list_pool(books, task)
+    drawn = tuple(sorted(pool[: max(0, count)]))
+    others = [key for key in pool[len(drawn) : task.draws_max] if not books.agents[key].paused]
     task.verifiers += drawn
     stage: Phase = "extra_commit" if escalated else "work_commit"
     # A verifier does the executor's work again.
-    begin_checks(books, task, stage, drawn, compute_check_ms(books.parameters, task))
+    time_ms, has_others = compute_check_ms(books.parameters, task), len(others) >= len(drawn)
+    begin_checks(books, task, stage, drawn, time_ms, has_substitutes=has_others and not escalated)
     books.emit(
         VerifiersDrawn(
             task=task.id,

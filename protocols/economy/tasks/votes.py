@@ -39,7 +39,7 @@ from protocols.economy.operations.votes import (
 from protocols.economy.task_terms import compute_lease_ms
 from protocols.economy.tasks.bidding import fail_task, find_round
 from protocols.economy.tasks.bidding import open_tasks as open_all_tasks
-from protocols.economy.tasks.checks import begin_checks
+from protocols.economy.tasks.checks import begin_checks, hurry, is_alive
 from protocols.economy.tasks.endings import end_task
 from protocols.economy.tasks.slashing import pause
 from protocols.votes.answers import InvalidAnswers, unpack, write_text
@@ -75,6 +75,8 @@ def seal_answers(books: Books, signer: bytes, item: SealedAnswers) -> None:
         WorkCommitted(task=task.id, round=task.round, party=signer, commitment=item.commitment)
     )
     books.hear(task, signer)
+    if 2 * len(task.answers) > _get_terms(task).seats:
+        hurry(books, task)
 
 
 def ask_voters(books: Books, signer: bytes, item: AskedVoters) -> None:
@@ -119,7 +121,8 @@ def close(books: Books, task: Task) -> None:
         return
     if not _get_terms(task).invited:  # else a short lease would pause whomever one names
         for party in tuple(task.waiting):
-            pause(books, party)
+            if task.stage in REVEAL_STAGES or not is_alive(books, task, party):
+                pause(books, party)
     if task.stage in REVEAL_STAGES:
         _count(books, task)
         return

@@ -119,11 +119,11 @@ class Blame:
         self._list_due(job, result)
 
     def _list_due(self, job: Job, result: Result) -> None:
-        """Whoever opened another result is fined; two different rejections fine nobody. It is
+        """Whoever opened another result is fined, unless the input was rejected. It is
         banned instead if it offered the capability again before this award."""
         self._result[job.id] = result
         for party, other in self._shown.get((job.id, job.round.number), {}).items():
-            if other == result or {other, result} <= self._rejections:
+            if other == result or result in self._rejections:
                 continue
             renewed_ms = self._strikes.get((party, job.capability))
             is_repeated = renewed_ms is not None and renewed_ms <= job.round.awarded_ms
