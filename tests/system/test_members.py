@@ -1,7 +1,9 @@
 """Members come and go while real processes order, and one of them is killed in the middle."""
 
 import json
+import sqlite3
 import threading
+from contextlib import closing
 
 import pytest
 
@@ -150,4 +152,8 @@ def test_every_ledger_is_whole(five):
     for report in reports:
         assert report["valid"], report
         assert report["epoch"] == epoch
-    assert len({report["head"] for report in reports}) == 1
+    # Each node that stopped had its withdrawal ordered, so later ledgers continue earlier ones.
+    uri = f"{five.nodes[-1].home.ledger_path.as_uri()}?mode=ro"
+    with closing(sqlite3.connect(uri, uri=True)) as last:
+        heads = {head.hex() for (head,) in last.execute("SELECT hash FROM entries")}
+    assert {report["head"] for report in reports} <= heads
