@@ -108,9 +108,11 @@ def check_roots(roots: Mapping[str, Mapping[int, bytes]]) -> Iterator[Violation]
                 )
 
 
-def check_equal_ends(histories: Sequence[History]) -> Iterator[Violation]:
-    """L3: once the network is at rest every node has caught up with the longest history."""
+def check_equal_ends(histories: Sequence[History], rest: int | None = None) -> Iterator[Violation]:
+    """L3: once the network is at rest every node has caught up with the longest history. `rest` is
+    the highest position before the nodes were stopped: those that stop last order withdrawals."""
     longest = max((len(history.entries) for history in histories), default=0)
+    longest = longest if rest is None else min(longest, rest + 1)
     for history in histories:
         if len(history.entries) < longest:
             detail = f"ends at position {len(history.entries) - 1} of {longest - 1}"

@@ -181,7 +181,8 @@ def _list_violations(seen: Observed) -> Iterator[Violation]:
     yield from seen.violations
     yield from invariants.check_all(seen.histories, seen.list_slashable())
     yield from invariants.check_roots(seen.roots)
-    yield from invariants.check_equal_ends(seen.histories)
+    rest = max((position for heads in seen.heads.values() for position in heads), default=None)
+    yield from invariants.check_equal_ends(seen.histories, rest)
     for history in seen.histories:
         yield from invariants.check_kept(seen.heads.get(history.node, {}), history)
 

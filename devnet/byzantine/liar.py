@@ -7,6 +7,7 @@ after a strike. This one offers the capability again at once, so its next lie co
 from collections.abc import Callable
 
 from node.agents.agent import Agent
+from node.agents.trials import Trials
 from node.cli import main
 from protocols.economy.operations.operation import Offer
 
@@ -28,4 +29,5 @@ def offer_again(honest: Callable[[Agent], None]) -> Callable[[Agent], None]:
 
 if __name__ == "__main__":
     setattr(Agent, "_offer", offer_again(Agent._offer))  # noqa: B010 - replaced on purpose
+    setattr(Trials, "holds_back", lambda *_: False)  # noqa: B010 - it offers what it knows is wrong
     main()

@@ -80,6 +80,9 @@ def test_a_node_that_stays_behind():
     shorter = replace(history, node="late", entries=history.entries[:-2])
     [found] = invariants.check_equal_ends([history, shorter])
     assert (found.node, found.invariant[:2]) == ("late", "L3")
+    last = shorter.entries[-1].position
+    assert list(invariants.check_equal_ends([history, shorter], last + 1))
+    assert not list(invariants.check_equal_ends([history, shorter], last))
 
 
 def test_minting_after_genesis():
