@@ -19,7 +19,7 @@ FEATURE = "task-logs"
 """The last part of the protocol id by which a peer shows that it takes these messages."""
 TEXT_BYTES_MAX = 16 * 1024
 """Standard error in one report."""
-FAILURE_CHARS_MAX = 1_024
+FAILURE_CHARS_MAX = 1_000
 REPORT_BYTES_MAX = 24 * 1024
 
 Nonce = Annotated[bytes, msgspec.Meta(min_length=16, max_length=16)]
