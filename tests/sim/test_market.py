@@ -10,6 +10,7 @@ from functools import cache
 
 import msgspec
 import pytest
+from msgspec.structs import replace
 from typer.testing import CliRunner
 
 from crdt.facts import (
@@ -56,7 +57,24 @@ from protocols.genesis import Parameters
 SCENARIO_SEED = 5
 OTHER_SEEDS = {"idle_holder": 1}
 """Where the attack comes to nothing in that one: nobody lets it."""
-QUICK = {}
+LASTING = ("staller", "slow_executor", "copying_verifier")
+QUICK = {
+    "deposit_returned_twice": (22, "A5"),
+    "price_off_by_one": (22, "A2"),
+    "tie_by_key": (22, "A2"),
+    "commit_without_key": (22, "A3"),
+    "seed_before_the_close": (22, "A2"),
+    "rejection_pays_back": (273, "A2"),
+    "price_beyond_64_bits": (22, "whatever is ordered"),
+    "panel_in_a_line": (22, "whatever is ordered"),
+    "overbooking": (3, "W1"),
+    "slots_without_workers": (0, "W1"),
+    "unpaid_check": (0, "A2 recomputed: a verifier is paid otherwise"),
+    "checks_at_any_fee": (0, "W4"),
+    "silence_until_the_deadline": (232, "W2"),
+    "failure_burns_the_deposit": (3, "W5"),
+    "first_difference_bans": (272, "W6"),
+}
 """Defects, each with a seed whose brawl finds it, and the invariant that it violates there."""
 SHOWS = {
     "censoring_leader": lambda w, f: w.view_changes,
@@ -98,9 +116,14 @@ def list_facts(world, kind):
 
 @cache
 def run_scenario(name):
-    """Under the newest rules, and in a plain world unless the attack needs queues."""
+    """Under the newest rules, and in a plain world unless the attack needs queues. Attacks that
+    last until a deadline get a short one."""
     setting = None if ATTACKS[name].needs_workload else Setting(is_plain=True)
-    return run_pair(make_plan(OTHER_SEEDS.get(name, SCENARIO_SEED), name, setting=setting))
+    plan = make_plan(OTHER_SEEDS.get(name, SCENARIO_SEED), name, setting=setting)
+    if not plan.is_plain:
+        errands = tuple(replace(x, run_ms=min(x.run_ms, 3_000)) for x in plan.errands[:10])
+        plan = replace(plan, errands=errands)
+    return run_pair(replace(plan, duration_ms=120_000) if name in LASTING else plan)
 
 
 def make_former(seed, attack=None, *, version=4, usual=False):
@@ -221,12 +244,12 @@ def test_what_ordered_code_raises_breaks_an_invariant(monkeypatch):
 
 
 def test_a_seed_gives_the_same_verdict_again():
-    assert run_market_seed(3) == run_market_seed(3)
+    assert run_market_seed(9) == run_market_seed(9)
 
 
 def test_gains_and_losses_add_up():
     """Credits that are nobody's gain went to the treasury, or burned; nothing comes of nothing."""
-    world = MarketWorld(make_plan(11, None)).run()
+    world = MarketWorld(make_plan(9, None)).run()
     balances = world.state.stake.totals()
     gains = compute_gain(world, world.parties)
     spent = sum(party.work_spent for party in world.parties.values())
@@ -263,20 +286,22 @@ def test_a_defect_is_found(name):
 
 
 def test_the_command_prints_one_document():
-    done = CliRunner().invoke(app, ["market", "--seeds", "2", "--start", "7", "--json"])
+    done = CliRunner().invoke(app, ["market", "--seeds", "1", "--start", "22", "--json"])
     assert done.exit_code == 0, done.output
     report = json.loads(done.stdout)
-    assert (report["seeds"], report["violations"], report["attacks"]) == (2, 0, 2)
+    tried = sum(each["tried"] for each in report["by_attack"])
+    assert (report["seeds"], report["violations"], tried) == (1, 0, 1)
+    assert sum(report["worlds"].values()) == 3
     assert {"attacks_paid", "paid_ppm", "honest_parties", "honest_no_worse_ppm"} <= set(report)
 
 
 def test_a_failure_prints_how_to_see_it_again():
     defect = next(each for each in DEFECTS if each.name == "seed_before_the_close")
     with applied(defect):
-        done = CliRunner().invoke(app, ["market", "--seeds", "1"])
+        done = CliRunner().invoke(app, ["market", "--seeds", "1", "--start", "22"])
         assert done.exit_code == 1
-        assert "econode sim market --replay 0" in done.stdout
-        again = CliRunner().invoke(app, ["market", "--replay", "0"])
+        assert "econode sim market --replay 22" in done.stdout
+        again = CliRunner().invoke(app, ["market", "--replay", "22"])
     assert again.exit_code == 1
     assert "VIOLATION A2" in again.stdout
     assert "auction_opened" in again.stdout

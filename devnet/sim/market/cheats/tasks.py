@@ -1,6 +1,9 @@
 """Cheats on tasks: each is a party with some of its hooks replaced."""
 
+from collections.abc import Sequence
 from typing import TYPE_CHECKING
+
+from msgspec.structs import replace
 
 from crdt.facts import BidRevealed, WorkRevealed
 from devnet.sim.market.parties.party import OUTPUT_BYTES, Party, make_input
@@ -16,10 +19,12 @@ from protocols.economy.operations.operation import (
     CommitWork,
     Held,
     Inventory,
+    OpenTasks,
     RevealBids,
     RevealWork,
     Transfer,
 )
+from protocols.genesis import PPM
 
 if TYPE_CHECKING:
     from devnet.sim.market.world import MarketWorld
@@ -207,6 +212,13 @@ class OpenReserve(Party):
                 self.inputs[job.id] = job.input
         return bodies
 
+    def make_opening(self, world: "MarketWorld", wanted: Sequence[tuple[Errand, int]]) -> OpenTasks:
+        """Where the rules take a check fee, it names the one that the whole budget would give."""
+        if world.plan.is_plain:
+            ppm = world.state.parameters.verifier_fee_ppm
+            wanted = [(replace(e, check_fee=e.budget * ppm // PPM), budget) for e, budget in wanted]
+        return super().make_opening(world, wanted)
+
     def choose_budget(self, errand: Errand) -> int:
         return compute_reserve(errand.budget, self.scale, make_input(errand.number))
 
@@ -363,21 +375,16 @@ class Sleeper(Withholder):
 class SlowExecutor(Cheat):
     """Seals its result at the last moment of the lease."""
 
-    def alter(self, world: "MarketWorld", bodies: list[AnyBody]) -> list[AnyBody]:
-        kept: list[AnyBody] = []
-        for body in bodies:
-            if not isinstance(body, CommitWork):
-                kept.append(body)
-            elif works := tuple(item for item in body.works if self._is_time(world, item.task)):
-                kept.append(CommitWork(works))
-        return kept
+    def run_work(self, world: "MarketWorld", duties: list[Duty]) -> dict[bytes, Outcome]:
+        outcomes = super().run_work(world, duties)
+        return {task: each for task, each in outcomes.items() if self._is_time(world, task)}
 
     def _is_time(self, world: "MarketWorld", id_: bytes) -> bool:
         task = world.state.get_task(id_)
         if task is None or task.stage != "lease":
             return True
         due_ms = task.lease_ms - self.latency_ms - 100
-        world.wake(due_ms)
+        world.wake(due_ms, self)
         return world.now_ms >= due_ms
 
 
