@@ -19,6 +19,7 @@ from node.answers.crossings import (
     ReopenRequest,
 )
 from node.answers.evidence import EvidenceItem, EvidenceList
+from node.answers.task_logs import TaskLog
 from node.answers.task_options import PLAIN, TaskOptions
 from node.client.actors import ActorClient
 from node.client.auctions import AuctionClient
@@ -129,9 +130,10 @@ class NodeClient(HttpClient):
         budget: int | None = None,
         duration_ms: int | None = None,
         options: TaskOptions = PLAIN,
+        paced: bool = False,
     ) -> service.TasksSubmitted:
         batch = service.TaskBatch(
-            tasks=tuple(tasks), budget=budget, duration_ms=duration_ms, options=options
+            tasks=tuple(tasks), budget=budget, duration_ms=duration_ms, options=options, paced=paced
         )
         done = self.change("POST", "/v1/tasks", service.TasksSubmitted, batch)
         for note in done.notes:
@@ -153,6 +155,9 @@ class NodeClient(HttpClient):
 
     def task(self, prefix: str) -> service.Task:
         return self.ask(f"/v1/tasks/{quote(prefix)}", service.Task)
+
+    def task_log(self, prefix: str, agent: str | None = None, offset: int = 0) -> TaskLog:
+        return self.ask(f"/v1/tasks/{quote(prefix)}/logs", TaskLog, agent=agent, offset=offset)
 
     def result(self, prefix: str) -> bytes:
         return self.ask_bytes(f"/v1/tasks/{quote(prefix)}/result")
