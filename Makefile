@@ -9,6 +9,9 @@ NAME =
 NODES = $(if $(filter ensemble federated,$(NAME)),8,4)
 ON_TWO = -n 2 --dist loadfile
 
+# The extras that .venv has: `make setup` lifts them with the rest, and puts them into a new .venv.
+EXTRAS := $(wildcard $(patsubst %,.venv/%.stamp,market mcp a2a otel scripts))
+
 # What was made by a Python that has gone, or in another folder, is made anew.
 ifneq ($(wildcard .venv/run.stamp),)
 ifneq ($(shell sh requirements/install.sh check),whole)
@@ -19,7 +22,7 @@ endif
 help: ## List these targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-14s %s\n", $$1, $$2 }' Makefile
 
-setup: .venv/project.stamp ## Make .venv with the locked dependencies and the command econode
+setup: .venv/project.stamp $(EXTRAS) ## Make .venv with the locked dependencies and the command econode
 	@:
 
 setup-dev: .venv/project.stamp .venv/dev.stamp .venv/mcp.stamp .venv/a2a.stamp .venv/otel.stamp .venv/scripts.stamp ## The same, with the tools for tests and checks

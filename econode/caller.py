@@ -20,6 +20,8 @@ PATIENCE_S = 60.0
 """For so long a request is repeated while the node is away, busy or still at it."""
 REPEAT_S = 0.2
 _CHANGES = frozenset({"POST", "PUT", "DELETE"})
+_BEFORE_KEY = frozenset({401, 403, 421})
+"""Refusals that say nothing of an earlier attempt: the node may not have looked at the key."""
 
 
 class Caller:
@@ -77,8 +79,7 @@ class Caller:
                 answer = await self._transport.ask(request)
                 if answer.status < 400:
                     return answer
-                refusal = read_refusal(answer.status, answer.content)
-                raise tell_late(request) if refusal.type == "in-flight" else refusal
+                raise _read_failure(request, answer)
             except (NotRunning, NoAnswer, Refused) as failure:
                 if isinstance(failure, NoAnswer):
                     lost = failure
@@ -127,6 +128,8 @@ class Caller:
             except NoAnswer:
                 break
             except (NotRunning, Refused) as failure:
+                if isinstance(failure, Refused) and _is_of_proxy(failure):
+                    break
                 await self._pause(failure, begun)
         self._address = None  # a node that hangs or has gone is noticed when it is looked for
         await self._transport.sleep(REPEAT_S)
@@ -138,7 +141,8 @@ class Caller:
             case Refused(status=429) | NoAnswer(is_late=True):
                 patience_s = PATIENCE_S
             case Refused(status=status) if status != 503:
-                raise failure
+                is_unread = status in _BEFORE_KEY or failure.type == "unexpected-answer"
+                raise lost if lost and is_unread else failure
             case _:
                 patience_s = self._patience_s
         if isinstance(failure, NotRunning):
@@ -178,6 +182,23 @@ class Caller:
             detail = "another node has taken its port"
             raise NotRunning("not-running", detail, address.url, "econode start")
         return address
+
+
+def _is_of_proxy(refusal: Refused) -> bool:
+    """Whether a proxy says that it got no response from the node, as with 502 and 504."""
+    return refusal.type == "unexpected-answer" and (refusal.status >= 500 or refusal.status == 408)
+
+
+def _read_failure(request: Request, answer: Answer) -> Refused | NoAnswer:
+    """NoAnswer where the request may have been carried out, or still may be."""
+    refusal = read_refusal(answer.status, answer.content)
+    if refusal.type == "in-flight":
+        return tell_late(request)
+    if not _is_of_proxy(refusal):
+        return refusal
+    detail = f"the answer was lost: a proxy before the node gave status {answer.status}"
+    key = request.headers.get("idempotency-key")
+    return NoAnswer(detail, request.url, key, is_late=answer.status == 504)
 
 
 async def read_events(

@@ -287,7 +287,11 @@ def actors(
     ] = 100_000,
     ray: Annotated[
         Path | None,
-        typer.Option(metavar="PYTHON", exists=True, help="One that has Ray: measure that, too."),
+        typer.Option(
+            metavar="PYTHON",
+            exists=True,
+            help="One that has Ray: measure that, too, in a network namespace (Linux).",
+        ),
     ] = None,
     directory: DirectoryOption = None,
     json: JsonOption = False,

@@ -248,6 +248,7 @@ NAMES = {
     "node.doctor_network.CLOCK_FRESH_MS": "identity.legacy.gone.CLOCK_FRESH_MS",
     "node.evidence_desk.EvidenceDesk": "node.owner.evidence.EvidenceService",
     "node.evidence_desk.Order": "identity.legacy.gone.Order",
+    "node.idempotency.ANSWER_BYTES_MAX": "node.answers.kept.ANSWER_BYTES_MAX",
     "node.idempotency.ANSWERS_KEPT_MAX": "node.answers.kept.ANSWERS_KEPT_MAX",
     "node.judging.make_judge": "node.home.capability.make_judge",
     "node.judging.pair_judges": "node.home.capability.pair_judges",

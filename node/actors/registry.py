@@ -13,7 +13,7 @@ from protocols.economy.cells import rules
 from protocols.economy.cells.store import Cells
 from protocols.economy.operations.cells import WriteCell
 
-PREFIX = "actors/"
+PREFIX = rules.ACTORS
 """Of the cells that a node writes for actors; the routes of cells leave them alone."""
 FENCE_CELL = f"{PREFIX}.fence"
 FENCE_LASTS_MS = 10_000
@@ -55,7 +55,8 @@ class Registry:
         return host == owner or signed.is_consent(self._node.network, host, owner, cell.value)
 
     def count_paid(self, caller: bytes, actor: ActorAddress) -> int:
-        return rules.count_prepaid(self._cells, caller, actor.owner, actor.compute_purpose())
+        purpose = actor.compute_purpose(self.find(actor.owner, actor.name))
+        return rules.count_prepaid(self._cells, caller, actor.owner, purpose)
 
     def make_deployment(self, deployment: Deployment) -> WriteCell:
         value = signed.sign_deployment(self._node.network, self._node.key, deployment)

@@ -62,7 +62,6 @@ class ActorStore:
         try:
             reserve_log(self._path)
             db.execute(f"PRAGMA cache_size = -{CACHE_KIB}")
-            db.execute("PRAGMA locking_mode = EXCLUSIVE")  # saves six system calls a sync
             db.execute("BEGIN")
             db.execute("CREATE TABLE IF NOT EXISTS journal (changes BLOB NOT NULL)")  # format 2
             db.execute(f"PRAGMA user_version = {VERSION}")

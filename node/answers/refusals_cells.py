@@ -10,7 +10,7 @@ EXPLAINED = {
         "look with `econode cell get NAME`, and decide again",
     ),
     "reserved_cell": (
-        "cells under actors/ and prepaid/ are written by `econode actor` alone",
+        "`econode actor` alone writes under actors/ and prepaid/, a cell's owner under names/",
         "choose another name",
     ),
     "unknown_cell": ("there is no such cell, or its time is over", "see `econode cell list`"),

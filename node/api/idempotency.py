@@ -8,6 +8,7 @@ log when the request is repeated (node/agents/once.py).
 
 import hashlib
 import re
+from functools import partial
 
 import msgspec
 import trio
@@ -15,22 +16,33 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from node.agents.once import ASKED, Asked, Begun, explain_unknown
 from node.answers.answer import CHANGES, KEY_HEADER, TEMPORARY
-from node.answers.kept import KeptAnswer
+from node.answers.kept import KeptAnswer, make_done
+from node.api.rights import RIGHTS
 from node.grants.purse import ASKER
 from node.ledger.kept_answers import AnswerStore
 from node.problem import Problem
+from protocols.bounded import put_newest
 
 KEY_CHARS_MAX = 128
-ANSWER_BYTES_MAX = 16 * 1024
-"""An answer that is kept; those of routes that change something are smaller."""
 CONTENT_ADDRESSED = frozenset({"/v1/blobs", "/v1/blobs/several"})
 """Here the answer follows from the body alone, so a repetition changes nothing without a key."""
-UNKEPT = CONTENT_ADDRESSED | {"/v1/hooks", "/v1/tokens"}
-"""Where a key has no effect. A new secret must not be kept with the answer."""
-OF_ACTORS = frozenset(f"/v1/actors{end}" for end in ("", "/call", "/send", "/move", "/stop"))
-"""An actor's hosts remember its calls themselves, and the rest may be asked for twice."""
+QUESTIONS = frozenset(route.removeprefix("POST ") for route in RIGHTS["read"] if route[0] == "P")
+"""Posted, and change nothing."""
+OF_ACTORS = frozenset({"/v1/actors/call", "/v1/actors/send"})
+"""An actor's hosts remember its calls themselves."""
+UNKEPT = CONTENT_ADDRESSED | QUESTIONS | OF_ACTORS
+"""Where this middleware keeps nothing."""
 RENEWED = "/v1/offers"
-"""Here, and below, neither: it is asked each second, and would push out answers to payments."""
+"""Nor for what is posted here and below: it is asked each second, and means the same each time."""
+ROUTINE = frozenset({"/v1/cells/value", "/v1/data"})
+"""See `KeptAnswer.is_routine`."""
+RESUMED = frozenset({"/v1/actors", "/v1/actors/move", "/v1/actors/stop"})
+"""Requests of several steps, which find out from the state how far an earlier attempt came."""
+WITH_SECRET = frozenset({"/v1/hooks", "/v1/tokens"})
+"""The response holds a new secret: it is kept in memory, and the disk says only that it is done."""
+SECRETS_KEPT_MAX = 64
+UNFINISHED = 504
+"""The status of a request that goes on when it is repeated."""
 NOTHING_BEGUN, BEGUN = "nothing-begun", "begun"
 """Stand for the media type until the answer is there. Releases that did not note what was begun
 left it empty."""
@@ -44,6 +56,7 @@ class Idempotent:
         self._app, self._store = app, store
         self._under_way: dict[str, bytes] = {}
         """Bounded by the requests in flight."""
+        self._secrets: dict[str, KeptAnswer] = {}
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Raises Problem for a key that cannot be used."""
@@ -58,7 +71,7 @@ class Idempotent:
         self._check_under_way(key, request)
         self._under_way[key] = request
         try:
-            kept = await self._store.read(key)
+            kept = self._secrets.get(key) or await self._store.read(key)
             if kept is not None:
                 _check_same(kept.request, request)
             if kept is None or kept.status == 0:
@@ -78,26 +91,28 @@ class Idempotent:
     ) -> None:
         """`keyed`: the key, and its request. `earlier` is what an attempt left that was cut off."""
         key, request = keyed
+        path = scope["path"]
+        make = partial(KeptAnswer, request, is_routine=path in ROUTINE)
         begun = None if earlier is None else _read_begun(earlier)
 
         async def note(begun: Begun) -> None:
             data = msgspec.msgpack.encode(begun)
-            await self._store.write(key, KeptAnswer(request, media=BEGUN, body=data))
+            await self._store.write(key, make(media=BEGUN, body=data))
 
         if earlier is None:  # if a crash loses this, the repetition begins anew, as it would anyway
-            await self._store.queue(key, KeptAnswer(request, media=NOTHING_BEGUN))
+            await self._store.queue(key, make(media=NOTHING_BEGUN))
         asked = Asked(begun, note, key)
-        token = ASKED.set(asked)
+        token = ASKED.set(None if path in RESUMED else asked)
         try:
             await self._app(scope, answer.receive, answer.send)
         finally:  # a fault, too: the framework answers 500, and then passes it on
             ASKED.reset(token)
             if answer.has_begun:  # else it was cut off, and the note stands
-                kept = answer.finish(request)
-                if kept.status not in TEMPORARY:
+                kept = make(*answer.finish())
+                if kept.status not in TEMPORARY and kept.status != UNFINISHED:
                     if not asked.is_known and kept.status >= 400:
                         raise explain_unknown("the node ended in the middle of it")
-                    await self._keep(key, kept)
+                    await self._keep(key, self._hide(key, kept) if path in WITH_SECRET else kept)
                 elif asked.begun is None:
                     await self._keep(key, None)
                 await _send(send, kept)
@@ -112,6 +127,14 @@ class Idempotent:
                 remedy="repeat it in a second: it gets the answer then",
                 status=409,
             )
+
+    def _hide(self, key: str, kept: KeptAnswer) -> KeptAnswer:
+        """What the disk gets of a response that may hold a secret."""
+        if kept.status >= 400:
+            return kept
+        put_newest(self._secrets, key, kept, SECRETS_KEPT_MAX)
+        remedy = "remove the token or hook, and make another one"
+        return make_done(kept.request, "its secret is not kept", remedy)
 
     async def _keep(self, key: str, kept: KeptAnswer | None) -> None:
         with trio.CancelScope(shield=True):  # it is done: the key must say so
@@ -151,20 +174,17 @@ class _Answer:
     def has_begun(self) -> bool:
         return bool(self._head)
 
-    def finish(self, request: bytes) -> KeptAnswer:
+    def finish(self) -> tuple[int, str, bytes]:
+        """Status, media type and body."""
         headers = {bytes(k).lower(): bytes(v).decode() for k, v in self._head["headers"]}
-        if len(self._body) > ANSWER_BYTES_MAX:
-            raise AssertionError(f"an answer of {len(self._body)} bytes cannot be kept")
-        media = headers.get(b"content-type", "")
-        return KeptAnswer(request, self._head["status"], media, bytes(self._body))
+        return self._head["status"], headers.get(b"content-type", ""), bytes(self._body)
 
 
 def _read_kept_key(scope: Scope) -> str | None:
     if scope["type"] != "http" or scope["method"] not in CHANGES:
         return None
-    if scope["path"] in UNKEPT or scope["path"].startswith(RENEWED):
-        return None
-    return None if scope["path"] in OF_ACTORS else read_key(scope)
+    is_renewal = scope["method"] != "DELETE" and scope["path"].startswith(RENEWED)
+    return None if is_renewal or scope["path"] in UNKEPT else read_key(scope)
 
 
 def read_key(scope: Scope) -> str | None:

@@ -6,6 +6,7 @@ from fastapi.exceptions import RequestValidationError
 from starlette.exceptions import HTTPException
 
 from identity.errors import EconodeError
+from node.answers.answer import CHANGES
 from node.api.redirects import find_methods, find_nearby
 from node.problem import Problem
 from node.text.json_text import escape_json_bytes
@@ -68,11 +69,14 @@ async def _answer_invalid(_: Request, error: Exception) -> Response:
 
 async def _answer_fault(request: Request, error: Exception) -> Response:
     """A fault of the node itself; the server logs the traceback."""
+    remedy = "its log (standard error of `econode start`) has the details"
+    if request.method in CHANGES:
+        remedy = f"it may have been done: see `econode ledger log` before you repeat it; {remedy}"
     return _to_response(
         Problem(
             "fault",
             f"{request.method} {request.url.path}: the node failed ({type(error).__name__})",
-            remedy="its log (standard error of `econode start`) has the details",
+            remedy=remedy,
             status=500,
         )
     )

@@ -1,9 +1,8 @@
 """Keeps the disk from filling up: prunes where config.toml names a retention, `[ledger]` and
-`[storage]`, cuts the logs beside the databases, and removes copies that migrations left."""
+`[storage]`, and removes copies that migrations left."""
 
 import contextlib
 import logging
-import sqlite3
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -24,9 +23,6 @@ HOUR_MS = 3_600_000
 HELD_RETENTIONS = 4
 """So many times the retention rows stay that a neighbour still has to be shown; then the disk of
 this node comes first."""
-LOG_BYTES_MAX = 64 << 20
-"""SQLite uses the log beside a database again but never makes it smaller: one long reading, such
-as a backup, leaves it as long as all that was written meanwhile."""
 COPY_DAYS = 30
 """How long the copy stays that was made before a migration."""
 
@@ -89,12 +85,7 @@ class Pruner:
 
 
 def tidy(home: Home) -> None:
-    """Cut long logs beside the databases, and remove old copies. Whatever the disk refuses now is
-    tried again at the next look."""
-    for path in (home.ledger_path, home.votes_path):
-        with contextlib.suppress(OSError, sqlite3.Error):
-            if path.with_name(f"{path.name}-wal").stat().st_size > LOG_BYTES_MAX:
-                _cut_log(path)
+    """Remove old copies. Whatever the disk refuses now is tried again at the next look."""
     for copy in _list_old_copies(home):
         with contextlib.suppress(OSError):
             copy.unlink()
@@ -104,12 +95,6 @@ def tidy(home: Home) -> None:
                 COPY_DAYS,
                 extra=about("copy_removed"),
             )
-
-
-def _cut_log(path: Path) -> None:
-    """Where somebody reads or writes just now nothing happens."""
-    with contextlib.closing(sqlite3.connect(path, timeout=0.1, isolation_level=None)) as database:
-        database.execute("PRAGMA wal_checkpoint(TRUNCATE)")
 
 
 def _list_old_copies(home: Home) -> Iterator[Path]:

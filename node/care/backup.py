@@ -5,18 +5,23 @@ checkpoint in the votes, as it does in a running node. Each copy shows its datab
 while others may write to it. See docs/adr/0020-backup-and-restore.md.
 """
 
+import io
 import shutil
 import sqlite3
 import tempfile
 import time
 from collections.abc import Iterator
 from contextlib import closing
+from fnmatch import fnmatch
 from hashlib import sha256
 from pathlib import Path
 
 from identity.errors import EconodeError
 from node.care.backup_file import (
+    DATABASES,
     LEDGER,
+    SMALL_PARTS,
+    UNANSWERED,
     VOTES,
     BackupWriter,
     InvalidBackup,
@@ -25,6 +30,8 @@ from node.care.backup_file import (
     Tip,
     verify_backup,
 )
+from node.client.unanswered import FOLDER as UNANSWERED_FOLDER
+from node.client.unanswered import Unanswered
 from node.home.folder import Home
 from node.ledger.migrations import LEDGER as LEDGER_SCHEMA
 from node.ledger.migrations import VOTES as VOTES_SCHEMA
@@ -38,6 +45,15 @@ from protocols.economy.operations.operation import BLOB_BYTES_MAX
 
 SPARE_BYTES = 16 << 20
 """What must stay free beside a backup."""
+WITH_KEY = ("node.key", "api.token")
+"""Whoever has one of these can act as the node: they are in a backup only on request."""
+DISPOSABLE = (
+    *("lock", "node.json", "node.log*", "scratch", "solver", "__pycache__"),
+    *("*.sqlite3-wal", "*.sqlite3-shm", "*.sqlite3.schema-*"),
+)
+"""Patterns of the files in a home that a node makes anew, or does not need. A test holds every
+other file that a node writes against the parts of a backup."""
+_OPTIONAL = ("ask.toml", "invitations.json", "api.token", "api.port")
 
 
 def write_backup(
@@ -99,17 +115,35 @@ def _check(target: Path, progress: Progress) -> Manifest:
 def _write_parts(
     home: Home, folder: Path, writer: BackupWriter, *, with_key: bool, progress: Progress
 ) -> None:
-    small = [home.config_path, home.genesis_path, *([home.key_path] if with_key else [])]
-    if home.ask_path.is_file():
-        small.append(home.ask_path)
-    for path in small:
-        with path.open("rb") as source:
-            writer.add(path.name, source, path.stat().st_size)
-    for path in (home.votes_path, home.ledger_path):  # in this order: see above
+    for name in SMALL_PARTS:
+        path = home.path / name
+        if name == UNANSWERED:
+            data = Unanswered(home.path).dump()
+        elif (name in WITH_KEY and not with_key) or (name in _OPTIONAL and not path.is_file()):
+            continue
+        else:
+            data = path.read_bytes()
+        if data is not None:
+            writer.add(name, io.BytesIO(data), len(data))
+    for path in _list_databases(home):
         copy = folder / path.name
         copy_at_one_moment(path, copy, progress)
         with copy.open("rb") as source:
             writer.add(path.name, source, copy.stat().st_size)
+
+
+def _list_databases(home: Home) -> list[Path]:
+    paths = (home.path / name for name in DATABASES)
+    return [path for path in paths if path.name in (VOTES, LEDGER) or path.exists()]
+
+
+def list_left_out(home: Home, manifest: Manifest) -> list[str]:
+    """The files and folders of the home that a restore would miss, by name."""
+    held = {part.name for part in manifest.parts} | {UNANSWERED_FOLDER}
+    if manifest.blobs or not any(home.blobs_path.glob("[0-9a-f][0-9a-f]/*")):
+        held.add(home.blobs_path.name)
+    names = sorted(path.name for path in home.path.iterdir())
+    return [x for x in names if x not in held and not any(fnmatch(x, each) for each in DISPOSABLE)]
 
 
 def copy_at_one_moment(path: Path, copy: Path, progress: Progress) -> None:
@@ -194,7 +228,7 @@ def _read_blobs(folder: Path) -> Iterator[tuple[bytes, bytes]]:
 
 def _check_room(home: Home, folder: Path, with_blobs: bool) -> None:
     """The copies stand beside the file until it is whole."""
-    databases = [home.votes_path, home.ledger_path]
+    databases = _list_databases(home)
     logs = [path.with_name(f"{path.name}-wal") for path in databases]
     needed = 2 * sum(map(_get_size, (*databases, *logs)))
     if with_blobs:

@@ -23,9 +23,18 @@ SMALL_PARTS = {
     "genesis.json": 4 << 20,
     "node.key": 64 * 1024,
     "ask.toml": 256 * 1024,
+    "invitations.json": 1 << 20,
+    "api.token": 64 * 1024,
+    "api.port": 64 * 1024,
+    "unanswered.json": 16 << 20,
 }
 """Parts that are read whole, with the bytes that each may have."""
 VOTES, LEDGER = "votes.sqlite3", "ledger.sqlite3"
+DATABASES = (VOTES, "hooks.sqlite3", "actors.sqlite3", LEDGER, "grants.sqlite3")
+"""In the order in which they are copied. Votes, hooks and actors must not be ahead of the ledger;
+what tokens have spent must not be behind it."""
+UNANSWERED = "unanswered.json"
+"""The names and times of the notes in the home's folder `unanswered`."""
 BLOB = re.compile(r"blobs/([0-9a-f]{64})")
 BLOCK_BYTES = 512
 READ_BYTES = 1 << 20
@@ -71,7 +80,7 @@ class Manifest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
     schemas: dict[str, int]
     """Of each SQLite file."""
     tips: Annotated[tuple[Tip, ...], msgspec.Meta(max_length=4_096)]
-    parts: Annotated[tuple[Part, ...], msgspec.Meta(max_length=8)]
+    parts: Annotated[tuple[Part, ...], msgspec.Meta(max_length=16)]
     blobs: int = 0
     blob_bytes: int = 0
 
@@ -213,7 +222,7 @@ def _read_header(file: BinaryIO) -> Member | None:
 
 
 def _check_name(member: Member, found: list[Part]) -> None:
-    is_part = member.name in (*SMALL_PARTS, VOTES, LEDGER)
+    is_part = member.name in (*SMALL_PARTS, *DATABASES)
     if not is_part and not BLOB.fullmatch(member.name):
         raise InvalidBackup(f"an unknown member {member.name!r}")
     if member.name in {part.name for part in found}:

@@ -26,7 +26,7 @@ from node.home.folder import Home
 from node.ledger import migrations
 from node.ledger.migrations import Schema, connect_readonly, read_version
 from node.machine.disk_words import explain, is_read_only
-from node.machine.installation import describe_install, find_shared
+from node.machine.installation import describe_install, find_shared, list_unfit_extras
 from node.problem import Problem
 from node.text.shell import quote
 
@@ -158,6 +158,8 @@ def check_versions(home: Home) -> Iterator[Finding]:
     if not PYTHON_MIN <= python <= PYTHON_MAX:
         remedy = "use Python {}.{} to {}.{}".format(*PYTHON_MIN, *PYTHON_MAX)
         yield Finding("versions", "fail", "Python {}.{}".format(*python), remedy)
+    for problem in list_unfit_extras():
+        yield Finding("versions", "warn", problem.detail, problem.remedy)
     pins = read_pins()
     others = []
     for name, wanted in sorted(pins.items()):

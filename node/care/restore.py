@@ -16,16 +16,19 @@ from pathlib import Path
 
 from identity import keys
 from identity.errors import EconodeError, InvalidKey
+from node.actors.store import ActorStore
 from node.care.backup import open_immutable, read_tips
 from node.care.backup_file import (
     BLOB,
     SMALL_PARTS,
+    UNANSWERED,
     InvalidBackup,
     Manifest,
     Member,
     Progress,
     read_backup,
 )
+from node.client.unanswered import Unanswered
 from node.home.folder import HOME_MODE, Home, read_genesis
 from node.ledger.migrations import LEDGER as LEDGER_SCHEMA
 from node.ledger.migrations import VOTES as VOTES_SCHEMA
@@ -37,12 +40,20 @@ from protocols.genesis import Genesis
 
 
 def restore_backup(
-    source: Path, home: Home, *, key: Path | None, votes_are_current: bool, progress: Progress
+    source: Path,
+    home: Home,
+    *,
+    key: Path | None,
+    votes_are_current: bool,
+    progress: Progress,
+    with_tokens: bool = False,
+    with_actors: bool = False,
 ) -> Manifest:
     """Make `home`, which is not there yet, of the backup in `source`.
 
     `key` is the key file where the backup has none. `votes_are_current`: nothing was signed with
-    that key since the backup. Raises Problem; then nothing is left behind.
+    that key since the backup. Without it, tokens and actors may have changed since, and are put
+    back only `with_tokens` and `with_actors`. Raises Problem; then nothing is left behind.
     """
     _check_free(home)
     _check_room(source, home.path.parent)
@@ -56,8 +67,14 @@ def restore_backup(
         _settle_votes(made, manifest, genesis, votes_are_current)
         if not votes_are_current:
             _stop_graphs(made)
+            _settle_actors(made, manifest, source, with_actors)
+            if not with_tokens:
+                made.grants_path.unlink(missing_ok=True)
+                made.token_path.unlink(missing_ok=True)
+        _place_notes(made, source)
         made.blobs_path.mkdir(mode=HOME_MODE, exist_ok=True)
-        made.write_token()
+        if not made.token_path.exists():
+            made.write_token()
         _sync_all(fresh)
         with contextlib.suppress(FileNotFoundError):
             home.path.rmdir()  # an empty folder makes room
@@ -215,6 +232,34 @@ def _stop_graphs(home: Home) -> None:
         if ledger.execute("SELECT 1 FROM sqlite_schema WHERE name = 'graphs'").fetchone():
             ledger.execute("PRAGMA synchronous = FULL")
             ledger.execute("UPDATE graphs SET is_open = 0")
+
+
+def _settle_actors(home: Home, manifest: Manifest, source: Path, is_wanted: bool) -> None:
+    """An old copy has forgotten promises to other hosts, so it is safe only where there are none.
+    The other groups are copied from their hosts again."""
+    if not is_wanted or not home.actors_path.exists():
+        home.actors_path.unlink(missing_ok=True)
+        return
+    alone = (keys.parse_peer_id(manifest.peer_id),)
+    try:
+        with closing(ActorStore(home.actors_path)) as store:
+            for group, standing in store.list_standings().items():
+                heads = [standing.head, *([standing.accepted.head] if standing.accepted else [])]
+                if any(head.hosts != alone for head in heads):
+                    store.delete(group)
+    except (sqlite3.Error, EconodeError) as error:
+        raise _invalid(source, f"its actors cannot be read: {error}") from None
+
+
+def _place_notes(home: Home, source: Path) -> None:
+    """So that a payment without an answer is still made once when its command is repeated."""
+    path = home.path / UNANSWERED
+    if path.exists():
+        try:
+            Unanswered(home.path).load(path.read_bytes())
+        except (ValueError, RecursionError) as error:
+            raise _invalid(source, f"{UNANSWERED}: {error}") from None
+        path.unlink()
 
 
 def _sync_all(folder: Path) -> None:

@@ -30,11 +30,13 @@ ADDING = frozenset(
     f"/v1/{name}"
     for name in (
         *("ask", "auctions", "bonds", "crossings", "fundings", "graphs", "invitations", "tasks"),
-        *("actors/payments", "transfers", "unbondings"),
+        *("actors/payments", "payments", "transfers", "unbondings", "variables", "variables/value"),
+        *("actors/move", "auctions/{prefix}/bids", "committees", "hooks", "reopenings", "tokens"),
     )
 )
 """What comes on top each time that it is asked for. Other changes may be made twice: the second
 one changes nothing, or is refused."""
+_PREFIX = re.compile("(?<=/)[0-9a-fA-F]{4,64}(?=/)")
 
 T = TypeVar("T")
 S = TypeVar("S", bound=msgspec.Struct)
@@ -138,7 +140,7 @@ class HttpClient:
         self, method: str, path: str, params: Mapping[str, Any], content: bytes = b""
     ) -> Answer:
         given = {"committee": self.committee, **params}
-        if method == "POST" and path in ADDING:
+        if method == "POST" and _PREFIX.sub("{prefix}", path) in ADDING:
             return self._add(path, given, content)
         with _explain():
             return finish(self._caller.send(method, path, given, content=content))

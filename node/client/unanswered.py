@@ -9,17 +9,24 @@ however that ends; a definite answer removes it.
 import contextlib
 import fcntl
 import os
+import re
 import time
 import uuid
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Annotated
+
+import msgspec
 
 from node.machine.files import PRIVATE_MODE
 
 FOLDER = "unanswered"
 NOTED_S_MAX = 24 * 3_600
 """After so long the same words mean another change."""
+_NAME = r"^[0-9a-f]{64}\.[0-9a-f]{32}\Z"
+_Name = Annotated[str, msgspec.Meta(pattern=_NAME)]
+_Time = Annotated[float, msgspec.Meta(ge=0, lt=1e11)]
 
 
 @dataclass(slots=True)
@@ -87,6 +94,20 @@ class Unanswered:
         finally:
             self._group = None
             group.close()
+
+    def dump(self) -> bytes | None:
+        """Names and times of all notes, for a backup; None where there is none."""
+        times = {path.name: _read_time(path) for path in self._folder.glob("*.*")}
+        found = {name: at for name, at in times.items() if at and re.fullmatch(_NAME, name)}
+        return msgspec.json.encode(found) if found else None
+
+    def load(self, data: bytes) -> None:
+        """Make the notes that `dump` gave. Raises ValueError and OSError."""
+        found = msgspec.json.decode(data, type=dict[_Name, _Time])
+        self._folder.mkdir(mode=0o700, exist_ok=True)
+        for name, at in found.items():
+            (self._folder / name).touch(PRIVATE_MODE)
+            os.utime(self._folder / name, (at, at))
 
     def _find(self, request: str) -> tuple[int, Path, Note] | None:
         """An abandoned note, or a new one; None where none can be written."""

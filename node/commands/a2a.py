@@ -53,7 +53,7 @@ def serve_a2a(
         )
     found = open_home(home)
     found.check_initialised()
-    check_extra("a2a", "a2a", "a2a-sdk[http-server]<2")
+    check_extra("a2a", "a2a")
     listener = _listen(address, port)
     import asyncio
 

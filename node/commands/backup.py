@@ -35,7 +35,8 @@ def backup(
     with_key: Annotated[
         bool,
         typer.Option(
-            "--with-key", help="Include the key file as it is: whoever has it can act as this node."
+            "--with-key",
+            help="Include node.key and api.token: whoever has one can act as this node.",
         ),
     ] = False,
     blobs: Annotated[
@@ -44,17 +45,18 @@ def backup(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Write ledger, votes, configuration and genesis into one file.
+    """Write what a home holds into one file.
 
-    The node may be running: both databases are copied as they are at one moment. The file is
-    read again before this ends. What it leaves out, unless asked for: the key and the blobs.
+    Ledger, votes, configuration, genesis, tokens, hooks, invitations and actors. The node may be
+    running: each database is copied as it is at one moment. The file is read again before this
+    ends. It names what it leaves out: your own files and, unless asked for, key and blobs.
 
     \b
     Example:
       econode ledger backup /backups
       econode ledger backup home.backup --with-key
     """
-    from node.care.backup import write_backup
+    from node.care.backup import list_left_out, write_backup
 
     node_home = open_home(home)
     with show_progress(json) as progress:
@@ -62,7 +64,10 @@ def backup(
             node_home, target, with_key=with_key, with_blobs=blobs, progress=progress
         )
     document = _describe(manifest) | {"file": str(path), "bytes": path.stat().st_size}
+    document["left_out"] = left_out = list_left_out(node_home, manifest)
     show(document, json, lambda: _render(document))
+    if node_home.blobs_path.name in left_out:
+        hint("inputs and results are not in it, which graphs under way need: use --blobs", json)
     if not with_key:
         hint(f"the key is not in it: keep {node_home.key_path} elsewhere, or use --with-key", json)
     elif not _is_sealed(node_home.key_path):
@@ -84,6 +89,22 @@ def restore(
             "never started again. If that is wrong, it votes twice and loses its bond.",
         ),
     ] = False,
+    with_tokens: Annotated[
+        bool,
+        typer.Option(
+            "--with-tokens",
+            help="Put back the tokens as they were, even those that were revoked since. "
+            "--votes-are-current includes it.",
+        ),
+    ] = False,
+    with_actors: Annotated[
+        bool,
+        typer.Option(
+            "--with-actors",
+            help="Put back the actors that had no other host, as they were. Not if they got other "
+            "hosts since. --votes-are-current puts back all.",
+        ),
+    ] = False,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
@@ -102,13 +123,27 @@ def restore(
     node_home = open_home(home)
     with show_progress(json) as progress:
         manifest = restore_backup(
-            source, node_home, key=key, votes_are_current=votes_are_current, progress=progress
+            source,
+            node_home,
+            key=key,
+            votes_are_current=votes_are_current,
+            progress=progress,
+            with_tokens=with_tokens,
+            with_actors=with_actors,
         )
     document = _describe(manifest) | {
         "home": str(node_home.path),
         "observes": not votes_are_current,
     }
+    flags = {node_home.grants_path: "--with-tokens", node_home.actors_path: "--with-actors"}
+    held = {part.name for part in manifest.parts}
+    missing = [path for path in flags if path.name in held and not path.exists()]
+    document["left_out"] = [path.name for path in missing]
     show(document, json, lambda: _render(document))
+    for path in missing:
+        hint(f"{path.name} may have changed since, and is not put back: see {flags[path]}", json)
+    if not votes_are_current:
+        hint("graphs that were under way do not go on: they may have been paid since", json)
     hint("on another machine: see [network] listen and announce in its config.toml", json)
     hint("never start the old home, which was backed up, again", json)
 
@@ -210,6 +245,8 @@ def _render(document: dict[str, Any]) -> list[str]:
         for item in document["committees"]
     ]
     pairs += [(item["name"], f"{item['bytes']} bytes") for item in document["parts"]]
+    if document["left_out"]:
+        pairs.append(("left out", ", ".join(document["left_out"])))
     return render_pairs(pairs)
 
 

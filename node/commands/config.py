@@ -42,12 +42,15 @@ def check(settings: SetOption = None, home: HomeOption = None, json: JsonOption 
       econode config check
     """
     from node.home.config_file import load_runnable
+    from node.machine.installation import list_unfit_extras
 
     node_home = open_home(home)
     found = _load(node_home, settings)
     _, missing = load_runnable(node_home.config_path, flags=settings or ())
     if missing:
         raise missing[0]
+    for problem in list_unfit_extras():
+        hint(f"note: {problem.detail}; {problem.remedy}", json)
     if found != _hide(found) and node_home.config_path.stat().st_mode & 0o077:
         hint(f"others can read the passwords in it: chmod 600 {quote(node_home.config_path)}", json)
     changed = [item for item in found if item.value != item.default]
@@ -80,6 +83,7 @@ def offer(
       econode config offer python
     """
     from node.home.built_in import add_offers, list_new_offers
+    from node.home.config_file import list_missing, load_config
 
     node_home = open_home(home)
     node_home.check_initialised()
@@ -87,6 +91,8 @@ def offer(
     add_offers(node_home.config_path, added)
     document = {"file": str(node_home.config_path), "added": [each.name for each in added]}
     show(document, json, lambda: [f"added to {node_home.config_path}: {len(added)}"])
+    for problem in list_missing(node_home.config_path, load_config(node_home.config_path)):
+        hint(f"note: {problem.detail}; {problem.remedy}", json)
     hint(f"next: {render_command('start', home=node_home.path)}", json)
 
 

@@ -250,9 +250,10 @@ def start(
 
 def load_for_start(home: "Home", flags: list[str]) -> "Config":
     from node.home.config_file import load_runnable
+    from node.machine.installation import list_unfit_extras
 
     config, missing = load_runnable(home.config_path, flags=flags)
-    for problem in missing:
+    for problem in (*missing, *list_unfit_extras()):
         hint(f"note: {problem.detail}; {problem.remedy}", False)
     return config
 

@@ -31,7 +31,7 @@ def serve_mcp(
       econode mcp --print-config
     """
     folder = open_home(home).path
-    check_extra("mcp", "mcp", "mcp<3")
+    check_extra("mcp", "mcp")
     if print_config:
         typer.echo(json.dumps({"mcpServers": {"econode": _describe(folder)}}, indent=2))
         return

@@ -21,6 +21,7 @@ from node.logger.lines import about
 from node.machine.disk_words import describe
 from node.machine.sqlite_fitness import explain_journal, explain_old_library
 from node.machine.sync_time import SyncTime
+from node.machine.write_ahead import LIMIT_LOG
 from protocols.step import Persist
 
 logger = logging.getLogger("econode.votes")
@@ -128,6 +129,7 @@ class VoteLog:
         if (problem := explain_journal(mode)) is not None:
             raise VoteLogError(f"{self._path}: {problem}")
         self._db.execute("PRAGMA synchronous=FULL")
+        self._db.execute(LIMIT_LOG)
         (version,) = self._db.execute("PRAGMA user_version").fetchone()
         if version == 0:
             self._db.execute("BEGIN IMMEDIATE")

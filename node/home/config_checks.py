@@ -10,6 +10,7 @@ from pathlib import Path
 from identity import keys
 from identity.errors import EconodeError
 from node.home.config import ApiSection, Capability, Config, Sell, Want
+from node.machine.installation import check_extra
 from node.machine.programs import find_flaw
 from node.problem import Problem
 from node.text.redact import hide_secrets
@@ -122,6 +123,12 @@ def find_missing(
 ) -> Problem | None:
     """What a capability or its judge needs and this machine does not have. `folder` holds
     config.toml."""
+    if isinstance(item.target, str) and item.target.startswith("node.scripts."):
+        try:
+            check_extra("wasmtime", "scripts")
+        except Problem as problem:
+            detail, where = f"capability {item.name}: {problem.detail}", find_place("target")
+            return Problem(problem.type, detail, where=where, remedy=problem.remedy)
     for key, target in (("target", item.target), ("judge", item.judge)):
         fault = None if target is None else find_flaw(target, folder)
         if fault is not None:

@@ -1,24 +1,56 @@
-"""Idempotency keys and their answers in the ledger's file, among the node's own notes."""
+"""Idempotency keys and their answers in the ledger's file, among the node's own notes.
 
-from node.answers.kept import ANSWERS_KEPT_MAX, KeptAnswer
+A token's keys begin with its id and a slash; the owner's have no slash. Each token, and the owner,
+has bounds of its own, so that nobody's requests push out another's keys.
+"""
+
+import json
+from collections.abc import Callable, Iterable
+
+from node.answers.kept import (
+    ANSWER_BYTES_MAX,
+    ANSWERS_KEPT_MAX,
+    LONG_ANSWERS_BYTES_MAX,
+    KeptAnswer,
+    make_done,
+)
 from node.ledger.ledger import Ledger
 from node.ledger.states import Statements
 
+TRIMS = 20
+"""Old keys are looked for each time that this part of a bound was written."""
+_ROUTINE = "~"
+"""Ends the stored key of a routine write. No key of a request contains it."""
+_HOLDER = "substr(key, 1, instr(key, '/'))"
+_OF_GROUP = f"{_HOLDER} = ?1 AND (substr(key, -1) = '{_ROUTINE}') = ?2"
 _FORGET_OLD = (
-    "DELETE FROM answers WHERE rowid <= (SELECT max(rowid) FROM answers) - ? AND status <> 0"
+    f"DELETE FROM answers WHERE rowid IN (SELECT rowid FROM answers WHERE {_OF_GROUP} "
+    "AND (status = 0) = ?3 ORDER BY rowid DESC LIMIT -1 OFFSET ?4)"
 )
-"""Keys under way are few: the API bounds its requests in flight."""
-_FORGET_UNKNOWN = "DELETE FROM answers WHERE rowid <= (SELECT max(rowid) FROM answers) - ?"
+_SHORTEN = (
+    "UPDATE answers SET status = ?5, media = ?6, body = ?7 WHERE rowid IN (SELECT id FROM ("
+    "SELECT rowid AS id, sum(length(body)) OVER (ORDER BY rowid DESC) AS size FROM answers "
+    f"WHERE {_OF_GROUP} AND status = 200 AND length(body) > ?3) WHERE size > ?4)"
+)
+_FORGET_REVOKED = (
+    f"DELETE FROM answers WHERE instr(key, '/') AND {_HOLDER} NOT IN "
+    "(SELECT value FROM json_each(?))"
+)
+_TOO_LONG = make_done(b"", "its long response is not kept", "see `econode ledger log`")
 
 
 class AnswerStore:
-    """Keys and their answers; the last ANSWERS_KEPT_MAX."""
+    """Keys and their answers. `list_tokens` gives the ids of the tokens that were not revoked."""
 
-    def __init__(self, ledger: Ledger) -> None:
-        self._ledger = ledger
+    def __init__(
+        self, ledger: Ledger, list_tokens: Callable[[], Iterable[int]] | None = None
+    ) -> None:
+        self._ledger, self._list_tokens = ledger, list_tokens
+        self._room: dict[tuple[str, bool], float] = {}
+        """By holder and kind: the share of a bound that may be written before the next trim."""
 
     async def read(self, key: str) -> KeptAnswer | None:
-        found = await self._ledger.read_answer(key)
+        found = await self._ledger.read_answer(key, key + _ROUTINE)
         return None if found is None else KeptAnswer(*found)
 
     async def write(self, key: str, kept: KeptAnswer | None) -> None:
@@ -28,10 +60,30 @@ class AnswerStore:
 
     async def queue(self, key: str, kept: KeptAnswer | None) -> None:
         """`write`, with the ledger's next sync."""
-        statements: Statements = [("DELETE FROM answers WHERE key = ?", [(key,)])]
+        statements: Statements = [
+            ("DELETE FROM answers WHERE key IN (?, ?)", [(key, key + _ROUTINE)])
+        ]
         if kept is not None:
-            row = (key, kept.request, kept.status, kept.media, kept.body)
+            stored = key + _ROUTINE * kept.is_routine
+            row = (stored, kept.request, kept.status, kept.media, kept.body)
             statements.append(("INSERT INTO answers VALUES (?, ?, ?, ?, ?)", [row]))
-            statements.append((_FORGET_OLD, [(ANSWERS_KEPT_MAX,)]))
-            statements.append((_FORGET_UNKNOWN, [(2 * ANSWERS_KEPT_MAX,)]))
+            statements += self._trim((key[: key.find("/") + 1], kept.is_routine), kept)
         await self._ledger.change_small(statements)
+
+    def _trim(self, group: tuple[str, bool], written: KeptAnswer) -> Statements:
+        """Statements that bring a group within its bounds; none for most writes."""
+        share = max(1 / ANSWERS_KEPT_MAX, len(written.body) / LONG_ANSWERS_BYTES_MAX)
+        self._room[group] = self._room.get(group, 0) - share
+        if self._room[group] > 0:
+            return []
+        self._room[group] = 1 / TRIMS
+        done = (_TOO_LONG.status, _TOO_LONG.media, _TOO_LONG.body)
+        statements: Statements = [
+            (_FORGET_OLD, [(*group, is_begun, ANSWERS_KEPT_MAX) for is_begun in (0, 1)]),
+            (_SHORTEN, [(*group, ANSWER_BYTES_MAX, LONG_ANSWERS_BYTES_MAX, *done)]),
+        ]
+        if self._list_tokens is not None:
+            holders = ["", *(f"{id_}/" for id_ in self._list_tokens())]
+            self._room = {each: room for each, room in self._room.items() if each[0] in holders}
+            statements.append((_FORGET_REVOKED, [(json.dumps(holders),)]))
+        return statements

@@ -20,6 +20,7 @@ from node.ledger.rows import INSERTS, LedgerError, Rows
 from node.logger.lines import about
 from node.machine.disk_words import describe
 from node.machine.sqlite_fitness import explain_journal, explain_old_library
+from node.machine.write_ahead import LIMIT_LOG, LOG_BYTES_MAX
 
 logger = logging.getLogger("econode.ledger")
 
@@ -27,8 +28,7 @@ SCHEMA_VERSION = migrations.LEDGER.version
 APPLICATION_ID = migrations.LEDGER.application_id
 SCHEMA = Path(__file__).with_name("schema.sql")
 BUSY_TIMEOUT_MS = 5_000
-IDLE_WAL_BYTES = 16 << 20
-"""The write-ahead log grows while somebody reads for long, as a backup does; then it is cut."""
+IDLE_WAL_BYTES = LOG_BYTES_MAX
 STALE_TABLE = (
     "CREATE TABLE IF NOT EXISTS stale (committee BLOB NOT NULL PRIMARY KEY, "
     "position INTEGER NOT NULL, reason TEXT NOT NULL) STRICT, WITHOUT ROWID"
@@ -98,7 +98,7 @@ async def prepare(connection: aiosqlite.Connection, path: str, network: bytes) -
         if (problem := explain_journal(mode)) is not None:
             raise LedgerError(f"{path}: {problem}")
         await connection.execute("PRAGMA synchronous = FULL")
-        await connection.execute(f"PRAGMA journal_size_limit = {IDLE_WAL_BYTES}")
+        await connection.execute(LIMIT_LOG)
         if not tables:
             await _create(connection, network)
         owner = list(await connection.execute_fetchall("SELECT id FROM network"))

@@ -447,10 +447,11 @@ class LedgerReader:
         )
         return [row[0] for row in reversed(rows)]
 
-    async def read_answer(self, key: str) -> tuple[bytes, int, str, bytes] | None:
-        """Of an idempotency key: its request's digest; status, media type, body of its answer."""
+    async def read_answer(self, key: str, other: str = "") -> tuple[bytes, int, str, bytes] | None:
+        """Of an idempotency key, or its `other` spelling: its request's digest; status, media type
+        and body of its answer."""
         rows = await self._fetch(
-            "SELECT request, status, media, body FROM answers WHERE key = ?", key
+            "SELECT request, status, media, body FROM answers WHERE key IN (?, ?)", key, other
         )
         return tuple(rows[0]) if rows else None
 

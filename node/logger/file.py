@@ -15,8 +15,10 @@ from typing import TextIO
 from node.home.config import Log
 from node.home.folder import Home
 from node.logger.filter import ForeignRecords, OwnRecords
-from node.logger.lines import make_formatter
+from node.logger.lines import about, make_formatter
 from node.machine.files import PRIVATE_MODE
+
+logger = logging.getLogger("econode")
 
 LOG_BYTES_MAX = 4 << 20
 HELD_LINES_MAX = 64
@@ -32,7 +34,7 @@ class _Log(logging.handlers.RotatingFileHandler):
         self._error = error
         self._room = 0.0
         """Bytes that the file still takes."""
-        self.is_holding = False
+        self.is_holding = self._is_failing = False
         self._held: list[logging.LogRecord] = []
 
     def _open(self) -> io.TextIOWrapper:
@@ -55,8 +57,26 @@ class _Log(logging.handlers.RotatingFileHandler):
         for write in (self._write_file, self._write_error) if lines else ():
             try:
                 write(lines)
-            except Exception:  # as `logging` does: what cannot be logged ends nothing
-                self.handleError(records[-1])
+            except (OSError, ValueError) as error:  # what cannot be logged ends nothing
+                if write == self._write_file:
+                    self._tell_failure(error)
+
+    def _tell_failure(self, error: Exception) -> None:
+        """One line on standard error, until the file takes lines again."""
+        stream, self.stream = self.stream, None
+        with contextlib.suppress(OSError, ValueError):
+            if stream is not None:
+                stream.close()
+        was_failing, self._is_failing = self._is_failing, True
+        if not was_failing:
+            reason = getattr(error, "strerror", None) or error
+            text = "%s cannot be written: %s; lines go to standard error alone until it can"
+            record = logger.makeRecord(
+                *(logger.name, logging.ERROR, __file__, 0, text, (self.baseFilename, reason), None),
+                extra=about("log_not_written"),
+            )
+            with contextlib.suppress(OSError, ValueError):
+                self._write_error(self._make_line(record))
 
     def _make_line(self, record: logging.LogRecord) -> str:
         try:
@@ -75,6 +95,7 @@ class _Log(logging.handlers.RotatingFileHandler):
         self._room -= size
         self.stream.write(line)
         self.stream.flush()
+        self._is_failing = False
 
     def reopen(self) -> None:
         """The next line goes to the file that has the log's name then."""
@@ -82,7 +103,8 @@ class _Log(logging.handlers.RotatingFileHandler):
         try:
             stream, self.stream = self.stream, None
             if stream is not None:
-                stream.close()
+                with contextlib.suppress(OSError):  # the next line tells of it
+                    stream.close()
         finally:
             self.release()
 

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from node.machine.disk_words import explain
 from node.machine.files import PRIVATE_MODE
+from node.machine.write_ahead import LIMIT_LOG
 from node.problem import Problem
 
 
@@ -17,6 +18,7 @@ def open_private(path: Path, tables: Iterable[str], version: int, newer: str) ->
     db = sqlite3.connect(path, isolation_level=None, check_same_thread=False)
     db.execute("PRAGMA journal_mode = WAL")  # one sync for each change, not three
     db.execute("PRAGMA synchronous = FULL")
+    db.execute(LIMIT_LOG)
     (found,) = db.execute("PRAGMA user_version").fetchone()
     if found == 0:
         db.execute("BEGIN IMMEDIATE")

@@ -1,5 +1,7 @@
 """This program as it was installed: the files that came with it, and how its parts are started."""
 
+import operator
+import re
 import sys
 from importlib import metadata
 from importlib.util import find_spec
@@ -9,6 +11,15 @@ from node.problem import Problem
 
 _TREE = Path(__file__).resolve().parents[2]
 _LOCK = "requirements/requirements.lock"
+EXTRAS = {
+    "market": ["ortools>=9.15,<10"],
+    "mcp": ["mcp>=2.4,<3"],
+    "a2a": ["a2a-sdk[http-server]>=1.4,<2"],
+    "otel": ["opentelemetry-sdk>=1.45,<2", "opentelemetry-exporter-otlp-proto-http>=1.45,<2"],
+    "scripts": ["wasmtime==51.0.0"],
+}
+"""As in pyproject.toml, which an installation does not have; a test compares them."""
+_COMPARE = {">=": operator.ge, "<": operator.lt, "==": operator.eq}
 
 
 def find_shared(path: str) -> Path:
@@ -38,20 +49,46 @@ def describe_install() -> str:
     return f"{sys.executable} -m pip install --no-deps -r {lock}"
 
 
-def check_extra(module: str, name: str, package: str) -> None:
-    """Raise Problem where what the extra `name` brings is not installed."""
+def check_extra(module: str, name: str, package: str = "") -> None:
+    """Raise Problem where the extra `name`, which brings `module`, is not installed, or not in a
+    version that this program works with. `package` is not used: EXTRAS names it."""
     if find_spec(module) is None:
-        raise Problem(
-            "not-installed",
-            f"the extra `{name}` is not installed",
-            remedy=describe_extra(name, package),
-            status=503,
-        )
+        detail = f"the extra `{name}` is not installed"
+        raise Problem("not-installed", detail, remedy=describe_extra(name), status=503)
+    if problem := _find_unfit(name):
+        raise problem
 
 
-def describe_extra(name: str, package: str) -> str:
-    """The commands, either of which installs what the extra `name` brings."""
-    return f"make setup-{name}, or: {sys.executable} -m pip install '{package}'"
+def list_unfit_extras() -> list[Problem]:
+    """The extras that are installed in a version that this program does not work with."""
+    return [problem for name in EXTRAS if (problem := _find_unfit(name))]
+
+
+def _find_unfit(name: str) -> Problem | None:
+    for wanted in EXTRAS[name]:
+        package, bounds = re.split(r"(?:\[.*\])?(?=[<>=])", wanted, maxsplit=1)
+        try:
+            found = metadata.version(package)
+        except metadata.PackageNotFoundError:
+            continue
+        if not all(
+            _COMPARE[sign](_read_release(found), _read_release(bound))
+            for sign, bound in re.findall(r"([<>=]+)([\d.]+)", bounds)
+        ):
+            detail = f"the extra `{name}` needs {wanted}, and {package} {found} is installed"
+            return Problem("not-installed", detail, remedy=describe_extra(name), status=503)
+    return None
+
+
+def _read_release(version: str | None) -> tuple[int, ...]:
+    """The first three numbers of a version."""
+    return (*map(int, re.findall(r"\d+", version or "")), 0, 0, 0)[:3]
+
+
+def describe_extra(name: str, package: str = "") -> str:
+    """The commands, either of which installs or lifts the extra `name`. `package` is not used."""
+    wanted = " ".join(f"'{each}'" for each in EXTRAS[name])
+    return f"make setup-{name}, or: {sys.executable} -m pip install {wanted}"
 
 
 def make_command(module: str) -> list[str]:

@@ -17,11 +17,10 @@ from node.problem import Problem, not_found
 from protocols.actors.deployment import ActorAddress, Deployment, compute_id, split_address
 from protocols.actors.messages import VALUE_BYTES_MAX, ActorAnswer, ActorCall, Verb
 from protocols.actors.records import Arguments, GroupStatus, Reading
+from protocols.economy.cells.rules import NAMES
 from protocols.economy.operations.cells import Prepay
 
 ASK_S = 20.0
-NAMES = "names/"
-"""A cell of this node with such a name holds the PeerId that the rest stands for."""
 
 T = TypeVar("T")
 
@@ -81,7 +80,7 @@ class ActorService:
         paid = (self._me, actor.owner)
         return await order_fact(
             self._node.main,
-            Prepay(actor.owner, actor.compute_purpose(), wanted.amount),
+            Prepay(actor.owner, actor.compute_purpose(found), wanted.amount),
             lambda fact: isinstance(fact, Paid) and (fact.account, fact.to) == paid,
         )
 

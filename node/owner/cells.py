@@ -11,12 +11,15 @@ from node.actors.registry import PREFIX as ACTORS_PREFIX
 from node.answers import cells as service
 from node.answers.refusals import explain_reason
 from node.answers.service import Executed
+from node.grants.purse import ASKER
+from node.grants.words import explain_right
 from node.owner.log_news import LogNews
 from node.owner.orders import order, order_fact, require_rules
 from node.place import Place
-from protocols.economy.cells.rules import SINCE
+from protocols.economy.cells.rules import NAMES, PREPAID, SINCE
 from protocols.economy.cells.store import Cell
 from protocols.economy.operations.cells import NameWriter, WriteCell
+from protocols.economy.semantics import WORK_SINCE
 
 
 class CellService:
@@ -79,7 +82,12 @@ class CellService:
         require_rules(self._place, SINCE, "accounts write cells")
         if name.startswith(ACTORS_PREFIX):
             raise explain_reason("reserved_cell")
-        key = self._parse(owner)
+        key, asker = self._parse(owner), ASKER.get()
+        if asker is not None and key == self._me and name.startswith((NAMES, PREPAID)):
+            raise explain_right(asker.grant, "owner")
+        if name.startswith(PREPAID) and value is None and self._find(key, name):
+            # Before, hosts count the next payment against the calls that the deleted ones bought.
+            require_rules(self._place, WORK_SINCE, "prepaid/ cells can be deleted without loss")
         ordered = await order(self._place, WriteCell(key, name, value, expected, lasts_ms))
         return service.CellWritten(
             owner=compute_peer_id(key),

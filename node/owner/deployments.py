@@ -23,6 +23,7 @@ from node.problem import Problem, not_found
 from protocols.actors.deployment import NAME_PATTERN, NAME_RULE, PEERS_MAX, Deployment
 from protocols.actors.records import Program
 from protocols.economy.cells.rules import SINCE
+from protocols.economy.semantics import WORK_SINCE
 
 DEPLOY_S = 40.0
 LOOK_S = 0.2
@@ -128,6 +129,9 @@ class DeploymentService:
         if plan.state in ("new", "deleted"):  # nobody has called it: it may begin from nothing
             generation = plan.generation + 1
             plan = replace(plan, state="new", generation=generation, hosts=hosts, groups=groups)
+            # Earlier releases cannot read this field, and cannot follow these rules either.
+            if generation > 1 and self._node.main.committee.semantics >= WORK_SINCE:
+                plan = replace(plan, is_paid_apart=True)
         elif groups != plan.groups:
             detail = f"the number of groups cannot change: {plan.name} has {plan.groups}"
             raise Problem("invalid-request", detail, where="groups", remedy="use another name")

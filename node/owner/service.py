@@ -50,7 +50,7 @@ class NodeService:
         """Tasks whose terms the node chooses."""
         self.offers = OfferService(node)
         """Capabilities that other programs of the owner lend."""
-        self.kept_answers = AnswerStore(node.ledger)
+        self.kept_answers = AnswerStore(node.ledger, lambda: (x.id for x in node.grants.list()))
         """Answers to requests with an idempotency key."""
         self.grants = node.grants
         """Tokens of the local API."""

@@ -53,8 +53,10 @@ class ActorAddress(msgspec.Struct, frozen=True, array_like=True):
     name: ActorName
     key: ActorKey
 
-    def compute_purpose(self) -> bytes:
+    def compute_purpose(self, deployment: "Deployment | None" = None) -> bytes:
         """What a payment for calls of this actor says that it is for."""
+        if deployment is not None and deployment.is_paid_apart is True:
+            return compute_id("actor", self.name, self.key, deployment.generation)
         return compute_id("actor", self.name, self.key)
 
 
@@ -64,7 +66,8 @@ class Deployment(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     Only a `new` one may begin from nothing. `generation` grows when it is deleted, `hosts_version`
     when `hosts` change. `former` hosts take part until the others have all that they had.
     `callers` may call, all accounts if it `is_open`; each call costs them `price`. `readers` may
-    see state and log.
+    see state and log. With `is_paid_apart`, payments for an earlier generation do not count: the
+    record of what was used of them went with that generation.
     """
 
     owner: Key
@@ -79,6 +82,7 @@ class Deployment(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     is_open: bool = False
     readers: Peers = ()
     price: Amount = 0
+    is_paid_apart: bool | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def all_hosts(self) -> tuple[bytes, ...]:

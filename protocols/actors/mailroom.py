@@ -33,6 +33,7 @@ from protocols.actors.records import (
     load,
 )
 from protocols.actors.step import Setting
+from protocols.economy.cells.rules import SERIES_UNIT
 
 RECEIPT_MS = 3_600_000
 """For so long a call that comes again gets its first answer."""
@@ -132,7 +133,7 @@ class Mailroom:
             try:
                 actor.record = effects.take_in(actor.record, call, asked.message)
                 self._save(actor)
-                self._settle(name, asked, "done", NOTHING)
+                self._settle(actor, name, asked, "done", NOTHING)
             except effects.NoRoom as error:
                 self.answer(peer, call, "busy", str(error).encode())
         elif len(actor.waiting) >= WAITING_MAX or self._asked_bytes > WAITING_BYTES_MAX:
@@ -219,7 +220,7 @@ class Mailroom:
             asked = self._asked.pop(actor.waiting.popleft().message.id)
             self._asked_bytes -= CALL_BYTES + len(asked.call.arguments)
             outcome: Outcome = "done" if effect.outcome == "done" else "failed"
-            self._settle(asked.message.id, asked, outcome, value)
+            self._settle(actor, asked.message.id, asked, outcome, value)
         self._attend(actor)
 
     def _advance(self, actor: _Awake, run: Run, effect: Effect) -> Effect:
@@ -321,20 +322,28 @@ class Mailroom:
         if is_news or not actor.undecided:
             self._attend(actor)
 
-    def _settle(self, name: bytes, asked: _Asked, outcome: Outcome, value: bytes) -> None:
+    def _settle(
+        self, actor: _Awake, name: bytes, asked: _Asked, outcome: Outcome, value: bytes
+    ) -> None:
         """Ends an effect. An actor repeats its letter for ever, so that receipt never ends."""
         call, holder = asked.call, self._holder
         ends_ms = 0 if call.number else holder.age_ms + RECEIPT_MS
         holder.write(RECEIPT + name, dump(Receipt(call.number, outcome, value)), 0, ends_ms)
         if asked.price:
-            key = SPENT + compute_id(asked.message.caller, call.key)
+            key, _ = self._find_payments(asked.message.caller, actor)
             holder.write(key, dump(self._load_spent(key) + asked.price))
         self.confirm(asked.peer, call, outcome, value)
 
     def _count_credit(self, actor: _Awake, caller: bytes) -> int:
-        spent = self._load_spent(SPENT + compute_id(caller, actor.address.key))
+        key, paid = self._find_payments(caller, actor)
         promised = sum(each.price for each in actor.waiting if each.message.caller == caller)
-        return self._setting.count_paid(caller, actor.address) - spent - promised
+        return paid - self._load_spent(key) - promised
+
+    def _find_payments(self, caller: bytes, actor: _Awake) -> tuple[bytes, int]:
+        """The row that counts what the caller has used of its present series of payments, and the
+        sum of those."""
+        series, paid = divmod(self._setting.count_paid(caller, actor.address), SERIES_UNIT)
+        return SPENT + compute_id(caller, actor.address.key, *([series] if series else [])), paid
 
     def _load_spent(self, key: bytes) -> int:
         kept = self._holder.read(key)

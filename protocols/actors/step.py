@@ -68,7 +68,7 @@ class Setting:
     find: Callable[[bytes, str], Deployment | None]
     """By owner and name."""
     count_paid: Callable[[bytes, ActorAddress], int]
-    """All that an account ever paid for calls of an actor."""
+    """What an account paid for calls of an actor, as `count_prepaid` gives it."""
     draw: Callable[[int], int]
     """A random number below this one."""
     now_ms: int = 0

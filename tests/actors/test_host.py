@@ -22,6 +22,7 @@ from protocols.actors.messages import (
 )
 from protocols.actors.records import Effect, Letter
 from protocols.actors.step import NOTHING_YET
+from protocols.economy.cells.rules import SERIES_UNIT
 from protocols.router import decode_frame, encode_frame
 from tests.actors.one_host import GUEST, OWNER, OneHost
 
@@ -70,6 +71,14 @@ def test_calls_that_wait_count_against_what_was_paid():
     one.paid = 14
     assert [one.ask(GUEST, "call") for _ in "12"] == [None, None]
     assert one.ask(GUEST, "send").outcome == "unpaid"
+
+
+def test_each_series_of_payments_buys_its_own_calls():
+    one = OneHost(is_open=True, price=5)
+    for paid, calls in ((10, 2), (0, 0), (7 * SERIES_UNIT + 5, 1), (7 * SERIES_UNIT + 15, 2)):
+        one.paid = paid
+        outcomes = [one.ask(GUEST, "call").outcome for _ in range(calls + 1)]
+        assert outcomes == ["done"] * calls + ["unpaid"]
 
 
 @pytest.mark.parametrize(("verb", "room"), [("call", WAITING_MAX), ("send", LETTERS_MAX)])

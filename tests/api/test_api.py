@@ -4,6 +4,7 @@ import base64
 import hashlib
 import json
 import re
+import sys
 from contextlib import AsyncExitStack
 from pathlib import Path
 
@@ -379,6 +380,14 @@ async def test_mcp_needs_its_extra(served, monkeypatch):
     answer = await served.client.post("/mcp", json={})
     assert answer.status_code == 503
     assert "make setup-mcp" in answer.json()["remedy"]
+
+
+async def test_an_mcp_sdk_that_fails_is_refused_and_ends_nothing(served, monkeypatch):
+    monkeypatch.setitem(sys.modules, "mcp.server.transport_security", None)
+    for _ in "12":
+        answer = await served.client.post("/mcp", json={})
+        assert (answer.status_code, "does not work" in answer.json()["detail"]) == (503, True)
+    assert (await served.client.get("/v1/status")).is_success
 
 
 async def test_several_inputs_are_stored_as_each_would_be_alone(served):

@@ -8,6 +8,7 @@ import pytest
 import trio
 import trio_asyncio
 from msgspec import msgpack
+from msgspec.structs import replace
 
 from identity import keys
 from identity.envelope import parse
@@ -15,6 +16,7 @@ from node.agents.once import Begun
 from node.answers.answer import KEY_HEADER
 from node.answers.kept import ANSWERS_KEPT_MAX, KeptAnswer
 from node.api.idempotency import BEGUN, KEY_CHARS_MAX, Idempotent
+from node.ledger import kept_answers
 from node.ledger.kept_answers import AnswerStore
 from node.ledger.ledger import Ledger
 from node.ledger.rows import decode_list
@@ -173,6 +175,45 @@ async def test_the_ledger_keeps_the_last_answers(tmp_path):
         assert await answers.read("k0") is None
         await answers.write("last", None)
         assert await answers.read("last") is None
+
+
+async def test_nobody_pushes_out_the_keys_of_another(tmp_path, monkeypatch):
+    monkeypatch.setattr(kept_answers, "ANSWERS_KEPT_MAX", 20)
+    kept, tokens = KeptAnswer(bytes(32), 200, "application/json", b"{}"), [1, 12]
+    async with trio_asyncio.open_loop(), Ledger.open(tmp_path / "l.sqlite3", bytes(32)) as ledger:
+        answers = AnswerStore(ledger, lambda: tokens)
+        for key in ("invoice", "12/invoice"):
+            await answers.write(key, kept)
+        for number in range(50):
+            await answers.queue(f"1/{number}", kept)
+            await answers.write(f"lock-{number}", replace(kept, is_routine=True))
+        keys = ("invoice", "12/invoice", "1/49", "lock-49", "1/0", "lock-0")
+        assert [await answers.read(key) for key in keys] == [kept] * 4 + [None] * 2
+        tokens.remove(12)
+        await answers.write("another", kept)
+        assert [await answers.read(key) for key in keys[:3]] == [kept, None, kept]
+
+
+async def test_an_old_long_answer_gives_way_and_its_key_stays(tmp_path, monkeypatch):
+    monkeypatch.setattr(kept_answers, "LONG_ANSWERS_BYTES_MAX", 250_000)
+    kept = KeptAnswer(bytes(32), 200, "application/json", bytes(100_000))
+    async with trio_asyncio.open_loop(), Ledger.open(tmp_path / "l.sqlite3", bytes(32)) as ledger:
+        answers = AnswerStore(ledger)
+        for key in "abc":
+            await answers.write(key, kept)
+        oldest, *others = [await answers.read(key) for key in "abc"]
+    assert others == [kept, kept]
+    assert (oldest.request, oldest.status) == (kept.request, 409)
+    assert b"done-already" in oldest.body
+
+
+async def test_a_secret_is_repeated_from_memory_and_never_stored(served):
+    asked = {"json": {"name": "job", "may": "read"}, "headers": {KEY_HEADER: "a"}}
+    first, again = [(await served.client.post("/v1/tokens", **asked)).json() for _ in "12"]
+    assert first == again
+    stored = served.node.kept_answers.kept["a"].body.decode()
+    assert "done-already" in stored
+    assert first["secret"] not in stored
 
 
 def test_an_answer_outlives_a_crash(tmp_path):

@@ -255,3 +255,21 @@ def test_small_inputs_share_a_request_and_keep_their_order():
     inputs = [b"", b"b", bytes(SEVERAL_BYTES_MAX), b"d", b"e"]
     with Scripted(answers) as server, econode.connect(url=server.url, token="x") as node:
         assert finish(put_all(node._node._caller, inputs)) == list("abcde")
+
+
+@pytest.mark.parametrize("status", [408, 500, 502, 503, 504, 524])
+def test_a_proxys_failure_is_a_lost_answer(run, status, monkeypatch):
+    page = (status, b"<html>Bad Gateway</html>")
+    with Scripted({"/v1/transfers": [page, DONE, page]}) as server:
+        assert run(econode.connect(url=server.url, token="secret"), pay) == DONE[1]
+        first, second = (each[2]["idempotency-key"] for each in server.find("/v1/transfers"))
+        monkeypatch.setattr(caller, "PATIENCE_S", 0.0)
+        with pytest.raises(econode.NoAnswer, match=f"status {status}.*not done twice"):
+            run(econode.connect(url=server.url, token="secret"), pay)
+    assert first == second
+
+
+def test_a_token_that_expires_says_nothing_of_a_lost_attempt(run):
+    expired = (401, {"type": "urn:econode:problem:token-expired", "detail": "expired"})
+    with Scripted({"/v1/transfers": [None, expired]}) as server, pytest.raises(econode.NoAnswer):
+        run(econode.connect(url=server.url, token="secret"), pay)

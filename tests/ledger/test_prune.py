@@ -366,10 +366,7 @@ async def test_what_a_neighbour_waits_for_holds_up_pruning_for_a_while(
         assert (await ledger.count_batches(network.committee.id, 1, 9) == 0) == goes
 
 
-def test_long_logs_are_cut_and_old_copies_removed(
-    home: Home, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(pruner, "LOG_BYTES_MAX", 10_000)
+def test_old_copies_are_removed_and_no_second_connection_checkpoints(home: Home) -> None:
     old, new = (home.path / f"ledger.sqlite3.schema-{version}" for version in (1, 2))
     for copy in (old, new):
         copy.write_bytes(b"copy")
@@ -378,9 +375,10 @@ def test_long_logs_are_cut_and_old_copies_removed(
     log = home.path / "ledger.sqlite3-wal"
     with contextlib.closing(sqlite3.connect(home.ledger_path, isolation_level=None)) as ledger:
         ledger.execute("CREATE TABLE more AS SELECT randomblob(50000)")
-        assert log.stat().st_size > 50_000
+        os.truncate(log, 100 << 20)
+        before = home.ledger_path.read_bytes()
         tidy(home)
-        assert log.stat().st_size == 0
+        assert home.ledger_path.read_bytes() == before
     assert (old.exists(), new.exists()) == (False, True)
 
 

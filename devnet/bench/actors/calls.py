@@ -30,6 +30,8 @@ NODES = 4
 MANY = 256
 HOSTS = {"replicated": (0, 1, 2), "local": (0,), "remote": (1,)}
 """Calls come from node 0, and the first host runs the actors."""
+ISOLATED = ("unshare", "--map-root-user", "--net")
+"""Runs a command in a network namespace of its own, which has loopback alone."""
 _MIB = 1 << 20
 
 
@@ -43,7 +45,12 @@ def measure_actors(
 ) -> Report:
     """`ray`: a Python that has Ray. Raises Problem when a node or a call fails."""
     settings = {"seconds": seconds, "many": MANY, "sleeping": sleeping}
-    recorder = Recorder("actors", {**settings, "ray": "measured" if ray else "skipped: no --ray"})
+    obstacle = find_ray_obstacle() if ray else "no --ray"
+    if ray and obstacle:
+        progress(f"Ray is skipped: {obstacle}")
+        ray = None
+    told = f"skipped: {obstacle}" if obstacle else "measured"
+    recorder = Recorder("actors", {**settings, "ray": told})
     limits_us: dict[str, list[float]] = defaultdict(list)
     found: dict[str, list[list[float]]] = defaultdict(list)
     progress(f"starting {NODES} nodes")
@@ -109,13 +116,34 @@ def _deploy(clients: Sequence[NodeClient]) -> None:
         actors.move(name, hosts[0])
 
 
+def find_ray_obstacle() -> str:
+    """Why Ray cannot be kept from the network on this machine; empty where it can."""
+    try:
+        done = subprocess.run([*ISOLATED, "true"], capture_output=True, text=True, check=False)
+    except OSError as error:
+        said = f"{ISOLATED[0]}: {error.strerror}"
+    else:
+        if not done.returncode:
+            return ""
+        said = done.stderr.strip()[-200:]
+    return f"it would call cloud metadata addresses, and no network namespace can be made ({said})"
+
+
 def _measure_others(
     ray: Path | None, seconds: float, directory: Path | None
 ) -> dict[str, list[float]]:
     found: dict[str, list[float]] = {}
     for kind, python in {"http": sys.executable, **({"ray": str(ray)} if ray else {})}.items():
         with tempfile.TemporaryDirectory(prefix="econode-bench-", dir=directory) as folder:
-            command = [python, "-P", others.__file__, kind, str(seconds), folder]
+            command = [
+                *(ISOLATED if kind == "ray" else ()),
+                python,
+                "-P",
+                others.__file__,
+                kind,
+                str(seconds),
+                folder,
+            ]
             done = subprocess.run(command, capture_output=True, text=True, check=False)
         if done.returncode:
             raise Problem("bench-actors", f"{kind} failed: {done.stderr[-300:]}", where=python)

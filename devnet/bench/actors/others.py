@@ -3,11 +3,14 @@
 It imports nothing of Econode, so it runs in whichever environment has Ray.
 """
 
+import fcntl
 import importlib
 import json
 import multiprocessing
 import os
+import socket
 import sqlite3
+import struct
 import sys
 import time
 from collections.abc import Callable
@@ -16,6 +19,9 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 
 RAY_ACTORS, RAY_CALLS = 4, 256
 """Each actor of Ray is a process; so many calls are under way among them."""
+_REQUEST = struct.Struct("16sH22x")
+_GET, _SET, _UP = 0x8913, 0x8914, 1
+"""SIOCGIFFLAGS, SIOCSIFFLAGS and IFF_UP of netdevice(7)."""
 
 
 def measure(call: Callable[[], object], seconds: float, calls: int = 1) -> list[float]:
@@ -71,7 +77,20 @@ class _Counter:
         return self.count
 
 
+def _require_loopback_alone() -> None:
+    """Ray asks the metadata addresses of clouds when it starts, whatever its settings. Ends the
+    process unless loopback is the only interface that is up; a new namespace has it down."""
+    with socket.socket() as probe:
+        for _, name in socket.if_nameindex():
+            _, flags = _REQUEST.unpack(fcntl.ioctl(probe, _GET, _REQUEST.pack(name.encode(), 0)))
+            if name != "lo" and flags & _UP:
+                sys.exit(f"Ray runs only where loopback is the only network, and {name} is up")
+            if name == "lo" and not flags & _UP:
+                fcntl.ioctl(probe, _SET, _REQUEST.pack(b"lo", flags | _UP))
+
+
 def _measure_ray(seconds: float) -> dict[str, list[float]]:
+    _require_loopback_alone()
     os.environ |= {"RAY_USAGE_STATS_ENABLED": "0", "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER": "0"}
     ray = importlib.import_module("ray")
     ray.init("local", include_dashboard=False, log_to_driver=False, _node_ip_address="127.0.0.1")

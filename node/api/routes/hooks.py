@@ -26,8 +26,8 @@ class HookRoutes:
         route("DELETE", "/v1/hooks/{name}", self._remove, Hook)
 
     async def _add(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """Send the committee's events to a URL from now on (body: HookOrder). An Idempotency-Key
-        has no effect here: the secret would have to be kept with the answer."""
+        """Send the committee's events to a URL from now on (body: HookOrder). A repetition with
+        the same Idempotency-Key gets the secret again until the node stops."""
         order = parse(await request.body(), HookOrder)
         status = await self._node.at(committee).status()
         secret, hook = await self._node.hooks.add(order, status.committee_name, status.position + 1)

@@ -4,6 +4,7 @@ The tools ask this very API with the caller's token, so its rights and spending 
 serves them is loaded at the first request: most nodes never need it.
 """
 
+import logging
 from collections.abc import Callable
 from contextvars import ContextVar
 from functools import partial
@@ -17,10 +18,15 @@ from starlette.types import Receive, Scope, Send
 
 import econode
 from econode.connection import Connection
-from node.machine.installation import check_extra
+from node.logger.lines import about
+from node.machine.installation import check_extra, describe_extra
+from node.problem import Problem
+from node.text.causes import name_cause
 
 if TYPE_CHECKING:
     from mcp.server.streamable_http_manager import StreamableHTTPSessionManager
+
+logger = logging.getLogger("econode.api")
 
 PATH = "/mcp"
 BODY_BYTES_MAX = 1 << 20
@@ -32,6 +38,7 @@ class McpDoor:
 
     def __init__(self) -> None:
         self._wanted, self._is_ready = trio.Event(), trio.Event()
+        self._failure = ""
         self._manager: StreamableHTTPSessionManager
 
     def add(self, app: FastAPI) -> None:
@@ -45,19 +52,28 @@ class McpDoor:
             nursery.cancel_scope.cancel()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        check_extra("mcp", "mcp", "mcp<3")
+        if not self._is_ready.is_set():
+            check_extra("mcp", "mcp")
         self._wanted.set()
         await self._is_ready.wait()
+        if self._failure:
+            remedy = f"{describe_extra('mcp')}; then start the node again"
+            raise Problem("not-installed", self._failure, remedy=remedy, status=503)
         _TOKEN.set(Headers(scope=scope)["authorization"].partition(" ")[2])
         await self._manager.handle_request(scope, receive, send)
 
     async def _serve(self, url: str) -> None:
         await self._wanted.wait()
-        # Loading takes a second, in which the node goes on with its work.
-        self._manager = await trio.to_thread.run_sync(_load, partial(_connect, url))
-        async with self._manager.run():
+        try:
+            # Loading takes a second, in which the node goes on with its work.
+            self._manager = await trio.to_thread.run_sync(_load, partial(_connect, url))
+            async with self._manager.run():
+                self._is_ready.set()
+                await trio.sleep_forever()
+        except Exception as error:  # whatever the SDK does, the node goes on
+            self._failure = f"the extra `mcp` does not work: {name_cause(error)}"
+            logger.error("%s", self._failure, extra=about("mcp_failed"))
             self._is_ready.set()
-            await trio.sleep_forever()
 
 
 def _load(connect: "Callable[[], Connection]") -> "StreamableHTTPSessionManager":

@@ -30,8 +30,8 @@ class TokenRoutes:
         route("DELETE", "/v1/tokens/{name}", self._revoke, Token)
 
     async def _make(self, request: Request) -> Response:
-        """Make a token for a program or a person (body: TokenOrder). An Idempotency-Key has no
-        effect here: the secret would have to be kept with the answer."""
+        """Make a token for a program or a person (body: TokenOrder). A repetition with the same
+        Idempotency-Key gets the secret again until the node stops, and `done-already` after it."""
         order = parse(await request.body(), TokenOrder)
         _check(order)
         secret, grant = await self._node.grants.make(order)

@@ -16,6 +16,7 @@ from protocols.economy.books import Books, compute_moves
 from protocols.economy.cells.store import Cell, Cells
 from protocols.economy.model import OrderedOperation, Refused
 from protocols.economy.operations.cells import NameWriter, Prepay, WriteCell
+from protocols.economy.semantics import WORK_SINCE
 
 SINCE = 3
 """The version of the semantics that these rules came with."""
@@ -28,6 +29,12 @@ PREPAID = "prepaid/"
 """So begin the names of the cells that `prepay` alone writes."""
 PREPAID_DIGITS = 32
 PREPAID_DEPOSIT = RECORD_DEPOSIT + PREPAID_DIGITS
+SERIES_UNIT = 10**20
+"""From version 5 on a new `prepaid/` cell begins at its revision times this. So its first digits
+tell its series of payments from that of a cell which the payer has deleted."""
+ACTORS, NAMES = "actors/", "names/"
+"""So begin the names of the cells that say whose code a node runs. From version 5 on their owner
+alone writes them."""
 ENDED_MAX = 256
 """Cells that end in one batch; others whose time is over wait for the next ones."""
 
@@ -40,6 +47,9 @@ def execute(books: Books, ordered: OrderedOperation) -> None:
         case WriteCell() as body:
             is_own_deletion = body.value is None and body.owner == ordered.signer
             if body.name.startswith(PREPAID) and not is_own_deletion:
+                raise Refused("reserved_cell")
+            is_foreign = body.owner != ordered.signer and body.name.startswith((ACTORS, NAMES))
+            if is_foreign and books.semantics >= WORK_SINCE:
                 raise Refused("reserved_cell")
             _write(books, ordered, body)
         case NameWriter() as body:
@@ -111,6 +121,8 @@ def _prepay(books: Books, ordered: OrderedOperation, body: Prepay) -> None:
         raise Refused("unknown_account")
     before = count_prepaid(books.cells, signer, body.to, body.purpose)
     books.require_free(signer, body.amount + (0 if before else PREPAID_DEPOSIT))
+    if not before and books.semantics >= WORK_SINCE:
+        before = (books.cells.revision + 1) * SERIES_UNIT % 10**PREPAID_DIGITS
     total = b"%0*d" % (PREPAID_DIGITS, before + body.amount)
     _write(books, ordered, WriteCell(signer, _name_prepaid(body.to, body.purpose), total, None, 0))
     moves = compute_moves((signer, "free", body.to, "free", body.amount))
@@ -118,6 +130,7 @@ def _prepay(books: Books, ordered: OrderedOperation, body: Prepay) -> None:
 
 
 def count_prepaid(cells: Cells, payer: bytes, to: bytes, purpose: bytes) -> int:
+    """The number in the payer's cell: its series times SERIES_UNIT, and the sum paid in it."""
     cell = cells.get(payer, _name_prepaid(to, purpose))
     return 0 if cell is None else int(cell.value)
 
