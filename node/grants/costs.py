@@ -3,7 +3,11 @@ becomes known what was really paid."""
 
 from typing import NamedTuple
 
+import msgspec
+
 from crdt.facts_auctions import AuctionTerms
+from crdt.facts_tasks import TaskTerms
+from crdt.facts_votes import SEATS_MAX
 from node.grants.records import Kind
 from node.place import Place
 from protocols.economy.auction_model import AuctionView, compute_auction_id
@@ -51,6 +55,21 @@ class Part(NamedTuple):
     subject: bytes = b""
 
 
+class CellShare(NamedTuple):
+    """The part of a cell's deposit above `floor` credits: the subject of a hold of kind cell."""
+
+    owner: bytes
+    name: str
+    floor: int
+
+    def encode(self) -> bytes:
+        return msgspec.msgpack.encode(self)
+
+    @classmethod
+    def decode(cls, subject: bytes) -> "CellShare":
+        return cls(*msgspec.msgpack.decode(subject))
+
+
 def list_parts(place: Place, body: AnyBody) -> list[Part]:
     """The fee, and what else `body` may cost by the committee's present state."""
     state = place.chain.state
@@ -71,7 +90,10 @@ def _list_more(place: Place, body: AnyBody) -> list[Part]:
             return [Part("sum", share) for share in shares]
         case OpenTasks():
             rules, members = state.parameters, place.committee.n
-            escrows = [compute_escrow(rules, members, t.budget, t.terms) for t in body.tasks]
+            escrows = [
+                compute_escrow(rules, members, t.budget, t.terms) + _compute_keys(place, t.terms)
+                for t in body.tasks
+            ]
             return [*(Part("task", escrow) for escrow in escrows), Part("pool", body.pool)]
         case OpenAuction():
             return [Part("auction", _compute_opening(place, body.terms))]
@@ -83,7 +105,10 @@ def _list_more(place: Place, body: AnyBody) -> list[Part]:
         case WriteCell(value=bytes(value)):
             former = state.books.cells.get(body.owner, body.name, state.time_ms)
             own = former.deposit if former and former.holder == place.node.key.public else 0
-            return [Part("sum", max(0, compute_deposit(value) - own))]
+            if former and former.ends_ms and body.expected is None:
+                own = 0  # the lease may end before this write, which then locks all anew
+            subject = CellShare(body.owner, body.name, own).encode()
+            return [Part("cell", max(0, compute_deposit(value) - own), subject)]
         case Prepay():
             paid = count_prepaid(state.books.cells, place.node.key.public, body.to, body.purpose)
             return [Part("sum", body.amount + (0 if paid else PREPAID_DEPOSIT))]
@@ -95,6 +120,17 @@ def _list_more(place: Place, body: AnyBody) -> list[Part]:
             view = state.get_auction(body.auction)
             return [] if view is None else _list_bid(place, view, body)
     return []
+
+
+def _compute_keys(place: Place, terms: TaskTerms) -> int:
+    """Fees for giving the key of a sealed input to the executor and all who check, each round."""
+    if not terms.sealed:
+        return 0
+    rules = place.chain.state.parameters
+    checkers = 0 if terms.verification == "accepted" else max(place.committee.n, terms.panel)
+    if terms.votes:
+        checkers = SEATS_MAX
+    return rules.operation_fee * rules.rounds_max * (1 + checkers)
 
 
 def _compute_opening(place: Place, terms: AuctionTerms) -> int:

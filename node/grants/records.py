@@ -6,10 +6,13 @@ import msgspec
 
 from node.answers.tokens import PERIODS_MS, May, Period
 
-Kind = Literal["fee", "answer", "sum", "task", "pool", "auction", "variable", "deposit", "funding"]
+Kind = Literal[
+    "fee", "answer", "sum", "task", "pool", "auction", "variable", "deposit", "funding", "cell"
+]
 """When it is known what a hold has cost. fee: when the operation is executed, or refused by the
 committee. answer: the same, but nothing if it is taken. sum: the same, but nothing if it is
-refused. All others: when what `subject` names has ended."""
+refused. cell: nothing, once that part of a cell's deposit is free again. All others: when
+what `subject` names has ended."""
 
 
 class Grant(msgspec.Struct, kw_only=True):

@@ -9,10 +9,11 @@ from typing import Any
 
 import trio
 
-from crdt.facts import Fact, PoolSplit, TermEnded, decode_fact
+from crdt.facts import CellEnded, CellWritten, Fact, KeyGiven, PoolSplit, TermEnded, decode_fact
 from identity.errors import InvalidBytes
 from node.consensus.account import find_rejected
 from node.grants.book import GrantBook
+from node.grants.costs import CellShare
 from node.grants.records import Hold
 from node.ledger import funding_notes
 from node.ledger.operations import find_operation, has_gap
@@ -20,6 +21,7 @@ from node.place import Means, Place
 from node.problem import Problem
 from protocols.economy.auction_model import AuctionView
 from protocols.economy.market_model import compute_right_id, find_right
+from protocols.economy.operations.cells import WriteCell
 from protocols.step import Certified, Executed, Transferred
 
 LOOK_SECONDS = 5.0
@@ -48,7 +50,34 @@ class Settler:
         for digest in own:
             if place is not None and self._is_past(place, self._book.holds[digest][0]):
                 self._close(digest, is_refused=digest in rejected)
+        if place is not None and executed.find(CellEnded, CellWritten):
+            self._free_cells(place, executed.find(CellEnded, CellWritten))
         self._news.set()
+
+    def _free_cells(self, place: Place, facts: list[CellEnded | CellWritten]) -> None:
+        """Give deposits back before the request is answered: a lock may be taken again at once.
+        Of the holds for one part of a deposit, the last one counts."""
+        changed, seen = {(fact.owner, fact.name) for fact in facts}, set()
+        holds = [x for holds in self._book.holds.values() for x in holds if x.kind == "cell"]
+        for hold in sorted(holds, key=lambda each: -each.nonce):
+            is_changed = CellShare.decode(hold.subject)[:2] in changed
+            if hold.executed and hold.committee == place.id and is_changed:
+                if (hold.subject, hold.grant) in seen or self._is_free(place, hold):
+                    self._book.settle(hold, 0)
+                seen.add((hold.subject, hold.grant))
+
+    def _is_free(self, place: Place, hold: Hold) -> bool:
+        """Whether a share of a cell's deposit is free, and no write under way may lock it again
+        without a hold of its own."""
+        owner, name, floor = CellShare.decode(hold.subject)
+        cell = place.chain.state.books.cells.get(owner, name)
+        if cell is not None and cell.holder == self._node.key.public and cell.deposit > floor:
+            return False
+        bodies = (operation.body for operation in place.account.get_pending())
+        return not any(
+            isinstance(x, WriteCell) and (x.owner, x.name) == (owner, name) and x.value is not None
+            for x in bodies
+        )
 
     def on_transferred(self, transferred: Transferred) -> None:
         self._news.set()
@@ -133,6 +162,8 @@ class Settler:
         match hold.kind:
             case "task":
                 return state.get_task(hold.subject) is None
+            case "cell":
+                return self._is_free(place, hold)
             case "pool":
                 return all(each.kind != "task" for each in holds)
             case "auction":
@@ -147,6 +178,8 @@ class Settler:
 
     async def _compute_cost(self, place: Place, hold: Hold) -> int | None:
         """What it has cost; None while that is not known."""
+        if hold.kind == "cell":
+            return 0
         if hold.kind == "funding":
             return await self._read_funding(hold)
         if hold.kind in ("auction", "deposit") and self._has_later(hold):
@@ -220,6 +253,8 @@ def _is_about(fact: Fact, subject: bytes) -> bool:
 
 def _sum_paid(fact: Fact, me: bytes) -> int:
     """What a fact takes from the account, all its buckets together, without fees: those are put
-    aside for each operation. Less than 0 where the account earns."""
-    moves = [move for move in fact.moves if move.target_bucket != "treasury"]
+    aside for each operation, except where the node gives keys by itself. Less than 0 where the
+    account earns."""
+    has_fee = isinstance(fact, KeyGiven)
+    moves = [move for move in fact.moves if has_fee or move.target_bucket != "treasury"]
     return sum(move.amount * ((move.source == me) - (move.target == me)) for move in moves)

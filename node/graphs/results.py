@@ -1,16 +1,20 @@
 """Takes the results of a graph's tasks, and says what a requester must say of them meanwhile."""
 
 from collections.abc import Callable
+from contextlib import suppress
 
 import trio
 
 from crdt.tasks import ENDED_STATES, TaskRow
 from identity.errors import EconodeError
+from node.consensus.account import Ordered
 from node.grants import purse
+from node.grants.book import GrantBook
 from node.graphs.run import Run
 from node.ledger.file import open_readonly
 from node.ledger.history import read_paid
 from node.place import Means, Place
+from node.problem import Problem
 from protocols.economy.members.fees import SINCE
 from protocols.economy.operations.tasks import AcceptWork, CancelTask
 from protocols.genesis import PPM
@@ -29,8 +33,10 @@ TAKEN_BACK_UNTIL = ("queued", "bid_commit", "bid_reveal", "lease")
 class ResultTaker:
     """`wake` is called when something has changed."""
 
-    def __init__(self, node: Means, wake: Callable[[], None]) -> None:
-        self._node, self._wake = node, wake
+    def __init__(
+        self, node: Means, wake: Callable[[], None], grants: GrantBook | None = None
+    ) -> None:
+        self._node, self._wake, self._grants = node, wake, grants
 
     def has_ended(self, place: Place, item: Item) -> bool:
         chain = place.chain
@@ -53,12 +59,25 @@ class ResultTaker:
         run.keep()
         await self._node.ledger.flush()
         try:
-            ordered = await purse.submit(place, word)
+            ordered = await self._submit(run, place, word)
             await ordered.wait()
         except EconodeError:
             return  # it came too late
         if isinstance(word, AcceptWork) and place.committee.semantics >= SINCE:
             run.walk.refund(at, fee)
+
+    async def _submit(self, run: Run, place: Place, word: AcceptWork | CancelTask) -> Ordered:
+        """The fee of a cancellation counts against the graph's token. Where that has ended or has
+        nothing left, the task is taken back all the same, which costs the account least."""
+        if isinstance(word, CancelTask) and self._grants and run.order.grant is not None:
+            with suppress(Problem):
+                asker = purse.Asker(self._grants, self._grants.get(run.order.grant))
+                before = purse.ASKER.set(asker)
+                try:
+                    return await purse.submit(place, word)
+                finally:
+                    purse.ASKER.reset(before)
+        return await purse.submit(place, word)
 
     async def take(self, run: Run, place: Place, at: At) -> None:
         """Note how a task has ended."""

@@ -48,7 +48,7 @@ class Walker:
         self._started: set[bytes] = set()
         self._news = trio.Event()
         self._opener = TaskOpener(node, grants, self._wake)
-        self._results = ResultTaker(node, self._wake)
+        self._results = ResultTaker(node, self._wake, grants)
 
     # --- the driver's listener ----------------------------------------------------------------
 

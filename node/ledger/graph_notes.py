@@ -46,15 +46,14 @@ class GraphStore:
 
     def begin(self, order: Order, state: State) -> None:
         """Queue a new one. `flush` the ledger for it to be on disk."""
-        self._put(order.id, msgspec.msgpack.encode(order), state)
+        encode = msgspec.msgpack.encode
+        self._ledger.put_graph(order.id, state.ended_ms is None, encode(order), encode(state))
 
     def put(self, id_: bytes, state: State) -> None:
-        """Queue what is known now of one that is there."""
-        self._put(id_, b"", state)
-
-    def _put(self, id_: bytes, job: bytes, state: State) -> None:
-        data = msgspec.msgpack.encode(state)
-        self._ledger.put_graph(id_, state.ended_ms is None, job, data)
+        """Queue the state of one that is there, as it is when the ledger writes it."""
+        self._ledger.put_graph_later(
+            id_, lambda: (state.ended_ms is None, msgspec.msgpack.encode(state))
+        )
 
     async def read_open(self) -> list[tuple[Order, State] | None]:
         """Those that have not ended, the oldest first; None for a damaged note."""

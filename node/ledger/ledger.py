@@ -130,6 +130,12 @@ class _Queue:
         return group
 
 
+def _add_graph(rows: Rows, id_: bytes, job: bytes, is_open: bool, data: bytes) -> None:
+    rows.add("graphs", (id_, int(is_open), job, data))
+    if not is_open:
+        rows.statements.append((_FORGET_GRAPHS, [(GRAPHS_KEPT_MAX,)]))
+
+
 class Ledger(LedgerReader):
     """One node's ledger; see `open`. Reads see what is durable, and wait for the batches that
     were appended before.
@@ -153,6 +159,7 @@ class Ledger(LedgerReader):
         self._retention_ms = retention_ms
         self._writer = writer
         self._queue = _Queue()
+        self._graphs_due: set[bytes] = set()
         self._tips: dict[bytes, CommitteeTip] = {}
         self._queued_tips: dict[bytes, tuple[int, bytes]] = {}
         self._last_batch = 0
@@ -299,14 +306,20 @@ class Ledger(LedgerReader):
     def put_graph(self, id_: bytes, is_open: bool, job: bytes, data: bytes) -> None:
         """Queue what is known now of a graph of tasks; its `job` stays as it was put first,
         and may be left out then."""
-        row = (id_, int(is_open), job, data)
+        self._put(len(job) + len(data), lambda rows: _add_graph(rows, id_, job, is_open, data))
+
+    def put_graph_later(self, id_: bytes, read: Callable[[], tuple[bool, bytes]]) -> None:
+        """`put_graph` for a graph that is there. The writer calls `read` for whether it is open and
+        its state, so any number of changes share one write, and one place in the queue."""
+        if id_ in self._graphs_due and self._failure is None:
+            return
 
         def build(rows: Rows) -> None:
-            rows.add("graphs", row)
-            if not is_open:
-                rows.statements.append((_FORGET_GRAPHS, [(GRAPHS_KEPT_MAX,)]))
+            self._graphs_due.remove(id_)
+            _add_graph(rows, id_, b"", *read())
 
-        self._put(len(job) + len(data), build)
+        self._put(0, build, has_place=True)
+        self._graphs_due.add(id_)
 
     async def read_graphs(self, chosen: str, *parameters: Any) -> list[tuple[int, bytes, bytes]]:
         """Place, job and state of graphs of tasks: those that the end of an SQL query chooses."""
@@ -361,12 +374,20 @@ class Ledger(LedgerReader):
         await self._wait_until(lambda: self._queue.has_room(size))
         self._put(size, lambda rows: rows.statements.extend(build()), is_alone=True)
 
-    def _put(self, size: int, build: Callable[[Rows], None], *, is_alone: bool = False) -> None:
+    def _put(
+        self,
+        size: int,
+        build: Callable[[Rows], None],
+        *,
+        is_alone: bool = False,
+        has_place: bool = False,
+    ) -> None:
+        """`has_place`: the caller bounds such jobs itself."""
         if self._failure is not None:
             raise self._failure
         if self._closing:
             raise LedgerError("the ledger is closed")
-        if not self._queue.has_room(size):
+        if not has_place and not self._queue.has_room(size):
             raise LedgerFull(f"{len(self._queue.jobs)} writes wait for the disk")
         self._queue.put(_Job(size, build, is_alone))
         self._wake.set()

@@ -9,6 +9,7 @@ import subprocess
 import sys
 import tarfile
 from contextlib import closing
+from fnmatch import fnmatch
 from hashlib import sha256
 from pathlib import Path
 
@@ -17,16 +18,20 @@ import pytest
 import trio
 
 from identity.keys import PrivateKey
+from node.actors.store import ActorStore
 from node.audit.verify import verify_ledger
 from node.care import backup_file
-from node.care.backup import copy_at_one_moment, read_tips, write_backup
+from node.care.backup import DISPOSABLE, copy_at_one_moment, read_tips, write_backup
 from node.care.backup_file import Manifest, verify_backup
 from node.care.restore import restore_backup
+from node.client.unanswered import Unanswered
 from node.consensus.vote_log import VoteLog
+from node.grants.store import GrantStore
 from node.home.config_file import render_config
 from node.home.folder import Home
 from node.problem import Problem
 from node.replication.blob_store import BlobStore
+from protocols.actors.step import NOTHING_YET, Standing
 from protocols.genesis import Genesis
 from protocols.step import Persist
 from tests.ledger.network import MEMBERS, Network
@@ -330,3 +335,36 @@ def test_the_owners_rules_for_ask_come_back(backup: Path, tmp_path: Path) -> Non
     first.ask_path.write_text('rules = [{ name = "mine", mode = "exact" }]')
     second = restore(make(first, tmp_path, with_key=True)[0], tmp_path / "second")
     assert second.ask_path.read_text() == first.ask_path.read_text()
+
+
+def test_an_old_backup_gives_no_tokens_and_no_shared_actors_unasked(home: Home, tmp_path: Path):
+    used = Home(Path(shutil.copytree(home.path, tmp_path / "used")))
+    me, other = MEMBERS[0].public, MEMBERS[1].public
+    GrantStore(used.grants_path).close()
+    with closing(ActorStore(used.actors_path)) as store:  # open, as in a running node
+        for group, hosts in ((b"alone", (me,)), (b"shared", (me, other))):
+            head = msgspec.structs.replace(NOTHING_YET, hosts=hosts)
+            store.save(group, Standing(me, "shop", 1, head=head))
+        store.sync()
+        source, _ = make(used, tmp_path, with_key=True)
+    for is_asked in (False, True):
+        new = Home(tmp_path / f"new-{is_asked}")
+        wanted = {"with_tokens": is_asked, "with_actors": is_asked}
+        restore_backup(source, new, key=None, votes_are_current=False, progress=ignore, **wanted)
+        assert new.grants_path.exists() == (new.load_token() == used.load_token()) == is_asked
+        with closing(ActorStore(new.actors_path)) as store:
+            assert list(store.list_standings()) == [b"alone"] * is_asked
+
+
+def test_every_file_of_a_home_is_backed_up_or_disposable() -> None:
+    paths = vars(Home(Path("home")))
+    names = {path.name for field, path in paths.items() if field != "path"}
+    known = {*backup_file.SMALL_PARTS, *backup_file.DATABASES, "blobs"}
+    assert not [x for x in names - known if not any(fnmatch(x, each) for each in DISPOSABLE)]
+
+
+@pytest.mark.parametrize("data", [b"[", b'{"../lock": 1}', b'{"%064d.%032d": 1e300}' % (0, 0)])
+def test_notes_of_a_strangers_backup_are_checked(tmp_path: Path, data: bytes) -> None:
+    with pytest.raises(ValueError, match=r"Expected|truncated"):
+        Unanswered(tmp_path).load(data)
+    assert not list(tmp_path.iterdir())

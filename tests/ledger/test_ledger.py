@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any
 
+import msgspec
 import pytest
 import trio
 import trio_asyncio
@@ -14,8 +15,10 @@ import trio_asyncio
 from crdt import log
 from crdt.facts import decode_fact
 from node.ledger import ledger as ledger_module
-from node.ledger.ledger import Ledger, LedgerError, LedgerFull
+from node.ledger.graph_notes import GraphStore, State
+from node.ledger.ledger import QUEUE_COUNT_MAX, Ledger, LedgerError, LedgerFull
 from node.ledger.opening import IDLE_WAL_BYTES
+from protocols.graphs.walk import Progress
 from tests.ledger.network import MEMBERS, Network
 
 Test = Callable[..., Awaitable[None]]
@@ -301,3 +304,16 @@ async def test_what_a_long_reader_has_piled_up_is_given_back(tmp_path: Path) -> 
         reader.close()
         await write(1, 1)
         assert await write(2, 1) <= IDLE_WAL_BYTES
+
+
+async def test_any_number_of_changes_of_a_graph_share_one_write(tmp_path):
+    """Cancelling a graph changes each of its tasks before the writer has its turn."""
+    state = State(Progress(0))
+    async with trio_asyncio.open_loop(), Ledger.open(tmp_path / "l.sqlite3", bytes(32)) as ledger:
+        ledger.put_graph(bytes(32), True, b"job", b"")
+        for ended_ms in range(2 * QUEUE_COUNT_MAX):
+            state.ended_ms = ended_ms
+            GraphStore(ledger).put(bytes(32), state)
+        await ledger.flush()
+        ((_, job, data),) = await ledger.read_graphs("WHERE NOT is_open")
+    assert (job, msgspec.msgpack.decode(data, type=State)) == (b"job", state)

@@ -110,6 +110,25 @@ def test_level_and_format_are_the_configuration_s(tmp_path):
     assert home.log_path.stat().st_mode & 0o777 == 0o600
 
 
+def test_a_log_that_cannot_be_written_gives_one_line_and_goes_on_later(tmp_path, capsys):
+    home, logger = Home(tmp_path), logging.getLogger("econode.test")
+    home.load_peer_id = lambda: "12D3"
+    home.log_path.mkdir()
+    try:
+        with keep_log(home, Log(level="warning")):
+            for text in ("one", "two"):
+                logger.warning(text, extra=about(text))
+            home.log_path.rmdir()
+            logger.warning("three", extra=about("three"))
+    finally:
+        logging.getLogger("econode").setLevel(logging.NOTSET)
+        logging.getLogger().setLevel(logging.WARNING)
+    lines = capsys.readouterr().err.splitlines()
+    assert [line.split()[2] for line in lines] == ["log_not_written", "one", "two", "three"]
+    assert "node.log cannot be written: Is a directory" in lines[0]
+    assert home.log_path.read_text().endswith("three three\n")
+
+
 def list_log_calls():
     for path in sorted(NODE.rglob("*.py")):
         for call in ast.walk(ast.parse(path.read_text())):

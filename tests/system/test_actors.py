@@ -181,6 +181,34 @@ def test_others_need_the_owners_leave_and_pay_in_advance(town):
     assert owner.verify()["valid"]
 
 
+def test_each_payment_buys_its_calls_once_whatever_is_deleted(town):
+    guest = town.hosts[0]
+    address = f"kiosk@{town.owner.peer_id}"
+
+    def count_calls(amount):
+        if amount:
+            guest.client.actors.pay(address, amount)
+        town.wait_equal()
+        for done in range(100):
+            try:
+                node.actor(address).add()
+            except econode.Refused as refusal:
+                return done if refusal.type == "unpaid" else refusal
+        return None
+
+    deploy(town, "kiosk", PROBE, callers=(guest.peer_id,), price=5)
+    with econode.connect(guest.home.path) as node:
+        before = {cell["name"] for cell in node.ask("GET", "/v1/cells")["cells"]}
+        assert count_calls(15) == 3
+        for cell in node.ask("GET", "/v1/cells")["cells"]:
+            if cell["name"].startswith("prepaid/") and cell["name"] not in before:
+                guest.client.cells.delete(cell["name"])
+        assert count_calls(10) == 2
+        town.owner.client.actors.stop("kiosk", True)
+        deploy(town, "kiosk", PROBE, callers=(guest.peer_id,), price=5)
+        assert (count_calls(0), count_calls(5)) == (0, 1)
+
+
 class Summing(BaseHTTPRequestHandler):
     def do_POST(self):
         asked = json.loads(self.rfile.read(int(self.headers["content-length"])))

@@ -8,10 +8,12 @@ from pathlib import Path
 import pytest
 import trio
 
+import econode
 from node.answers.auctions import AuctionLot, AuctionOrder
 from node.machine.clock import CLOCK_FILE_VARIABLE
 from node.machine.files import write_atomic
 from tests.system.holder import OTHER, Holder
+from tests.system.lossy import read_facts
 from tests.system.network import FREE, run_alone, wait_until
 from tests.waiting import until
 
@@ -196,3 +198,54 @@ def test_bids_put_aside_what_they_lock_until_others_have_won(village):
     wait_until(lambda: holder.read() == (15 + 3 * FEE, 0), "what the winner pays")
     for name in ("bidder", "watcher"):
         node.tokens.revoke(name)
+
+
+def test_a_lock_costs_its_fees_and_its_deposit_counts_only_while_it_is_held(alone):
+    holder = Holder(alone, "cron", limit=300)
+    with econode.connect(url=holder.options["base_url"], token=holder.secret) as job:
+        for turn in range(3):
+            with job.lock("backup"):
+                assert holder.read()[1] > 256
+                with pytest.raises(econode.Refused, match="limit"):
+                    job.set_cell("another", "x")
+            assert holder.read() == (2 * FEE * (turn + 1), 0)
+
+
+def test_a_cell_counts_as_much_as_it_locks(alone):
+    holder = Holder(alone, "keeper", limit=1_000)
+    for size, locked in ((10, 266), (100, 356), (10, 266), (100, 356)):
+        assert holder.ask("PUT", "/v1/cells/value?name=notes", content=bytes(size)).is_success
+        wait_until(lambda locked=locked: holder.read()[1] == locked, f"{locked} are reserved")
+    alone.client.cells.delete("notes")
+    wait_until(lambda: holder.read() == (4 * FEE, 0), "the deposit is free")
+
+
+@pytest.mark.parametrize("may", ["trade", "operate"])
+def test_no_token_changes_a_name_or_gives_up_prepaid_calls(alone, may):
+    holder = Holder(alone, f"namer-{may}", may)
+    alone.client.cells.write("names/alice", OTHER.encode())
+    for method, name in (
+        ("PUT", "names/alice"),
+        ("DELETE", "names/alice"),
+        ("DELETE", "prepaid/0"),
+    ):
+        for owner in ({}, {"owner": alone.peer_id}):
+            answer = holder.ask(method, "/v1/cells/value", params={"name": name, **owner})
+            assert answer.status_code == 403
+
+
+def test_a_token_is_charged_all_that_a_sealed_task_costs(own_network):
+    buyer = own_network.nodes[0]
+    holder = Holder(buyer, "sealer", limit=5_000)
+    with econode.connect(url=holder.options["base_url"], token=holder.secret) as job:
+        since = buyer.client.status().position + 1
+        job.run("word-count", b"to be or not", sealed=True)
+        wait_until(lambda: not holder.read()[1], "the task is settled")
+        facts = read_facts(buyer, since)
+    me, left = buyer.peer_id, 0
+    for fact in (x for x in facts if x["kind"] != "fees_shared"):
+        left += sum(
+            x["amount"] * ((x["source"] == me) - (x["target"] == me)) for x in fact["moves"]
+        )
+    assert any(fact["kind"] == "key_given" for fact in facts)
+    assert holder.read()[0] == left

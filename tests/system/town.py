@@ -1,9 +1,10 @@
 """Networks with nodes whose keys only have accounts in the founding committee."""
 
+from collections.abc import Sequence
 from pathlib import Path
+from typing import Any
 
 from identity.keys import PrivateKey
-from protocols.genesis import Parameters
 from tests.system.network import Network, RealNode, wait_until
 
 
@@ -12,10 +13,16 @@ class Town(Network):
     which the genesis gives no address."""
 
     def __init__(
-        self, folder: Path, members: int, outside: int, *, parameters: Parameters | None = None
+        self,
+        folder: Path,
+        members: int,
+        outside: int,
+        *,
+        accounts: Sequence[PrivateKey] = (),
+        **terms: Any,
     ) -> None:
         secrets = [PrivateKey.generate() for _ in range(outside)]
-        super().__init__(folder, members, accounts=secrets, parameters=parameters)
+        super().__init__(folder, members, accounts=[*secrets, *accounts], **terms)
         self.members = list(self.nodes)
         self.outside = [RealNode(folder / f"outside-{number}") for number in range(outside)]
         for node, secret in zip(self.outside, secrets, strict=True):

@@ -1,0 +1,309 @@
+"""Every route of the OpenAPI document that changes something, on real nodes: its response is lost,
+its request is repeated, and it is done once. A route that no scene here asks fails these tests."""
+
+import base64
+import os
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+
+import econode
+from crdt import facts_cells, items
+from econode.blobs import SEVERAL_BYTES_MAX
+from identity.keys import PrivateKey, compute_peer_id
+from node.api.server import describe_api
+from node.home.config import Capability
+from node.machine.clock import CLOCK_FILE_VARIABLE
+from node.machine.files import write_atomic
+from node.problem import Problem
+from protocols import evidence
+from protocols.economy.operations.operation import BLOB_BYTES_MAX, Transfer
+from protocols.economy.operations.payments import PayAll, Payment
+from protocols.economy.semantics import SUPPORTED
+from protocols.genesis import Parameters
+from protocols.submitter import Submitter
+from tests.system.conftest import ACCOUNT, COUNTER, INSIDER
+from tests.system.holder import OTHER
+from tests.system.lossy import Asker, Proxy, ask_as_person, ask_as_program, read
+from tests.system.network import ROOT, wait_until
+from tests.system.test_evidence import make_votes
+from tests.system.town import Town
+
+pytestmark = pytest.mark.timeout(600)  # some seventy requests, and auctions between them
+
+PROBE = (ROOT / "tests/system/actor_programs.py").read_text()
+HOUR_MS, DAY_S = 3_600_000, 86_400
+RULES = Parameters(bid_phase_ms=1_500, variable_phase_ms_min=1_000)
+
+
+class Walk:
+    """Four nodes of five members. `is_largest`: lists, texts and blobs are as long as allowed."""
+
+    def __init__(self, network: Town, ask: Asker, clock: Path, is_largest: bool) -> None:
+        self.network, self.ask, self.clock, self.is_largest = network, ask, clock, is_largest
+        self.me, self.other, *_ = network.nodes
+
+    def most(self, largest: int, usual: int = 1) -> int:
+        return largest if self.is_largest else usual
+
+    def text(self, chars_max: int, start: object = "x") -> str:
+        return str(start).ljust(self.most(chars_max), "x")
+
+    def peers(self, count_max: int) -> list[str]:
+        keys = (PrivateKey.generate().public for _ in range(self.most(count_max, 2)))
+        return list(map(compute_peer_id, keys))
+
+    def count(self, path: str, field: str):
+        return lambda: len(read(self.me, path)[field])
+
+    def wait(self, what: str, path: str, is_so, **params):
+        for node in (self.me, self.other):
+            wait_until(lambda node=node: is_so(read(node, path, **params)), what, 90)
+
+    def is_stale(self, committee: str) -> bool:
+        client = self.me.client.at(committee)
+        client.transfer(self.me.peer_id, 1)  # a batch brings the time
+        return client.crossings().borders[0].stale_ms < client.status().agreed_time_ms
+
+    def pass_time(self, seconds: int) -> None:
+        write_atomic(self.clock, b"%d" % (int(self.clock.read_text()) + seconds))
+
+
+def upgrade(w: Walk) -> None:
+    wait_until(lambda: w.other.client.consent_upgrade(SUPPORTED), "enough announcements")
+    w.ask("POST /v1/upgrades/consents", {"semantics": SUPPORTED}, "upgrade_consented")
+    for node in w.network.nodes[2:]:
+        node.client.consent_upgrade(SUPPORTED)
+    w.wait("the switch", "/v1/upgrades", lambda found: found["semantics"] == SUPPORTED)
+
+
+def pay(w: Walk) -> None:
+    w.ask("POST /v1/transfers", {"to": OTHER, "amount": 5}, "paid")
+    payments = [{"to": peer, "amount": 2} for peer in w.peers(256)]
+    w.ask("POST /v1/payments", {"payments": payments}, "paid_all")
+    w.ask("POST /v1/bonds", {"amount": 50}, "bonded")
+    w.ask("POST /v1/unbondings", {"amount": 20}, "unbonding_began")
+    signer = Submitter(w.network.genesis.make_committee(), ACCOUNT, 1)
+    many = PayAll(tuple(Payment(PrivateKey.generate().public, 1) for _ in range(256)))
+    signed = signer.sign(many if w.is_largest else Transfer(INSIDER.public, 1)).data
+    w.ask("POST /v1/operations", signed, "paid_all" if w.is_largest else "paid")
+    order = {"credits": 100, "duration_ms": HOUR_MS}
+    made = w.ask("POST /v1/invitations", order, w.count("/v1/invitations", "invitations"))
+    w.ask("DELETE /v1/invitations/{id}", b"", "paid", at=made["id"])
+
+
+def keep(w: Walk) -> None:
+    def count_revisions():
+        return read(w.me, "/v1/cells/value", name=name)["revision"]
+
+    name, value = w.text(64), bytes(w.most(facts_cells.VALUE_BYTES_MAX))
+    w.ask("PUT /v1/cells/value", value, count_revisions, name=name)
+    w.ask("DELETE /v1/cells/value", b"", "cell_ended", name=name)
+    w.ask("POST /v1/cells/writers", {"writer": OTHER, "may_write": True}, "writer_named")
+    place = {"namespace": w.text(64), "key": w.text(64)}
+    w.ask("PUT /v1/data", bytes(w.most(items.VALUE_BYTES_MAX)), **place)
+    w.ask("DELETE /v1/data", **place)
+    w.ask("PUT /v1/blobs", bytes(w.most(BLOB_BYTES_MAX)))
+    blobs = [os.urandom(w.most(SEVERAL_BYTES_MAX // 64)) for _ in range(w.most(64))]
+    w.ask("PUT /v1/blobs/several", {"blobs": [base64.b64encode(x).decode() for x in blobs]})
+
+
+def admit(w: Walk) -> None:
+    name = w.text(32)
+    tokens, hooks = w.count("/v1/tokens", "tokens"), w.count("/v1/hooks", "hooks")
+    w.ask("POST /v1/tokens", {"name": name, "may": "read"}, tokens)
+    w.ask("DELETE /v1/tokens/{name}", b"", lambda: -tokens(), at=name)
+    url = w.text(2_000, f"{w.other.home.load_info().api_url}/x")
+    made = w.ask("POST /v1/hooks", {"url": url, "topics": ["auctions"]}, hooks)
+    w.ask("DELETE /v1/hooks/{name}", b"", lambda: -hooks(), at=made["hook"]["name"])
+    port = w.other.home.load_info().api_port
+    offer = {"name": name, "port": port, "secret": "s" * 16, "specification": w.text(16_384)}
+    w.ask("POST /v1/offers", offer)
+    w.ask("DELETE /v1/offers/{name}", at=name)
+
+
+def act(w: Walk) -> None:
+    def read_count():
+        return w.me.client.actors.read("probe").state.get("count", 0)
+
+    allowed = {"owner": w.me.peer_id, "is_willing": True}
+    w.ask(
+        "POST /v1/actors/owners",
+        allowed,
+        lambda: len(w.other.client.actors.list().hosts_for),
+        node=w.other,
+    )
+    w.network.wait_equal()
+    guest, hosts = w.network.nodes[2], [w.me.peer_id, w.other.peer_id]
+    order = {"name": "probe", "source": w.text(120_000, f"{PROBE}#"), "hosts": hosts, "price": 1}
+    order |= {"callers": [guest.peer_id, *w.peers(31)], "readers": w.peers(32)}
+    w.ask("POST /v1/actors", order | {"groups": w.most(64)})
+    message = {"actor": "probe", "method": "add", "arguments": [1]}
+    w.ask("POST /v1/actors/call", message, read_count)
+    w.ask("POST /v1/actors/send", message, read_count)
+    first = w.me.client.actors.read("probe").holder
+    w.ask(
+        "POST /v1/actors/move",
+        {"actor": "probe"},
+        lambda: w.me.client.actors.read("probe").holder != first,
+    )
+    w.network.wait_equal()
+    payment = {"actor": f"probe/{w.text(128)}@{w.me.peer_id}", "amount": 5}
+    w.ask("POST /v1/actors/payments", payment, "paid", node=guest)
+    w.ask("POST /v1/actors/stop", {"name": "probe", "delete": True})
+
+
+def work(w: Walk) -> None:
+    w.wait("sellers", "/v1/capabilities", lambda x: len(x["capabilities"]) == 2)
+    digest, count = w.me.client.put_blob(b"to be").digest, w.most(64)
+    w.ask("POST /v1/tasks/plan", {"capability": "word-count", "count": w.most(100_000)})
+    w.ask("POST /v1/ask/plan", {"capability": "word-count"})
+    w.ask("POST /v1/ask", {"capability": "word-count", "input": digest}, "task_opened")
+    tasks = [{"capability": "summary", "input": digest}] * count
+    task, *_ = w.ask("POST /v1/tasks", {"tasks": tasks}, "task_opened", times=count)["tasks"]
+    w.wait("a result", f"/v1/tasks/{task}", lambda found: found["state"] == "delivered")
+    w.ask("POST /v1/tasks/{prefix}/answer", {}, "work_answered", at=task)
+    proof = wait_until(lambda: w.me.client.ask_bytes(f"/v1/tasks/{task}", proof=1), "a proof")
+    w.ask("POST /v1/proofs/verify", proof)
+    slow = {"tasks": [{"capability": "summary", "input": w.me.client.put_blob(b"slow").digest}]}
+    (task,) = w.me.client.change("POST", "/v1/tasks", object, slow)["tasks"]
+    w.ask("POST /v1/tasks/{prefix}/cancel", at=task)
+    step = {"capability": "summary", "text": "slow\n" * w.most(10), "each": "line", "most": 10}
+    steps = {f"step-{number}": step for number in range(w.most(100))}
+    graph = w.ask("POST /v1/graphs", {"graph": {"step": steps}}, w.count("/v1/graphs", "graphs"))
+    w.ask("POST /v1/graphs/{prefix}/cancel", at=graph["id"])
+    wait_until(lambda: read(w.me, f"/v1/graphs/{graph['id']}")["ended_ms"], "its end", 120)
+
+
+def trade(w: Walk) -> None:
+    lots = [{"name": w.text(64, n), "limit": 1, "text": w.text(256)} for n in range(w.most(64, 2))]
+    order = {"kind": "combinatorial", "direction": "forward", "lots": lots, "cap": 100}
+    order |= {"bid_ms": HOUR_MS, "reveal_ms": HOUR_MS}
+    opened = w.ask("POST /v1/auctions", order, "auction_began")["id"]
+    w.ask("POST /v1/auctions/{prefix}/cancel", b"", "auction_cancelled", at=opened)
+    order |= {"bidders": [w.other.peer_id], "delivery_ms": HOUR_MS, "accept_ms": HOUR_MS}
+    opened = w.me.client.change("POST", "/v1/auctions", object, order)["id"]
+    w.network.wait_equal()
+    bundles = [{"lots": [lot["name"]], "price": 5} for lot in lots]
+    by_other = {"at": opened, "node": w.other}
+    w.ask(
+        "POST /v1/auctions/{prefix}/bids", {"bundles": bundles}, "auction_bid_committed", **by_other
+    )
+    w.wait("an award", f"/v1/auctions/{opened}", lambda x: x["summary"]["state"] == "delivering")
+    w.ask("POST /v1/auctions/{prefix}/deliveries", {"note": w.text(512)}, "delivered", at=opened)
+    w.network.wait_equal()
+    w.ask("POST /v1/auctions/{prefix}/acceptances", {}, "delivery_ended", **by_other)
+
+
+def steer(w: Walk) -> None:
+    def wait_for(state):
+        w.wait(state, "/v1/variables/show", lambda x: x["summary"]["state"] == state, name="rate")
+
+    choices = [w.text(64, number) for number in range(w.most(64, 2))]
+    terms = {"name": "rate", "text": w.text(512), "choices": choices, "initial": 0, "pool": 100}
+    terms |= {"rounds": 1, "term_ms": 10_000, "bid_ms": 5_000, "reveal_ms": 3_000, "reserve": 1}
+    terms |= {"cap": 50, "deposit": 10, "changes_max": 5}
+    w.ask("POST /v1/variables", terms, "variable_opened")
+    w.network.wait_equal()
+    w.other.client.auctions.bid(w.other.client.market.variable("rate").summary.auction, 30)
+    wait_for("term")
+    w.ask(
+        "POST /v1/variables/value", {"value": choices[1]}, "variable_set", node=w.other, name="rate"
+    )
+    wait_for("report")
+    w.ask("POST /v1/variables/report", {"objective_ppm": 1}, "report_committed", name="rate")
+
+
+def cross(w: Walk) -> None:
+    name, nodes = w.text(32), w.network.nodes
+    order = {"name": name, "members": [node.peer_id for node in nodes], "duration_ms": HOUR_MS}
+    order |= {"bond": 10_000, "free": 100_000}
+    formed = w.ask("POST /v1/committees", order, "committee_proposed")["fact"]["committee"]
+    w.ask("POST /v1/committees/consents", {"committee": formed}, "committee_consented")
+    for node in nodes[1:]:
+        wait_until(lambda node=node: node.client.consent_committee(formed), "a consent")
+    w.wait("sellers", "/v1/capabilities", lambda x: len(x["capabilities"]) == 2, committee=name)
+    w.ask("POST /v1/crossings", {"to": OTHER, "amount": 7, "to_committee": name}, "exported")
+    tasks = [{"capability": "summary", "input": w.me.client.put_blob(b"x").digest}] * w.most(64)
+    order = {"tasks": tasks, "funded_by": "main"}
+    w.ask("POST /v1/fundings", order, "task_opened", times=len(tasks), committee=name)
+    w.pass_time(400 * DAY_S)
+    for committee in ("main", name):
+        wait_until(lambda committee=committee: w.is_stale(committee), "a stale border")
+    w.ask(
+        "POST /v1/reopenings",
+        {"neighbour": name},
+        lambda: sum(b"reopen_border" in x for x in w.me.read_operations()),
+        times=2,
+    )
+
+
+def govern(w: Walk) -> None:
+    insider = compute_peer_id(INSIDER.public)
+    w.ask("POST /v1/members/votes", {"member": insider, "successor": None}, "member_voted")
+    votes = make_votes(w.network, key=INSIDER)
+    w.ask("POST /v1/evidence", evidence.encode_file(votes, w.network.id), "slashed")
+    w.ask("POST /v1/members/join", {}, "member_joined", node=w.network.outside[0])
+    w.ask("POST /v1/members/leave", b"", "member_left", node=w.network.outside[0])
+
+
+def stop(w: Walk) -> None:
+    with suppress(econode.Error, Problem):  # the repetition finds no node
+        w.ask("POST /v1/shutdown")
+    assert w.me.process.wait(30) == 0
+    w.ask.asked.add("POST /v1/shutdown")
+
+
+SCENES = (upgrade, pay, keep, admit, act, work, trade, steer, govern, cross, stop)
+SLOW = """
+import time
+def slow(text):
+    time.sleep(600 if text.startswith(b"slow") else 0)
+    return text
+"""
+
+
+def walk(folder: Path, client, *, is_largest: bool) -> None:
+    network = Town(
+        folder,
+        4,
+        1,
+        parameters=RULES,
+        outsiders=[INSIDER],
+        accounts=[ACCOUNT],
+        semantics=SUPPORTED - 1,
+    )
+    (clock := folder / "clock").write_text("0")
+    offered = [
+        Capability(name="word-count", kind="python", target="words:count"),
+        Capability(name="summary", kind="python", target="words:slow", verification="accepted"),
+    ]
+    for node in (*network.members, *network.outside):
+        node.environment = {CLOCK_FILE_VARIABLE: str(clock)}
+    for node in network.members[1:]:
+        (node.home.path / "words.py").write_text(COUNTER + SLOW)
+        network.configure(node, {}, offered)
+    try:
+        network.start()
+        with Proxy() as proxy:
+            w = Walk(network, Asker(proxy, client, network.nodes[0]), clock, is_largest)
+            for scene in SCENES:
+                scene(w)
+    finally:
+        network.end()
+    paths = describe_api()["paths"]
+    changing = {f"{m.upper()} {path}" for path in paths for m in paths[path] if m != "get"}
+    assert w.ask.asked == changing, "give each new route its request in a scene"
+    assert not [node for node in network.nodes if "Traceback" in node.read_log()]
+
+
+@pytest.mark.parametrize(
+    "client", [ask_as_person, pytest.param(ask_as_program, marks=pytest.mark.full)]
+)
+def test_each_change_whose_response_is_lost_is_done_once(tmp_path, client):
+    walk(tmp_path, client, is_largest=False)
+
+
+def test_each_route_takes_its_largest_request(tmp_path):
+    walk(tmp_path, ask_as_program, is_largest=True)
