@@ -141,7 +141,7 @@ async def _serve(
         )
         home.write_info(info)
         home.write_port(port)
-        nursery.start_soon(_run_hooks, service, stop)
+        nursery.start_soon(node.ledger.troubles.contain, _run_hooks, service, stop)
         logger.info(
             "ready: API on %s:%d, peers on %s",
             config.api.address,

@@ -165,12 +165,12 @@ class Node(Means):
 
     async def run(self) -> None:
         """Take part until cancelled. Raises VoteLogError, LedgerError or Diverged."""
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(self.blobs.run)
-            nursery.start_soon(self.driver.run)
-            nursery.start_soon(self.logs.run)
+        async with self.ledger.troubles.open_parts() as nursery:
+            nursery.start_vital(self.blobs.run)
+            nursery.start_vital(self.driver.run)
+            nursery.start_vital(self.logs.run)
             nursery.start_soon(self.docket.run)
-            nursery.start_soon(self._opener.run)
+            nursery.start_vital(self._opener.run)
             nursery.start_soon(self.carrier.run)
             nursery.start_soon(self.border_guard.run)
             nursery.start_soon(self.funder.run)

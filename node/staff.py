@@ -2,8 +2,6 @@
 
 from functools import partial
 
-import trio
-
 from node.agents.agent import Agent, compute_agent_secret
 from node.agents.bid_book import BidBook
 from node.agents.bidder import Bidder
@@ -73,9 +71,9 @@ class Staff:
     async def run(self) -> None:
         """Repeat what was not ordered yet, and do the agent's work, until cancelled."""
         self.announcer.announce()
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(self.place.account.run)
-            nursery.start_soon(self.place.payer.run)
+        async with self.place.node.ledger.troubles.open_parts() as nursery:
+            nursery.start_vital(self.place.account.run)
+            nursery.start_vital(self.place.payer.run)
             nursery.start_soon(self.agent.run)
             nursery.start_soon(self.solver.run)
             nursery.start_soon(self.bidder.run)

@@ -45,6 +45,7 @@ from node.ledger.rows import (
     FactProof,
     FactRow,
     LedgerError,
+    LedgerFull,
     Rows,
     build_log_entry_row,
 )
@@ -84,10 +85,6 @@ _FORGET_BIDS = (
     "DELETE FROM bids WHERE NOT is_open AND won = 0 AND rowid NOT IN "
     "(SELECT rowid FROM bids WHERE NOT is_open AND won = 0 ORDER BY rowid DESC LIMIT ?)"
 )
-
-
-class LedgerFull(LedgerError):
-    """The queue to the disk is full: await `append_wait`, or slow down."""
 
 
 @dataclass(frozen=True, slots=True)

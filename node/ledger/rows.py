@@ -30,6 +30,10 @@ class LedgerError(EconodeError):
     """The ledger cannot be opened, read or written; the message says what to do."""
 
 
+class LedgerFull(LedgerError):
+    """The queue to the disk is full: await `append_wait`, or slow down."""
+
+
 def make_marks(values: Sequence[object]) -> str:
     """A question mark for each value of an SQL list."""
     return ", ".join("?" * len(values))

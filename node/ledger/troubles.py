@@ -1,16 +1,27 @@
-"""Readers of facts that failed on this node: each is reported once in the log, and as an alarm.
+"""Readers of facts and other parts that failed on this node: reported in the log, and as alarms.
 
 What is ordered reaches every node, so whatever fails on it fails on all of them. A reader that
 consensus does not need may fail: the node goes on and says so.
 """
 
 import logging
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
 
+import trio
+
+from node.ledger.rows import LedgerError, LedgerFull
 from node.logger.lines import about
+from node.text.causes import name_cause
 
 logger = logging.getLogger("econode.readers")
 
 TOLD_MAX = 64
+AGAIN_S, AGAIN_S_MAX = 1.0, 600.0
+
+
+def _is_fatal(error: Exception) -> bool:
+    return isinstance(error, LedgerError) and not isinstance(error, LedgerFull)
 
 
 class Troubles:
@@ -37,9 +48,54 @@ class Troubles:
             "the node goes on without it: upgrade Econode, or report this"
         )
 
+    @asynccontextmanager
+    async def open_parts(self) -> AsyncIterator["Parts"]:
+        """A nursery for the parts of a node."""
+        async with trio.open_nursery() as nursery:
+            yield Parts(nursery, self)
+
+    async def contain(self, part: Callable[..., Awaitable[object]], *arguments: object) -> None:
+        """Run a part of the node that consensus does not need. Where it fails, that is an alarm,
+        and it is started again after a pause. A ledger that has failed still ends the node."""
+        name, pause_s = getattr(part, "__qualname__", "a part").removesuffix(".run"), AGAIN_S
+        while True:
+            try:
+                await part(*arguments)
+                return
+            except Exception as error:
+                group = error if isinstance(error, ExceptionGroup) else ExceptionGroup("", [error])
+                if group.subgroup(_is_fatal):
+                    raise
+                logger.exception(
+                    "%s failed: %s; it is started again in %g s",
+                    *(name, name_cause(error), pause_s),
+                    extra=about("part_failed", part=name),
+                )
+                self._alarms[name, b""] = (
+                    f"{name} failed ({name_cause(error)}) and was started again; what it was doing "
+                    "may wait until the node is restarted: report this"
+                )
+            await trio.sleep(pause_s)
+            pause_s = min(2 * pause_s, AGAIN_S_MAX)
+
     def forget(self, reader: str, committee: bytes) -> None:
         """It works again."""
         self._alarms.pop((reader, committee), None)
 
     def list_alarms(self) -> list[str]:
         return list(self._alarms.values())
+
+
+class Parts:
+    """Starts tasks as a nursery does, but the failure of one does not end the others."""
+
+    def __init__(self, nursery: trio.Nursery, troubles: Troubles) -> None:
+        self._nursery, self._troubles = nursery, troubles
+
+    def start_soon(self, part: Callable[..., Awaitable[object]], *arguments: object) -> None:
+        """See `Troubles.contain`."""
+        self._nursery.start_soon(self._troubles.contain, part, *arguments)
+
+    def start_vital(self, part: Callable[[], Awaitable[object]]) -> None:
+        """A part without which the node is no member: its failure ends the node."""
+        self._nursery.start_soon(part)

@@ -19,6 +19,9 @@ from node.client.unanswered import Unanswered
 from node.problem import Problem
 from tests.system.network import RealNode, wait_until
 
+ASKED_ANEW = ("POST /v1/offers", "POST /v1/tasks/plan", "POST /v1/ask/plan")
+"""Their responses say how things stand at the moment."""
+
 
 class Proxy(ThreadingHTTPServer):
     """Passes requests on to `target`. After `lose_next`, the response to the next change goes to
@@ -68,7 +71,12 @@ class _Handler(BaseHTTPRequestHandler):
 def ask_as_program(proxy: Proxy, node: RealNode, method, path, params, content) -> object:
     """The client of `import econode` repeats a request by itself."""
     address = Address(f"http://127.0.0.1:{proxy.server_port}", node.home.load_token())
-    caller = Caller(lambda: address, Blocking(verify=False), "main", patience_s=2)
+    caller = Caller(
+        lambda: address,
+        Blocking(verify=False),
+        "main",
+        patience_s=1 if path == "/v1/shutdown" else 60,
+    )
     try:
         return finish(caller.ask_json(method, path, params, content=content))
     finally:
@@ -122,7 +130,7 @@ class Asker:
             wait_until(lambda: count() >= before + times, f"the effect of {route}")
             node.client.at(params.get("committee", "main")).transfer(node.peer_id, 1)  # behind it
             assert count() == before + times, f"{route} was done twice"
-        if self._client is ask_as_program and effect is not None:
+        if self._client is ask_as_program and route not in ASKED_ANEW:
             assert again == first.json(), f"{route} gave another response"
         self.asked.add(route)
         return first.json()

@@ -164,8 +164,8 @@ def work(w: Walk) -> None:
     task, *_ = w.ask("POST /v1/tasks", {"tasks": tasks}, "task_opened", times=count)["tasks"]
     w.wait("a result", f"/v1/tasks/{task}", lambda found: found["state"] == "delivered")
     w.ask("POST /v1/tasks/{prefix}/answer", {}, "work_answered", at=task)
-    proof = wait_until(lambda: w.me.client.ask_bytes(f"/v1/tasks/{task}", proof=1), "a proof")
-    w.ask("POST /v1/proofs/verify", proof)
+    proof = wait_until(lambda: read(w.me, f"/v1/tasks/{task}", proof=1), "a proof")
+    w.ask("POST /v1/proofs/verify", base64.b64decode(proof["proof"]))
     slow = {"tasks": [{"capability": "summary", "input": w.me.client.put_blob(b"slow").digest}]}
     (task,) = w.me.client.change("POST", "/v1/tasks", object, slow)["tasks"]
     w.ask("POST /v1/tasks/{prefix}/cancel", at=task)
@@ -180,12 +180,12 @@ def trade(w: Walk) -> None:
     lots = [{"name": w.text(64, n), "limit": 1, "text": w.text(256)} for n in range(w.most(64, 2))]
     order = {"kind": "combinatorial", "direction": "forward", "lots": lots, "cap": 100}
     order |= {"bid_ms": HOUR_MS, "reveal_ms": HOUR_MS}
-    opened = w.ask("POST /v1/auctions", order, "auction_began")["id"]
+    opened = w.ask("POST /v1/auctions", order, "auction_began")["auction"]
     w.ask("POST /v1/auctions/{prefix}/cancel", b"", "auction_cancelled", at=opened)
     order |= {"bidders": [w.other.peer_id], "delivery_ms": HOUR_MS, "accept_ms": HOUR_MS}
-    opened = w.me.client.change("POST", "/v1/auctions", object, order)["id"]
+    opened = w.me.client.change("POST", "/v1/auctions", object, order)["auction"]
     w.network.wait_equal()
-    bundles = [{"lots": [lot["name"]], "price": 5} for lot in lots]
+    bundles = [{"lots": [lot["name"]], "price": 5} for lot in lots[: RULES.auction_bundles_max]]
     by_other = {"at": opened, "node": w.other}
     w.ask(
         "POST /v1/auctions/{prefix}/bids", {"bundles": bundles}, "auction_bid_committed", **by_other

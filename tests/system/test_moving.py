@@ -73,7 +73,8 @@ def test_tokens_hooks_an_invitation_a_graph_and_an_actor_go_on(own_network, rece
     with econode.connect(new.home.path) as node:
         assert node.actor("probe").add(1) == 42
         assert node.ask("DELETE", f"/v1/invitations/{invited['id']}")["returned"] == 1_999
-        ended = node.wait_graph(graph)
+        node.wait_graph(graph)
+        ended = node.graph(graph)
         assert (ended["state"], ended["done"]) == ("done", 7)
         tasks = node.ask("GET", "/v1/history/tasks", params={"mine": True})["tasks"]
         assert len(tasks) == sum(x["tries"] for step in ended["steps"] for x in step["tasks"])
