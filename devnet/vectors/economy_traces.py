@@ -22,7 +22,7 @@ NAMES = (
     *("missed-lease", "settlement", "accepted-work", "wrong-reveal"),
     *("membership", "credits", "forming"),
     *("sale", "purchase", "delivery", "undelivered"),
-    *("sealed-input", "long-work", "rejected-input", "strikes"),
+    *("sealed-input", "long-work", "rejected-input", "strikes", "reserved-cells"),
 )
 
 

@@ -6,6 +6,7 @@ from crdt.facts import Awarded, VerifiersDrawn
 from devnet.vectors.places import digest
 from devnet.vectors.village import CAPABILITY, FAIL, OFFERED, REJECT, RUNNING, SERVICE, Village
 from identity.sealing import BOX_BYTES
+from protocols.economy.operations.cells import NameWriter, Prepay, WriteCell
 from protocols.economy.operations.operation import (
     BidOpening,
     Bond,
@@ -245,6 +246,22 @@ def strikes() -> Village:
     return village
 
 
+def reserved_cells() -> Village:
+    """Version 5: a payment after the deletion of its cell begins another series. A writer of
+    another account's cells is refused under actors/ and names/."""
+    village = Village(semantics=5)
+    owner, writer = (village.keys[name].public for name in ("m1", "m2"))
+    payment = ("m1", Prepay(writer, bytes(16), 30))
+    village.act(payment, payment)
+    (cell,) = village.chain.state.books.cells
+    village.act(("m1", WriteCell(owner, cell.name, None, None, 0)), payment)
+    village.act(("m1", NameWriter(writer, True)))
+    for name in ("actors/shop", "names/alice", "lock"):
+        village.act(("m1", WriteCell(owner, name, b"1", None, 0)))
+        village.act(("m2", WriteCell(owner, name, None, None, 0)))
+    return village
+
+
 STORIES: dict[str, Callable[[], Village]] = {
     "commit-reveal": commit_reveal,
     "silent-bidder": silent_bidder,
@@ -264,5 +281,6 @@ LATER_STORIES: dict[str, Callable[[], Village]] = {
     "long-work": long_work,
     "rejected-input": rejected_input,
     "strikes": strikes,
+    "reserved-cells": reserved_cells,
 }
 """By newer versions of the rules: told as traces alone, so that other vectors stay as they are."""

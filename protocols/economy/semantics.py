@@ -65,7 +65,8 @@ VERSIONS = (
         5,
         "leases last until the deadline, tasks wait for agents with room, a lone bidder gets its "
         "bid, checks have a fee of their own, bad input is paid for, and a first wrong result "
-        "costs a fine instead of the bond. This version is a draft: later releases may change it "
+        "costs a fine instead of the bond. Writers of cells can no longer end actors. "
+        "This version is a draft: later releases may change it "
         "and may not open its ledgers",
     ),
 )
