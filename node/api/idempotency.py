@@ -33,7 +33,7 @@ OF_ACTORS = frozenset({"/v1/actors/call", "/v1/actors/send"})
 UNKEPT = CONTENT_ADDRESSED | QUESTIONS | OF_ACTORS
 """Where this middleware keeps nothing."""
 RENEWED = "/v1/offers"
-"""Nor for what is posted here and below: it is asked each second, and means the same each time."""
+"""Nor here: it is asked each second, and means the same each time."""
 ROUTINE = frozenset({"/v1/cells/value", "/v1/data"})
 """See `KeptAnswer.is_routine`."""
 RESUMED = frozenset({"/v1/actors", "/v1/actors/move", "/v1/actors/stop"})
@@ -183,8 +183,7 @@ class _Answer:
 def _read_kept_key(scope: Scope) -> str | None:
     if scope["type"] != "http" or scope["method"] not in CHANGES:
         return None
-    is_renewal = scope["method"] != "DELETE" and scope["path"].startswith(RENEWED)
-    return None if is_renewal or scope["path"] in UNKEPT else read_key(scope)
+    return None if scope["path"] == RENEWED or scope["path"] in UNKEPT else read_key(scope)
 
 
 def read_key(scope: Scope) -> str | None:

@@ -21,6 +21,7 @@ from node.commands.progress import show_progress
 
 if TYPE_CHECKING:
     from node.care.backup_file import Manifest
+    from node.home.folder import Home
 
 _HOUR_MS = 3_600_000
 _AGE_MS_MAX = 10 * 366 * 24 * _HOUR_MS
@@ -131,6 +132,12 @@ def restore(
             with_tokens=with_tokens,
             with_actors=with_actors,
         )
+    _show_restored(manifest, node_home, votes_are_current, json)
+
+
+def _show_restored(
+    manifest: "Manifest", node_home: "Home", votes_are_current: bool, json: bool
+) -> None:
     document = _describe(manifest) | {
         "home": str(node_home.path),
         "observes": not votes_are_current,

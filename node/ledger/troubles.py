@@ -62,7 +62,7 @@ class Troubles:
             try:
                 await part(*arguments)
                 return
-            except Exception as error:
+            except Exception as error:  # whatever a feature does, the member goes on
                 group = error if isinstance(error, ExceptionGroup) else ExceptionGroup("", [error])
                 if group.subgroup(_is_fatal):
                     raise

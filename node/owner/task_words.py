@@ -30,7 +30,8 @@ def describe_task(row: TaskRow, waits: Waits) -> Task:
         verifiers=tuple(map(compute_peer_id, keys)),
         opened_ms=row.opened_ms,
         ended_ms=row.ended_ms,
-        reason=explain_unsold(row, waits.list_asks(row)) if row.reason == NO_BID else row.reason,
+        reason=waits.recall(row)
+        or (explain_unsold(row, waits.list_asks(row)) if row.reason == NO_BID else row.reason),
         verification=row.verification,
         progress_ppm=row.progress_ppm if row.output is None else PPM,
         scores=tuple(
@@ -40,4 +41,5 @@ def describe_task(row: TaskRow, waits: Waits) -> Task:
         score=row.score,
         waiting=waiting,
         waiting_until_ms=until_ms,
+        checked=None if row.output is None else bool(row.verifiers) or row.verification == "votes",
     )

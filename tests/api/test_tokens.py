@@ -138,11 +138,11 @@ async def test_a_secret_is_told_once_and_kept_nowhere(served, caplog):
     order = {"name": "shop", "may": "trade", "limit": 5, "period": "day"}
     made = await served.client.post("/v1/tokens", json=order, headers={KEY_HEADER: "k"})
     secret = made.json()["secret"]
-    assert served.node.kept_answers.kept == {}
+    assert secret not in repr(served.node.kept_answers.kept)
     listed = await served.client.get("/v1/tokens")
     assert listed.json()["tokens"] == [made.json()["token"]]
     assert secret not in listed.text + caplog.text
-    again = await served.client.post("/v1/tokens", json=order, headers={KEY_HEADER: "k"})
+    again = await served.client.post("/v1/tokens", json=order, headers={KEY_HEADER: "other"})
     assert read_type(again) == (409, "name-taken")
 
 
