@@ -92,7 +92,8 @@ class Idempotent:
         """`keyed`: the key, and its request. `earlier` is what an attempt left that was cut off."""
         key, request = keyed
         path = scope["path"]
-        make = partial(KeptAnswer, request, is_routine=path in ROUTINE)
+        is_routine = path in ROUTINE or path.startswith(RENEWED)
+        make = partial(KeptAnswer, request, is_routine=is_routine)
         begun = None if earlier is None else _read_begun(earlier)
 
         async def note(begun: Begun) -> None:

@@ -23,9 +23,9 @@ from protocols.economy.operations.payments import PayAll, Payment
 from protocols.economy.semantics import SUPPORTED
 from protocols.genesis import Parameters
 from protocols.submitter import Submitter
-from tests.system.conftest import ACCOUNT, COUNTER, INSIDER
+from tests.system.conftest import ACCOUNT, INSIDER
 from tests.system.holder import OTHER
-from tests.system.lossy import Asker, Proxy, ask_as_person, ask_as_program, read
+from tests.system.lossy import Asker, Proxy, ask_as_person, ask_as_program, read, read_facts
 from tests.system.network import ROOT, wait_until
 from tests.system.test_evidence import make_votes
 from tests.system.town import Town
@@ -176,6 +176,29 @@ def work(w: Walk) -> None:
     wait_until(lambda: read(w.me, f"/v1/graphs/{graph['id']}")["ended_ms"], "its end", 120)
 
 
+def strike(w: Walk) -> None:
+    odd = w.network.nodes[3]
+    (odd.home.path / "differs").touch()
+    since = w.me.client.status().position
+
+    def is_outvoted():
+        tasks = [{"capability": "word-count", "input": w.me.client.put_blob(os.urandom(8)).digest}]
+        (task,) = w.me.client.change("POST", "/v1/tasks", object, {"tasks": tasks})["tasks"]
+        wait_until(lambda: w.me.client.task(task).state == "settled", "a result")
+        return any(fact["kind"] == "outvoted" for fact in read_facts(w.me, since))
+
+    wait_until(is_outvoted, "a strike", 120)
+    (odd.home.path / "differs").unlink()
+    w.network.wait_equal()
+    w.ask(
+        "POST /v1/offers/{name}/again",
+        {"risk_bond": True},
+        lambda: sum(b"again" in each for each in odd.read_operations()),
+        at="word-count",
+        node=odd,
+    )
+
+
 def trade(w: Walk) -> None:
     lots = [{"name": w.text(64, n), "limit": 1, "text": w.text(256)} for n in range(w.most(64, 2))]
     order = {"kind": "combinatorial", "direction": "forward", "lots": lots, "cap": 100}
@@ -255,9 +278,11 @@ def stop(w: Walk) -> None:
     w.ask.asked.add("POST /v1/shutdown")
 
 
-SCENES = (upgrade, pay, keep, admit, act, work, trade, steer, govern, cross, stop)
-SLOW = """
-import time
+SCENES = (upgrade, pay, keep, admit, act, work, strike, trade, steer, govern, cross, stop)
+WORDS = """
+import pathlib, time
+def count(text):
+    return b"%d" % (len(text.split()) + pathlib.Path(__file__).with_name("differs").exists())
 def slow(text):
     time.sleep(600 if text.startswith(b"slow") else 0)
     return text
@@ -282,7 +307,7 @@ def walk(folder: Path, client, *, is_largest: bool) -> None:
     for node in (*network.members, *network.outside):
         node.environment = {CLOCK_FILE_VARIABLE: str(clock)}
     for node in network.members[1:]:
-        (node.home.path / "words.py").write_text(COUNTER + SLOW)
+        (node.home.path / "words.py").write_text(WORDS)
         network.configure(node, {}, offered)
     try:
         network.start()
