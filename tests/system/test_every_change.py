@@ -155,7 +155,6 @@ def act(w: Walk) -> None:
 
 
 def work(w: Walk) -> None:
-    w.wait("sellers", "/v1/capabilities", lambda x: len(x["capabilities"]) == 2)
     digest, count = w.me.client.put_blob(b"to be").digest, w.most(64)
     w.ask("POST /v1/tasks/plan", {"capability": "word-count", "count": w.most(100_000)})
     w.ask("POST /v1/ask/plan", {"capability": "word-count"})
@@ -177,6 +176,11 @@ def work(w: Walk) -> None:
 
 
 def strike(w: Walk) -> None:
+    w.wait(
+        "sellers",
+        "/v1/capabilities",
+        lambda x: sum(len(c["agents"]) for c in x["capabilities"]) == 6,
+    )
     odd = w.network.nodes[3]
     (odd.home.path / "differs").touch()
     since = w.me.client.status().position
@@ -278,7 +282,7 @@ def stop(w: Walk) -> None:
     w.ask.asked.add("POST /v1/shutdown")
 
 
-SCENES = (upgrade, pay, keep, admit, act, work, strike, trade, steer, govern, cross, stop)
+SCENES = (upgrade, pay, keep, admit, act, strike, work, trade, steer, govern, cross, stop)
 WORDS = """
 import pathlib, time
 def count(text):
