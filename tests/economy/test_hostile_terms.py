@@ -6,7 +6,7 @@ from crdt import facts
 from protocols.agents.plan import Failure
 from protocols.economy.operations.operation import Bond, Transfer
 from protocols.economy.tasks.checks import has_refused
-from tests.economy.test_real_work import Town
+from tests.economy.town import Town
 
 
 @pytest.mark.parametrize(

@@ -50,7 +50,7 @@ WORK: tuple[Defect, ...] = (
     make(
         "deposit_by_the_budget",
         "the winner's deposit follows the requester's budget",
-        (f"{TASKS}.bidding:_adjust_deposit", "share(task.price", "share(task.budget"),
+        (f"{TASKS}.deposits:adjust_deposit", "share(task.price", "share(task.budget"),
     ),
     make(
         "weight_by_reputation",
