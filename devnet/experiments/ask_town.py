@@ -120,13 +120,14 @@ class Town:
         self._execute([(key, Offer(tuple(offered))) for key in keys])
 
     def draw_request(self) -> tuple[Job, Request]:
-        """Its budget is 3 to 15 times the job's price, which now and then leaps or falls."""
+        """Its budget is 20 to 100 times the job's price, which now and then leaps or falls: it must
+        cover the escrow of all check fees."""
         rng = self._rng
         job = rng.choice(self.jobs)
         if rng.random() < 0.02:
             self._set_price(job, max(5, round(job.price * rng.choice((0.4, 2.5)))))
         self._number += 1
-        budget, size = round(job.price * rng.uniform(3, 15)), rng.randint(1, 4_096)
+        budget, size = round(job.price * rng.uniform(20, 100)), rng.randint(1, 4_096)
         return job, Request(self.requester, budget, 60_000, size, rng.choices(STAKES, (1, 2, 1))[0])
 
     def list_hints(self) -> dict[bytes, int]:

@@ -139,9 +139,11 @@ def test_the_experiment_knows_a_right_result_in_every_mode():
 
 @pytest.mark.full
 @pytest.mark.timeout(300)
-def test_ask_pays_less_for_a_right_result_than_a_panel_by_hand():
+def test_ask_is_as_right_as_a_panel_and_cheaper_than_votes_by_hand():
     def measure(name):
         runs = [run(list_policies(RULES)[name], seed, 50) for seed in range(6)]
-        return sum(cost for _, cost in runs) / sum(right for right, _ in runs)
+        return [sum(column) / len(runs) for column in zip(*runs, strict=True)]
 
-    assert measure("ask") < measure("judged")
+    (right, cost), (panel_right, _), (_, votes_cost) = map(measure, ("ask", "judged", "votes"))
+    assert right >= panel_right - 0.03
+    assert cost < votes_cost

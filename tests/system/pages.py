@@ -9,7 +9,7 @@ import textwrap
 from contextlib import ExitStack
 from pathlib import Path
 
-from node.scripts.prepare import CACHE_VARIABLE, find_cache
+from node.scripts.prepare import find_cache
 from tests.system.network import ROOT, make_environment, wait_until
 
 PAGES = [
@@ -94,7 +94,7 @@ class Desk:
         (user / "in").write_text(self.stdin)
         environment = make_environment() | {
             "HOME": str(user),
-            CACHE_VARIABLE: str(find_cache()),  # else each node compiles Python's interpreter anew
+            "XDG_CACHE_HOME": str(find_cache().parent),  # else the interpreter is compiled anew
             "ECONODE_HOME": str(self.home),
             "ECONODE_NETWORK_MULTICAST": "false",
             "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
