@@ -182,8 +182,8 @@ class Room:
             case Offered():
                 kept = {each.id for each in fact.capabilities}
                 gone = [k for k in self._slots if k[0] == fact.agent and k[1] not in kept]
-                for key in gone:
-                    del self._slots[key]
+                for offer in gone:
+                    del self._slots[offer]
             case BidCommitted() if fact.slots and self.fold.jobs[fact.task].under_v5:
                 self._slots[fact.bidder, self.fold.jobs[fact.task].capability] = fact.slots
             case Paused():
