@@ -48,8 +48,9 @@ def test_the_command_prints_one_document():
 @pytest.mark.parametrize("failures_ppm", [20_000, 300_000])
 def test_a_default_network_levels_off(failures_ppm):
     """Ten years of a thousand tasks, also where a third of all runs fails and burns deposits: a
-    quarter of what can be spent lies burned, and what burned since the last share."""
-    village = Village(2, failures_ppm=failures_ppm)
+    quarter of what can be spent lies burned, and what burned since the last share. From version 5
+    on a failure burns nothing."""
+    village = Village(2, 4, failures_ppm=failures_ppm)
     for year in live(village, years=10, tasks=1_000):
         assert year.burned <= CREDITS * 11 // 10
         assert year.free + year.burned + year.treasury == 4 * CREDITS

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 import msgspec
 
-from crdt.facts import Fact, OfferedCapability, TaskEnded
+from crdt.facts import Fact, OfferedCapability, TaskEnded, TaskTerms
 from devnet.sim.market.parties.party import check_receipt, make_input, make_output
 from devnet.sim.market.parties.plan import CREATED_MS, make_private
 from devnet.sim.market.referee.fees import Fees
@@ -20,7 +20,7 @@ from identity import cbor, keys, schema
 from protocols.agents.plan import Failure, Planner
 from protocols.agents.strategies import Cost, cost_plus
 from protocols.economy.operations.operation import AnyBody, Offer, OpenTasks, Operation, TaskSpec
-from protocols.economy.semantics import SUPPORTED
+from protocols.economy.semantics import SUPPORTED, WORK_SINCE
 from protocols.economy.state import EconomyState, OrderedOperation
 from protocols.genesis import Allotment, Genesis, Member, Parameters
 
@@ -30,8 +30,10 @@ NAMES = ("m0", "m1", "m2", "m3")
 CREDITS = 10_000
 """The bond, and the free credits, of each member in a network made by `econode genesis new`."""
 BUDGET = 100
+COST_MAX = 30
+"""Of a member's run; also the check fee, where the rules take one."""
 FAILURES_PPM = 20_000
-"""Usual share of failing runs: a part of their deposit burns."""
+"""Usual share of failing runs. Before version 5 a part of their deposit burns."""
 BATCH_MS = 10
 PLAYS_MAX = 1_000
 
@@ -81,14 +83,14 @@ class Village:
         self.now_ms = CREATED_MS
         self.opened = self.settled = 0
         self._failures_ppm = failures_ppm
-        self.fold = LogFold()
+        self.fold = LogFold(self.genesis.parameters, semantics)
         for fact in self.state.genesis_facts():
             self.fold.apply(fact)
         self.fees = Fees(self.fold, self.genesis.parameters.operation_fee, semantics)
         self._planners = {
             name: Planner(
                 *(self.committee, self.keys[name], self.keys[name], cost_plus),
-                {CAPABILITY.id: Cost(base=self.rng.randint(10, 30))},
+                {CAPABILITY.id: Cost(base=self.rng.randint(10, COST_MAX))},
             )
             for name in NAMES
         }
@@ -136,7 +138,9 @@ class Village:
         blob = make_input(self.opened)
         self.opened += 1
         receipts = tuple(cbor.encode([self.keys[name], [blob]]) for name in NAMES[:2])
-        spec = TaskSpec(CAPABILITY.id, blob, 1_000, budget, 600_000)
+        names_fee = self.state.committee.semantics >= WORK_SINCE
+        terms = TaskTerms(check_fee=COST_MAX) if names_fee else TaskTerms()
+        spec = TaskSpec(CAPABILITY.id, blob, 1_000, budget, 600_000, terms)
         self.order([(requester, OpenTasks((spec,), receipts))])
         self._play()
 
