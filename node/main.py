@@ -28,7 +28,7 @@ from node.machine.interrupts import INTERRUPTED, end_at_once, has_terminal
 from node.node import Node, open_node
 from node.owner.service import NodeService
 from node.problem import Problem
-from node.scripts.prepare import prepare_scripts
+from node.scripts.prepare import keep_ready
 from protocols.genesis import Genesis
 
 logger = logging.getLogger("econode")
@@ -41,7 +41,7 @@ def run_node(home: Home, config: Config) -> int:
     the API. Returns the exit code; raises Problem for what its owner can correct."""
     for shift in list_shifts():
         logger.warning("%s", shift, extra=about("clock_shifted"))
-    prepare_scripts(config)
+    config = keep_ready(config)
     key = home.load_key(ask_passphrase)
     return trio.run(_run, home, config, key, home.load_genesis())
 

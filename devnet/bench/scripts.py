@@ -22,6 +22,15 @@ import collections, json, random
 words = [str(random.randrange(10_000)) for _ in range(200_000)]
 print(len(json.dumps(sorted(collections.Counter(words).items()))))
 """
+LIBRARY = """
+import csv, datetime, glob, logging, zoneinfo
+logging.basicConfig(filename="log")
+for name in glob.glob("*.csv"):
+    for day, *_ in csv.reader(open(name, encoding="cp1252")):
+        when = datetime.datetime.strptime(day, "%d.%m.%Y")
+        logging.warning(when.replace(tzinfo=zoneinfo.ZoneInfo("Europe/Berlin")))
+"""
+FILES = "open('/tmp/a', 'wb').write(bytes(10**7))\nassert len(open('/tmp/a', 'rb').read()) == 10**7"
 RUNS_MIN = 20
 CHECKED_BYTES = 50_000_000
 CHECKSUM = """
@@ -49,9 +58,14 @@ def measure_scripts(repetitions: int, tell: Callable[[str], None]) -> Report:
     from node.scripts.sandbox import run
 
     recorder = Recorder("scripts", {"repetitions": repetitions})
-    run(pack(""))
-    starts = [_measure(lambda: run(pack("")))[0] for _ in range(max(RUNS_MIN, repetitions))]
-    recorder.add("start", "ms CPU", [1_000 * start for start in starts])
+    for name, source in (("start", ""), ("library", LIBRARY), ("files", FILES)):
+        request = pack(source, files={"days.csv": b"01.03.2024,caf\xe9\n"})
+        answer = json.loads(run(request))
+        if answer["exit_code"]:
+            raise Problem("bench-scripts", f"the script `{name}` failed: {answer['errors']}")
+        times = [_measure(partial(run, request))[0] for _ in range(max(RUNS_MIN, repetitions))]
+        recorder.add(name, "ms CPU", [1_000 * each for each in times])
+        recorder.add(f"{name}_fuel", "steps", [answer["fuel"]])
     for name, source in (("loop", LOOP), ("words", WORDS)):
         slowdowns = []
         for number in range(repetitions):

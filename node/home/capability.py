@@ -14,6 +14,7 @@ from crdt.facts_votes import AnswerForm
 from identity import cbor
 from identity.errors import EconodeError
 from node.home.config import Capability, Config
+from node.scripts.promises import renew_promise
 from node.text.redact import hide_secrets
 from protocols.votes.answers import InvalidAnswers, parse_form, write_form
 
@@ -119,13 +120,14 @@ class CapabilitySpec:
 
 def make_spec(item: Capability) -> CapabilitySpec:
     """A capability as the executor and the agent know it."""
+    version, specification = renew_promise(item.target, item.version, item.specification)
     return CapabilitySpec(
         name=item.name,
-        version=item.version,
+        version=version,
         kind=item.kind,
         target=item.target,
         verification=item.verification,
-        specification=item.specification,
+        specification=specification,
         answers=item.answers,
     )
 

@@ -25,6 +25,7 @@ def make_engine() -> wasmtime.Engine:
     """Without what would take memory beside the one that is reserved."""
     config = make_config()
     config.wasm_multi_memory = config.wasm_memory64 = False
+    config.wasm_relaxed_simd = False  # its NaNs differ on processors without FMA, in any mode
     config.wasm_gc = config.wasm_exceptions = config.gc_support = False
     config.parallel_compilation = config.memory_init_cow = False
     return wasmtime.Engine(config)

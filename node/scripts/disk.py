@@ -1,13 +1,18 @@
-"""What a module sees of a disk: files and folders in memory, the same on every machine."""
+"""The file system of scripts and modules: files and folders in memory, equal on every machine."""
 
 import enum
 import itertools
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
+from node.scripts.python import BEGIN_S
+
 DISK_BYTES_MAX = 32 << 20
-"""What all files may grow by in one run, given ones too. Removing gives nothing back."""
+"""What all files hold at one time, given ones too."""
 NAMES_MAX, PATH_BYTES_MAX = 4_096, 512
+BEGIN_NS, TICK_NS = BEGIN_S * 10**9, 1_000_000
+CREATE, DIRECTORY, EXCLUSIVE, TRUNCATE = 1, 2, 4, 8
+"""The flags for opening, in both previews of WASI."""
 
 
 class Errno(enum.IntEnum):
@@ -26,14 +31,28 @@ class Denied(Exception):
         self.errno = errno
 
 
+@dataclass(slots=True, eq=False, kw_only=True)
+class _Entry:
+    accessed_ns: int = BEGIN_NS
+    modified_ns: int = BEGIN_NS
+    is_named: bool = True
+    opened: int = 0
+    """An entry takes room while it has a name or is open."""
+
+
 @dataclass(slots=True, eq=False)
-class File:
+class File(_Entry):
     number: int
     data: bytearray = field(default_factory=bytearray)
 
 
 @dataclass(slots=True, eq=False)
-class Folder:
+class Device(File):
+    """A standard stream or /dev/null. It takes no room, and its size cannot be set."""
+
+
+@dataclass(slots=True, eq=False)
+class Folder(_Entry):
     number: int
     path: str
     """From the root, with a slash behind each name."""
@@ -45,68 +64,185 @@ class Folder:
             raise Denied(Errno.NOENT)
         return self.entries[name] if name else self
 
+    def walk(self) -> "Iterator[tuple[str, File | Folder]]":
+        """Everything below this folder, with its path from the root."""
+        folders = [self]
+        while folders:
+            folder = folders.pop()
+            for name, entry in folder.entries.items():
+                yield folder.path + name, entry
+                if isinstance(entry, Folder):
+                    folders.append(entry)
+
     def list_files(self) -> Iterator[tuple[str, File]]:
-        for name, entry in self.entries.items():
-            if isinstance(entry, Folder):
-                yield from entry.list_files()
-            else:
-                yield self.path + name, entry
+        return ((path, entry) for path, entry in self.walk() if type(entry) is File)
 
 
 class Disk:
-    """All methods raise Denied."""
+    """All methods raise Denied. `passed_ns` is the run's clock, which dates the files."""
 
     def __init__(self) -> None:
         self._numbers = itertools.count(2)
-        self._room = DISK_BYTES_MAX
+        self._room, self._names = DISK_BYTES_MAX, 1
         self.root = Folder(1, "")
+        self.passed_ns = 0
+
+    def tick(self) -> int:
+        """The time since 1970, which each look and each change of a file sets forward."""
+        self.passed_ns += TICK_NS
+        return (BEGIN_NS + self.passed_ns) % (1 << 64)
 
     def put(self, path: str, data: bytes) -> None:
         """A file that came with the task, and the folders that it lies in."""
-        file = self.make_file(*self.locate(self.root, path, make_folders=True))
-        self.resize(file, len(data))
+        file = self.make_file(*self.locate(self.root, path.lstrip("/"), make_folders=True))
+        self._take_room(len(data))
         file.data[:] = data
 
     def locate(self, start: Folder, path: str, *, make_folders: bool = False) -> tuple[Folder, str]:
-        """The folder that the last name of a path belongs in, and that name."""
+        """The folder that the last name of a path belongs in, and that name. It is empty where
+        the path ends in a dot."""
         if len((start.path + path).encode()) > PATH_BYTES_MAX:
             raise Denied(Errno.NAMETOOLONG)
         if "\0" in path:
             raise Denied(Errno.INVAL)
-        names: list[str] = []
-        for name in path.split("/"):
+        if path.startswith("/"):
+            raise Denied(Errno.NOTCAPABLE)
+        *names, last = path.rstrip("/").split("/")
+        if last in (".", ".."):
+            names, last = [*names, last], ""
+        trail = [start]
+        for name in names:
             if name == "..":
-                if not names:
+                trail.pop()
+                if not trail:
                     raise Denied(Errno.NOTCAPABLE)
-                names.pop()
             elif name not in ("", "."):
-                names.append(name)
-        for name in names[:-1]:
-            if make_folders and name not in start.entries:
-                self.make_folder(start, name)
-            found = start.get(name)
-            if not isinstance(found, Folder):
-                raise Denied(Errno.NOTDIR)
-            start = found
-        return start, names[-1] if names else ""
+                if make_folders and name not in trail[-1].entries:
+                    self.make_folder(trail[-1], name)
+                trail.append(need_folder(trail[-1].get(name)))
+        if path.endswith("/") and last in trail[-1].entries:
+            need_folder(trail[-1].entries[last])
+        return trail[-1], last
+
+    def find(self, start: Folder, path: str) -> File | Folder:
+        folder, name = self.locate(start, path)
+        return folder.get(name)
+
+    def open(self, start: Folder, path: str, how: int, *, to_write: bool) -> File | Folder:
+        """Finds or makes an entry. Whoever keeps it calls `hold`, and later `release`."""
+        folder, name = self.locate(start, path)
+        if how & CREATE and (how & EXCLUSIVE or (name and name not in folder.entries)):
+            if how & DIRECTORY or path.endswith("/"):
+                raise Denied(Errno.ISDIR)
+            self.make_file(folder, name)
+        entry = folder.get(name)
+        if how & DIRECTORY:
+            need_folder(entry)
+        if to_write or how & CREATE:
+            need_file(entry)
+        if how & TRUNCATE:
+            self.resize(need_file(entry), 0)
+        return entry
+
+    def hold(self, entry: File | Folder) -> None:
+        entry.opened += 1
+
+    def release(self, entry: File | Folder) -> None:
+        entry.opened -= 1
+        self._free(entry)
 
     def make_file(self, folder: Folder, name: str) -> File:
-        file = folder.entries[name] = File(self._take_number(folder, name))
+        file = File(self._take_number(folder, name))
+        self._enter(folder, name, file)
+        file.accessed_ns = file.modified_ns = folder.modified_ns
         return file
 
     def make_folder(self, folder: Folder, name: str) -> None:
-        folder.entries[name] = Folder(self._take_number(folder, name), f"{folder.path}{name}/")
+        made = Folder(self._take_number(folder, name), f"{folder.path}{name}/")
+        self._enter(folder, name, made)
+        made.accessed_ns = made.modified_ns = folder.modified_ns
 
     def resize(self, file: File, size: int) -> None:
-        more = max(0, size - len(file.data))
-        if more > self._room:
+        if isinstance(file, Device):
+            return
+        self._take_room(more := size - len(file.data))
+        file.data[size:] = bytes(max(0, more))
+        file.modified_ns = self.tick()
+
+    def remove_file(self, folder: Folder, name: str) -> None:
+        need_file(folder.get(name))
+        self._remove(folder, name)
+
+    def remove_folder(self, folder: Folder, name: str) -> None:
+        if need_folder(folder.get(name)).entries or not name:
+            raise Denied(Errno.NOTEMPTY)
+        self._remove(folder, name)
+
+    def rename(
+        self, start: Folder, path: str, to_start: Folder, to_path: str, burn: Callable[[int], None]
+    ) -> None:
+        """`burn` is told how many entries move along."""
+        (folder, name), (target, new) = self.locate(start, path), self.locate(to_start, to_path)
+        entry, replaced = folder.get(name), target.entries.get(new)
+        if not name or not new:
+            raise Denied(Errno.INVAL)
+        if entry is replaced:
+            return
+        if not target.is_named:
+            raise Denied(Errno.NOENT)
+        if isinstance(entry, Folder) or to_path.endswith("/"):
+            moved, old, there = need_folder(entry), f"{folder.path}{name}/", f"{target.path}{new}/"
+            burn(len(below := dict(moved.walk())))
+            if target.path.startswith(old):
+                raise Denied(Errno.INVAL)
+            if any(len((there + each[len(old) :]).encode()) > PATH_BYTES_MAX for each in below):
+                raise Denied(Errno.NAMETOOLONG)
+            if replaced:
+                self.remove_folder(target, new)
+            for each in (moved, *below.values()):
+                if isinstance(each, Folder):
+                    each.path = there + each.path[len(old) :]
+        elif replaced:
+            self.remove_file(target, new)
+        self._enter(target, new, folder.entries.pop(name))
+        folder.modified_ns = target.modified_ns
+
+    def _enter(self, folder: Folder, name: str, entry: File | Folder) -> None:
+        folder.entries[name], folder.modified_ns = entry, self.tick()
+
+    def _remove(self, folder: Folder, name: str) -> None:
+        entry, folder.modified_ns = folder.entries.pop(name), self.tick()
+        entry.is_named = False
+        self._free(entry)
+
+    def _free(self, entry: File | Folder) -> None:
+        if not (entry.is_named or entry.opened or isinstance(entry, Device)):
+            self._names -= 1
+            self._room += len(entry.data) if isinstance(entry, File) else 0
+
+    def _take_room(self, size: int) -> None:
+        if size > self._room:
             raise Denied(Errno.NOSPC)
-        self._room -= more
-        file.data[size:] = bytes(more)
+        self._room -= size
 
     def _take_number(self, folder: Folder, name: str) -> int:
         if not name or name in folder.entries:
             raise Denied(Errno.EXIST)
-        if (number := next(self._numbers)) > NAMES_MAX:
+        if not folder.is_named:
+            raise Denied(Errno.NOENT)
+        if self._names >= NAMES_MAX:
             raise Denied(Errno.NOSPC)
-        return number
+        self._names += 1
+        return next(self._numbers)
+
+
+def need_file(entry: object) -> File:
+    if not isinstance(entry, File):
+        raise Denied(Errno.ISDIR)
+    return entry
+
+
+def need_folder(entry: object) -> Folder:
+    if not isinstance(entry, Folder):
+        raise Denied(Errno.NOTDIR)
+    return entry

@@ -4,17 +4,23 @@
 
 import hashlib
 import lzma
+import resource
 import sys
 from pathlib import Path
 
 import wasmtime
-from wasmtime.component import Component
+from wasmtime import _ffi
 
 from node.machine.files import write_atomic
+from node.scripts.prepare import get_digest_path, is_whole
 from node.scripts.python import GUEST, GUEST_SHA256, MEMORY_BYTES_MAX
 
 STACK_BYTES_MAX = 3 << 19
-"""More than Python's own limits let a script use: what runs out of it is no result."""
+"""Of a module. What runs out of it is no result."""
+PYTHON_STACK_BYTES_MAX = 64 << 20
+"""Several times what Python takes before it raises RecursionError, at a depth that is the same on
+every machine."""
+HOST_STACK_BYTES = 8 << 20
 
 
 def make_config() -> wasmtime.Config:
@@ -34,14 +40,39 @@ def make_config() -> wasmtime.Config:
 
 
 def make_engine() -> wasmtime.Engine:
-    return wasmtime.Engine(make_config())
+    """For the Python that runs scripts."""
+    config = make_config()
+    config.max_wasm_stack = PYTHON_STACK_BYTES_MAX
+    # wasmtime refuses a stack above this setting, which its Python bindings do not wrap.
+    _ffi.wasmtime_config_async_stack_size_set(config.ptr(), PYTHON_STACK_BYTES_MAX)
+    return wasmtime.Engine(config)
+
+
+def load_python(path: Path) -> tuple[wasmtime.Engine, wasmtime.Module]:
+    """Loads what `main` has compiled, and lets this process's stack grow as far as Python needs.
+    Raises RuntimeError."""
+    needed = PYTHON_STACK_BYTES_MAX + HOST_STACK_BYTES
+    soft, hard = resource.getrlimit(resource.RLIMIT_STACK)
+    if hard != resource.RLIM_INFINITY and hard < needed:
+        raise RuntimeError(f"`ulimit -H -s` allows a stack of {hard} bytes, scripts need {needed}")
+    if soft != resource.RLIM_INFINITY and soft < needed:
+        resource.setrlimit(resource.RLIMIT_STACK, (needed, hard))
+    if not is_whole(path):
+        raise RuntimeError(f"restart this node: {path} is missing or damaged")
+    engine = make_engine()
+    try:
+        return engine, wasmtime.Module.deserialize_file(engine, str(path))
+    except wasmtime.WasmtimeError as error:
+        raise RuntimeError(f"restart this node: {path} was for another processor") from error
 
 
 def main(path: Path) -> None:
     guest = lzma.decompress(GUEST.read_bytes())
     if hashlib.sha256(guest).hexdigest() != GUEST_SHA256:
         raise SystemExit(f"{GUEST} is damaged")
-    write_atomic(path, bytes(Component(make_engine(), guest).serialize()))
+    compiled = bytes(wasmtime.Module(make_engine(), guest).serialize())
+    write_atomic(path, compiled)
+    write_atomic(get_digest_path(path), hashlib.sha256(compiled).hexdigest().encode())
 
 
 if __name__ == "__main__":

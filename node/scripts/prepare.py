@@ -1,25 +1,38 @@
-"""Makes a node ready to run scripts, before it offers to; or, as a program, right now."""
+"""Makes a node ready to run scripts and modules, before it offers to; or, as a program, now."""
 
 import errno
 import fcntl
+import functools
+import hashlib
+import logging
 import os
 import platform
 import subprocess
+from importlib import metadata
 from importlib.util import find_spec
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from node.machine.installation import check_extra, make_command
+import msgspec
+
+from node.machine.installation import check_extra, describe_extra, make_command
 from node.problem import Problem
-from node.scripts import wasm
+from node.scripts import python, wasm
 from node.scripts.python import GUEST_SHA256, TARGET, WASMTIME
 
 if TYPE_CHECKING:
     from node.home.config import Config
 
+logger = logging.getLogger("econode.agent")
+
 COMPILE_S_MAX = 600
 CACHE_VARIABLE = "ECONODE_CACHE"
 """Tells a worker, whose home is a folder of its own, where this user's cache is."""
+PREFIX = "guest-"
+"""Earlier releases call their files `python-*`, and remove all others of that name."""
+_CANNOT = "cannot-run-scripts"
+_in_use: dict[Path, int] = {}
+"""Shared locks, held until this process ends: other releases leave such files alone."""
 
 
 def find_cache() -> Path:
@@ -32,7 +45,32 @@ def find_cache() -> Path:
 
 def get_compiled_path() -> Path:
     """The Python that runs scripts, as machine code."""
-    return find_cache() / f"python-{GUEST_SHA256[:16]}-{WASMTIME}-{platform.machine()}"
+    return find_cache() / f"{PREFIX}{GUEST_SHA256[:16]}-{WASMTIME}-{_name_processor()}"
+
+
+def get_digest_path(path: Path) -> Path:
+    return path.with_name(f"{path.name}.sha256")
+
+
+def is_whole(path: Path) -> bool:
+    """Whether a compiled file has the bytes that were written. wasmtime would run damaged ones."""
+    try:
+        with path.open("rb") as file:
+            found = hashlib.file_digest(file, "sha256").hexdigest()
+        return found.encode() == get_digest_path(path).read_bytes()
+    except OSError:
+        return False
+
+
+@functools.cache
+def _name_processor() -> str:
+    """Machines that share a cache keep a file for each set of instructions."""
+    try:
+        with open("/proc/cpuinfo") as lines:
+            flags = next((line for line in lines if line.startswith(("flags", "Features"))), "")
+    except OSError:
+        flags = ""
+    return f"{platform.machine()}-{hashlib.sha256(flags.encode()).hexdigest()[:8]}"
 
 
 def can_run_scripts() -> bool:
@@ -47,50 +85,122 @@ def can_run_scripts() -> bool:
 
 
 def prepare_scripts(config: "Config") -> None:
-    """If this node offers to run scripts, make it ready to. Raises Problem."""
-    if any(each.target == TARGET for each in config.capability):
-        compile_python()
-    if any(each.target == wasm.TARGET for each in config.capability):
-        check_extra("wasmtime", "scripts", f"wasmtime=={WASMTIME}")
+    """If this node offers to run scripts or modules, make it ready to. Raises Problem."""
+    for target, (_, prepare) in _PREPARATIONS.items():
+        if any(each.target == target for each in config.capability):
+            prepare()
+
+
+def keep_ready(config: "Config") -> "Config":
+    """Makes the node ready as `prepare_scripts` does. What it cannot run exactly as other nodes do
+    is logged, and left out of the configuration: the node goes on without offering it."""
+    for target, (name, prepare) in _PREPARATIONS.items():
+        others = tuple(each for each in config.capability if each.target != target)
+        try:
+            if len(others) < len(config.capability):
+                prepare()
+        except Problem as problem:
+            told = f"{problem.detail}; {problem.remedy}"
+            logger.error("capability %s is not offered until the next start: %s", name, told)
+            config = msgspec.structs.replace(config, capability=others)
+    return config
 
 
 def compile_python() -> None:
-    """Have the Python that runs scripts compiled for this machine, if it is not: once, in some 15 s
-    and half a gigabyte of memory, so in a process of its own. Raises Problem."""
-    check_extra("wasmtime", "scripts", f"wasmtime=={WASMTIME}")
+    """Have the Python that runs scripts compiled for this machine and giving the known answers.
+    Compiling takes some 15 s and half a gigabyte of memory, once, in a process of its own. Raises
+    Problem."""
+    _check_wasmtime()
     path = get_compiled_path()
     try:
         if not path.is_absolute():
             raise FileNotFoundError(errno.ENOENT, "this user has no home")
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        with open(path.with_name(f"{path.name}.lock"), "w") as lock:
+        if path not in _in_use:
+            _in_use[path] = os.open(f"{path}.used", os.O_RDWR | os.O_CREAT, 0o600)
+            fcntl.flock(_in_use[path], fcntl.LOCK_SH)
+        if _is_right(path):
+            return
+        with open(f"{path}.lock", "w") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)  # another node may be at it
-            if not path.exists():
-                _compile(path)
-                for old in path.parent.glob("python-*"):
-                    if not old.name.startswith(path.name):  # of another release
-                        old.unlink()
+            if not _is_right(path):
+                if said := _run("node.scripts.engine", str(path)):
+                    detail = f"Python cannot be compiled for scripts: {said}"
+                    raise Problem(_CANNOT, detail, remedy=_describe_remedy(python.NAME))
+                _check_answers(python.NAME)
+                _remove_unused(path.parent)
     except OSError as error:
         raise Problem(
-            "cannot-run-scripts",
+            _CANNOT,
             f"compiled Python cannot be kept: {error.strerror}",
             where=str(path.parent),
             remedy="let XDG_CACHE_HOME name a folder that this user may write to",
         ) from None
 
 
-def _compile(path: Path) -> None:
-    command = [*make_command("node.scripts.engine"), str(path)]
-    done = subprocess.run(
-        command, capture_output=True, text=True, timeout=COMPILE_S_MAX, check=False
-    )
-    if done.returncode:
-        raise Problem(
-            "cannot-run-scripts",
-            f"Python cannot be compiled for scripts: {done.stderr.strip()[-300:]}",
-            remedy="take the capability `python` out of config.toml, or install Econode anew",
-        )
+def _check_modules() -> None:
+    _check_wasmtime()
+    _check_answers(wasm.NAME)
 
+
+def _check_wasmtime() -> None:
+    """Another version counts other fuel."""
+    package = f"wasmtime=={WASMTIME}"
+    check_extra("wasmtime", "scripts", package)
+    try:
+        found = metadata.version("wasmtime")
+    except metadata.PackageNotFoundError:
+        found = "of an unknown version"
+    if found != WASMTIME:
+        detail = f"wasmtime {found} is installed, and scripts and modules need {WASMTIME}"
+        raise Problem(_CANNOT, detail, remedy=describe_extra("scripts", package))
+
+
+def _is_right(path: Path) -> bool:
+    return path.exists() and not _run("node.scripts.known", python.NAME)
+
+
+def _check_answers(name: str) -> None:
+    if said := _run("node.scripts.known", name):
+        detail = f"this machine does not give the known answers of `{name}`: {said}"
+        raise Problem(_CANNOT, detail, remedy=_describe_remedy(name))
+
+
+def _describe_remedy(name: str) -> str:
+    return f"take the capability `{name}` out of config.toml, or install Econode anew"
+
+
+def _run(module: str, argument: str) -> str:
+    """Runs a part of this program; why it failed, or nothing."""
+    found = os.environ | {"PYTHONPATH": str(Path(__file__).parents[2])}  # as a worker finds us
+    try:
+        done = subprocess.run(
+            [*make_command(module), argument],
+            env=found,
+            capture_output=True,
+            timeout=COMPILE_S_MAX,
+            check=False,
+        )
+    except (subprocess.TimeoutExpired, OSError) as error:
+        return str(error)
+    said = done.stderr.decode(errors="replace").strip().rpartition("\n")[2][-300:]
+    return (said or f"exit code {done.returncode}") if done.returncode else ""
+
+
+def _remove_unused(cache: Path) -> None:
+    """Removes what was compiled for other releases or processors, unless a node runs with it. The
+    empty lock files stay: a node may be waiting for one."""
+    for used in cache.glob(f"{PREFIX}*.used"):
+        with used.open("a") as file:
+            try:
+                fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                continue
+            for path in (used.with_suffix(""), used.with_suffix(".sha256")):
+                path.unlink(missing_ok=True)
+
+
+_PREPARATIONS = {TARGET: (python.NAME, compile_python), wasm.TARGET: (wasm.NAME, _check_modules)}
 
 if __name__ == "__main__" and can_run_scripts():
     compile_python()

@@ -5,11 +5,12 @@ from pathlib import Path
 from econode.fuel import RATES
 
 NAME = "python"
-VERSION = "3.14"
+VERSION = "3.14-2"
+"""Raise the last number with each change in what a script finds of a system, or in its cost."""
 TARGET = "node.scripts.sandbox:run"
 WASMTIME = "51.0.0"
 GUEST = Path(__file__).parent / "guest" / "python.wasm.xz"
-GUEST_SHA256 = "b10e32ced24cba0de564a2b1669adec8b0813848a2e71624e7f1cc4c7e7161e6"
+GUEST_SHA256 = "44aa91c009d3430d85ceef6775bd64f4d3141c1014c7363fba67db3d24fd8236"
 """Of the file once it is unpacked."""
 RATE = RATES[NAME]
 BEGIN_S = 946_684_800
@@ -18,12 +19,21 @@ MEMORY_BYTES_MAX = 256 << 20
 OUTPUT_BYTES_MAX = 1_000_000
 OUT_OF_FUEL = 152
 """The exit code that a shell gives to who used up its time."""
+ENDED_BY_SANDBOX = "the sandbox ended"
+"""Begins the failure of a script or module that ran into a bound of the engine, as of its stack."""
+CALL_FUEL, PIECE_FUEL, BYTE_FUEL = 100_000, 2_000, 4
+"""What the system's work costs: a call; a buffer, a name or a part of a path in it; a byte."""
+SYSTEM_COSTS = (
+    f"The system takes {CALL_FUEL} for a call, {PIECE_FUEL} for each piece and {BYTE_FUEL} for "
+    "each byte."
+)
 SPECIFICATION = f"""\
-python 3.14. Input: JSON (UTF-8) with script, a text; and, if wanted: arguments, a list of texts;
-input, the standard input; files, contents by name; fuel. A content is a text,
+python {VERSION}. Input: JSON (UTF-8) with script, a text; and, if wanted: arguments, a list of
+texts; input, the standard input; files, contents by name; fuel. A content is a text,
 or {{"base64": text}}. Output: JSON with exit_code, output, errors, files (those that it wrote) and
 fuel (what it used). The script runs as WebAssembly, with {MEMORY_BYTES_MAX >> 20} MiB of memory.
 {RATE.describe()}
+{SYSTEM_COSTS}
 Python: SHA-256 {GUEST_SHA256}
 wasmtime: {WASMTIME}
 """

@@ -1,112 +1,118 @@
 """The capability's function, which a worker process calls: runs one script.
 
-The script sees no files but its own, no network and no environment. Time and randomness are the
-same in each run, so an honest verifier gets the same bytes and counts the same fuel.
+The script sees no files but its own, no network and none of the node's environment. Time and
+randomness follow from the request, so an honest verifier gets the same bytes and the same fuel.
 """
 
 import functools
-import itertools
-import json
-from collections.abc import Callable, Mapping
-from typing import Any, NoReturn
+from collections.abc import Sequence
 
 import wasmtime
-from wasmtime.component import Component, Linker, Record
 
 from node.scripts import python
-from node.scripts.engine import make_engine
-from node.scripts.forms import NO_REQUEST, ScriptRequest, read_request, refuse, spell_answer
+from node.scripts.disk import Denied, Device, need_folder
+from node.scripts.engine import load_python
+from node.scripts.forms import NO_REQUEST, ScriptRequest, read_request, refuse
+from node.scripts.host import Ended
 from node.scripts.prepare import get_compiled_path
+from node.scripts.runs import FULL, Refused, Run
+from node.scripts.wasi2 import System
 
 MS_PER_S, NS_PER_MS = 1_000, 1_000_000
+NAME, WORK, TEMPORARY, DEVICES = "script.py", "work", "tmp", "dev"
+ENVIRONMENT = {"HOME": f"/{WORK}", "LANG": "C.UTF-8", "TZ": "UTC"}
+START_FUEL = 10**10
+"""For making the instance. What that takes depends on the machine's pages, and is not counted."""
+ALIGNMENT = 4
+Import = tuple[str, str, wasmtime.FuncType, list[int]]
 
 
 def run(data: bytes) -> bytes:
     """The answer to one request. What is wrong with the script or the request stands in the answer,
-    for that is the same everywhere; what this machine cannot do is raised."""
+    for that is the same everywhere; what this machine cannot do is raised. Call it in a process's
+    main thread: other threads have too small a stack."""
     request = read_request(data, ScriptRequest)
     if request is None:
         return refuse(2, NO_REQUEST, 0)
-    with wasmtime.Store(_load()[0]) as store:  # a worker has no room for the memory of two
-        return _run_in(store, data.decode(), min(max(request.fuel, 1), python.RATE.most))
-
-
-def _run_in(store: wasmtime.Store, text: str, fuel: int) -> bytes:
-    engine, guest = _load()
-    store.set_fuel(fuel)
-    store.set_limits(memory_size=python.MEMORY_BYTES_MAX)
-    instance = _make_linker(engine, guest).instantiate(store, guest)
-    call: Any = instance.get_func(store, "run")
     try:
-        text = call(store, text)
-    except (wasmtime.WasmtimeError, wasmtime.Trap) as error:
-        if store.get_fuel():
-            reason = str(error).strip().splitlines()[-1].strip()
-            raise RuntimeError(f"the sandbox ended the script: {reason}") from None
-        return refuse(python.OUT_OF_FUEL, f"the script used up its fuel of {fuel}", fuel)
-    used = fuel - store.get_fuel()
-    answer = text.encode()
-    if len(answer) > python.OUTPUT_BYTES_MAX:
-        said = f"the script wrote {len(answer)} bytes, {python.OUTPUT_BYTES_MAX} are allowed"
-        return refuse(1, said, used)
-    return spell_answer({**json.loads(answer), "fuel": used})
+        return _Run(request).answer(_load()[0])
+    except Refused as error:
+        return refuse(2, str(error), 0)
 
 
 @functools.cache
-def _load() -> tuple[wasmtime.Engine, Component]:
-    engine, path = make_engine(), get_compiled_path()
-    try:
-        return engine, Component.deserialize_file(engine, str(path))
-    except wasmtime.WasmtimeError as error:
-        path.unlink()
-        raise RuntimeError(f"restart this node: {path} was for another processor") from error
+def _load() -> tuple[wasmtime.Engine, wasmtime.Module, list[Import]]:
+    engine, module = load_python(get_compiled_path())
+    imports = [
+        (each.module.partition("@")[0], each.name or "", kind, _list_bits(kind))
+        for each in module.imports
+        if isinstance(kind := each.type, wasmtime.FuncType)
+    ]
+    return engine, module, imports
 
 
-def _make_linker(engine: wasmtime.Engine, guest: Component) -> Linker:
-    """All that Python finds of a system. Whatever else it asks for ends the run: there are no real
-    files, clocks or networks behind it, which would differ from machine to machine."""
-    linker = Linker(engine)
-    ours = _make_functions()
-    with linker.root() as root:
-        for name in guest.type.imports(engine):
-            if functions := ours.get(name.partition("@")[0]):
-                with root.add_instance(name) as instance:
-                    for function, body in functions.items():
-                        instance.add_func(function, body)
-    linker.define_unknown_imports_as_traps(guest)
-    return linker
+def _list_bits(kind: wasmtime.FuncType) -> list[int]:
+    return [int(str(each).removeprefix("i")) for each in kind.params]
 
 
-def _make_functions() -> Mapping[str, Mapping[str, Callable[..., Any]]]:
-    ticks = itertools.count()
+class _Run(Run):
+    host: System
 
-    def spell_ms(ms: int) -> Record:
-        time = Record()
-        vars(time).update(seconds=ms // MS_PER_S, nanoseconds=ms % MS_PER_S * NS_PER_MS)
-        return time
+    def __init__(self, request: ScriptRequest) -> None:
+        self._source, has_name = request.script.encode(), NAME in request.files
+        super().__init__(request, self._source, python.RATE.most, System.subject, WORK)
+        disk = self.disk
+        try:
+            if not has_name:
+                self.give(NAME, self._source)
+            for name in (TEMPORARY, DEVICES):
+                disk.locate(disk.root, f"{name}/.", make_folders=True)
+        except Denied as denied:
+            raise Refused(f"the files leave no place for the script: E{denied}; {FULL}") from None
+        arguments = (NAME, *request.arguments)
+        host = self.host = System(
+            arguments, ENVIRONMENT, self.take_input(), disk, self.burn, self._allocate, self.seed
+        )
+        devices = need_folder(disk.root.get(DEVICES))
+        devices.entries.update(
+            null=Device(0), stdin=host.input, stdout=host.output, stderr=host.errors
+        )
+        devices.is_named = False  # so it takes no new names: /dev/tty must not become a file
 
-    def wait(*_: object) -> NoReturn:
-        raise RuntimeError("a script cannot wait")
+    def name_file(self, path: str) -> str | None:
+        folder, _, name = path.partition("/")
+        if folder == WORK and name:
+            return name
+        return None if folder == TEMPORARY else f"/{path}"
 
-    return {
-        "wasi:clocks/wall-clock": {
-            "now": lambda _: spell_ms(python.BEGIN_S * MS_PER_S + next(ticks)),
-            "resolution": lambda _: spell_ms(1),
-        },
-        "wasi:clocks/monotonic-clock": {
-            "now": lambda _: next(ticks) * NS_PER_MS,
-            "resolution": lambda _: NS_PER_MS,
-            "subscribe-instant": wait,
-            "subscribe-duration": wait,
-        },
-        "wasi:cli/environment": {
-            "get-environment": lambda _: [],
-            "get-arguments": lambda _: [],
-            "initial-cwd": lambda _: None,
-        },
-        "wasi:filesystem/preopens": {"get-directories": lambda _: []},
-        "wasi:random/random": {
-            "get-random-u64": lambda _: 0,
-            "get-random-bytes": lambda _, size: bytes(size),
-        },
-    }
+    def execute(self) -> int:
+        store, (_, module, imports) = self.store, _load()
+        store.set_limits(memory_size=python.MEMORY_BYTES_MAX)
+        store.set_fuel(START_FUEL)
+        calls = [
+            wasmtime.Func(store, kind, functools.partial(self._call, interface, name, bits))
+            for interface, name, kind, bits in imports
+        ]
+        exports = wasmtime.Instance(store, module, calls).exports(store)
+        store.set_fuel(self.fuel)
+        memory, realloc, start = (exports[name] for name in ("memory", "cabi_realloc", "run"))
+        assert isinstance(memory, wasmtime.Memory)
+        assert isinstance(realloc, wasmtime.Func)
+        assert isinstance(start, wasmtime.Func)
+        self._memory, self._realloc = memory, realloc
+        with self.calling():
+            source = self.host.give(self._source)
+        start(store, *source)
+        raise Ended(1, "Python ended without an exit code")
+
+    def _call(self, interface: str, name: str, bits: Sequence[int], *values: int) -> int | None:
+        with self.calling():
+            self.show_memory(self._memory)
+            unsigned = [value % (1 << size) for value, size in zip(values, bits, strict=True)]
+            return self.host.serve(interface, name, unsigned)
+
+    def _allocate(self, size: int) -> int:
+        self.burn(python.CALL_FUEL)
+        at = self.call_back(self._realloc, 0, 0, ALIGNMENT, size) if size else ALIGNMENT
+        self.show_memory(self._memory)
+        return at % (1 << 32)

@@ -5,23 +5,38 @@ Methods that are marked as a `call` have the name and the parameters that WASI g
 come without a sign, and `at` and `out` are addresses in the module's memory.
 """
 
-import hashlib
-import itertools
 import struct
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import TypeVar
 
-from node.scripts.disk import PATH_BYTES_MAX, Denied, Disk, Errno, File, Folder
-from node.scripts.python import BEGIN_S, OUTPUT_BYTES_MAX
-from node.scripts.wasm import BYTE_FUEL, PIECE_FUEL
+from node.scripts.disk import (
+    BEGIN_NS,
+    TICK_NS,
+    TRUNCATE,
+    Denied,
+    Device,
+    Disk,
+    Errno,
+    File,
+    Folder,
+    need_file,
+    need_folder,
+)
+from node.scripts.disk import CREATE as CREATE
+from node.scripts.disk import DIRECTORY as DIRECTORY
+from node.scripts.disk import EXCLUSIVE as EXCLUSIVE
+from node.scripts.host import Ended, Host
+from node.scripts.python import PIECE_FUEL
 
 OPEN_MAX, PIECES_MAX, RANDOM_BYTES_MAX = 256, 1_024, 16 << 20
-ROOT_FD, TICK_NS = 3, 1_000_000
-CREATE, DIRECTORY, EXCLUSIVE, TRUNCATE = 1, 2, 4, 8
+ROOT_FD = 3
 APPEND = ABSOLUTE = 1
-READ, WRITE, ALL_RIGHTS = 1 << 1, 1 << 6, (1 << 30) - 1
-FILE_TYPES = {Folder: 3, File: 4}
+READ, SEEK, WRITE, PATH_SET_SIZE, SET_SIZE = 1 << 1, 1 << 2, 1 << 6, 1 << 19, 1 << 22
+ALL_RIGHTS = (1 << 30) - 1
+FOLDER_RIGHTS = ALL_RIGHTS & ~(SEEK | WRITE | SET_SIZE)
+TIME_GIVEN, TIME_NOW = 1, 2
+FILE_TYPES = {Folder: 3, File: 4, Device: 4}
 SIGNATURES: dict[str, str] = {}
 """The parameters of each call: i has 32 bits, I has 64."""
 F = TypeVar("F", bound=Callable[..., None])
@@ -35,38 +50,33 @@ def call(parameters: str) -> Callable[[F], F]:
     return note
 
 
-class Ended(Exception):
-    """The run is over; `why` unless the module said so itself."""
-
-    def __init__(self, code: int, why: str = "") -> None:
-        super().__init__(why)
-        self.code, self.why = code, why
-
-
 @dataclass(slots=True)
 class Opened:
     entry: File | Folder
     rights: int
     flags: int = 0
     position: int = 0
+    inherited: int = ALL_RIGHTS
 
 
-class System:
-    """Of one run. `burn` takes fuel; the caller sets `memory` before each call."""
+class System(Host):
+    """Of one run of a module."""
 
     def __init__(
-        self, arguments: Sequence[str], data: bytes, disk: Disk, burn: Callable[[int], None]
+        self,
+        arguments: Sequence[str],
+        data: bytes,
+        disk: Disk,
+        burn: Callable[[int], None],
+        seed: bytes = b"",
     ) -> None:
-        self.memory = memoryview(bytearray())
-        self.output, self.errors = File(0), File(0)
+        super().__init__(data, disk, burn, seed)
         self._arguments = [each.encode() + b"\0" for each in arguments]
-        self._disk, self._burn = disk, burn
-        self._passed_ns, self._draws = 0, itertools.count()
         self._open = {
-            0: Opened(File(0, bytearray(data)), READ),
+            0: Opened(self.input, READ),
             1: Opened(self.output, WRITE, APPEND),
             2: Opened(self.errors, WRITE, APPEND),
-            ROOT_FD: Opened(disk.root, ALL_RIGHTS),
+            ROOT_FD: Opened(disk.root, FOLDER_RIGHTS),
         }
 
     # --- the process --------------------------------------------------------------------------
@@ -106,7 +116,7 @@ class System:
         if size > RANDOM_BYTES_MAX:
             raise Denied(Errno.INVAL)
         place = self._view(out, size)
-        place[:] = hashlib.shake_128(next(self._draws).to_bytes(8)).digest(size)
+        place[:] = self._draw(size)
 
     @call("ii")
     def clock_res_get(self, _clock: int, out: int) -> None:
@@ -114,7 +124,7 @@ class System:
 
     @call("iIi")
     def clock_time_get(self, clock: int, _precision: int, out: int) -> None:
-        self._passed_ns += TICK_NS
+        self._disk.tick()
         self._pack(out, "Q", self._read_clock(clock) % (1 << 64))
 
     @call("iiii")
@@ -129,7 +139,7 @@ class System:
             ns -= self._read_clock(clock) if flags & ABSOLUTE else 0
             waits.append((0 if kind else max(ns, 0), name, kind))
         first_ns = min(waits)[0]
-        self._passed_ns += first_ns
+        self._disk.passed_ns += first_ns
         events = [struct.pack("<Q2xB21x", name, kind) for ns, name, kind in waits if ns == first_ns]
         self._put(out, b"".join(events))
         self._pack(count_out, "I", len(events))
@@ -166,18 +176,20 @@ class System:
 
     @call("ii")
     def fd_tell(self, fd: int, out: int) -> None:
+        self._get_file(fd)
         self._pack(out, "Q", self._get(fd).position)
 
     @call("i")
     def fd_close(self, fd: int) -> None:
-        self._get(fd)
+        self._disk.release(self._get(fd).entry)
         del self._open[fd]
 
     @call("ii")
     def fd_renumber(self, fd: int, to: int) -> None:
         self._get(fd)
-        self._get(to)
-        self._open[to] = self._open.pop(fd)
+        if to != fd:
+            self.fd_close(to)
+            self._open[to] = self._open.pop(fd)
 
     @call("i")
     def fd_sync(self, fd: int) -> None:
@@ -191,11 +203,31 @@ class System:
     def fd_fdstat_get(self, fd: int, out: int) -> None:
         opened = self._get(fd)
         kind = FILE_TYPES[type(opened.entry)]
-        self._pack(out, "BxH4xQQ", kind, opened.flags & APPEND, opened.rights, ALL_RIGHTS)
+        self._pack(out, "BxH4xQQ", kind, opened.flags & 0x1F, opened.rights, opened.inherited)
 
     @call("ii")
     def fd_fdstat_set_flags(self, fd: int, flags: int) -> None:
         self._get(fd).flags = flags
+
+    @call("iII")
+    def fd_fdstat_set_rights(self, fd: int, rights: int, inherited: int) -> None:
+        opened = self._get(fd)
+        if rights & ~opened.rights or inherited & ~opened.inherited:
+            raise Denied(Errno.NOTCAPABLE)
+        opened.rights, opened.inherited = rights, inherited
+
+    @call("iIIi")
+    def fd_advise(self, fd: int, *_: int) -> None:
+        self._get_file(fd)
+
+    @call("iII")
+    def fd_allocate(self, fd: int, offset: int, size: int) -> None:
+        file = self._get_file(fd, WRITE)
+        self._resize(file, max(len(file.data), offset + size))
+
+    @call("iIIi")
+    def fd_filestat_set_times(self, fd: int, *times: int) -> None:
+        self._set_times(self._get(fd).entry, *times)
 
     @call("ii")
     def fd_filestat_get(self, fd: int, out: int) -> None:
@@ -207,25 +239,29 @@ class System:
 
     @call("ii")
     def fd_prestat_get(self, fd: int, out: int) -> None:
-        if fd != ROOT_FD:
-            raise Denied(Errno.BADF)
+        self._check_root(fd)
         self._pack(out, "4xI", len(b"/"))
 
     @call("iii")
     def fd_prestat_dir_name(self, fd: int, out: int, size: int) -> None:
-        if fd != ROOT_FD:
-            raise Denied(Errno.BADF)
-        self._put(out, b"/"[:size])
+        self._check_root(fd)
+        if not size:
+            raise Denied(Errno.NAMETOOLONG)
+        self._put(out, b"/")
 
     @call("iiiIi")
     def fd_readdir(self, fd: int, out: int, size: int, after: int, size_out: int) -> None:
         """In the order in which they were made, so removing one moves no other's place."""
-        entries, listed = self._get_folder(fd).entries, bytearray()
-        self._burn(PIECE_FUEL * len(entries))
-        for name, entry in sorted(entries.items(), key=lambda each: each[1].number):
-            if entry.number > after:
+        folder, listed = self._get_folder(fd), bytearray()
+        self._burn(PIECE_FUEL * (len(folder.entries) + folder.path.count("/")))
+        above = self._disk.root
+        if folder.path and folder.is_named:
+            above = self._disk.locate(above, folder.path[:-1])[0]
+        found = sorted((entry.number + 2, name, entry) for name, entry in folder.entries.items())
+        for place, name, entry in ((1, ".", folder), (2, "..", above), *found):
+            if place > after:
                 text, kind = name.encode(), FILE_TYPES[type(entry)]
-                listed += struct.pack("<QQIB3x", entry.number, entry.number, len(text), kind) + text
+                listed += struct.pack("<QQIB3x", place, entry.number, len(text), kind) + text
         self._put(out, listed[:size])
         self._pack(size_out, "I", min(size, len(listed)))
 
@@ -233,67 +269,52 @@ class System:
 
     @call("iiiiiIIii")
     def path_open(self, *given: int) -> None:
-        fd, _, at, size, how, rights, _, flags, out = given
-        folder, name = self._locate(fd, at, size)
+        fd, _, at, size, how, rights, inherited, flags, out = given
         if len(self._open) >= OPEN_MAX:
             raise Denied(Errno.MFILE)
-        if how & CREATE and (how & EXCLUSIVE or name not in folder.entries):
-            self._disk.make_file(folder, name)
-        entry = folder.get(name)
-        if how & DIRECTORY and isinstance(entry, File):
-            raise Denied(Errno.NOTDIR)
-        if how & TRUNCATE:
-            _need_file(entry).data.clear()
+        if how & TRUNCATE and not self._get(fd).rights & PATH_SET_SIZE:
+            self._get_folder(fd)
+            raise Denied(Errno.NOTCAPABLE)
+        # Some libraries ask for all rights whatever they open, and so for writing a folder.
+        to_write = bool(rights & WRITE) and rights & FOLDER_RIGHTS != FOLDER_RIGHTS
+        entry = self._disk.open(*self._name(fd, at, size), how, to_write=to_write)
         new = next(number for number in range(OPEN_MAX) if number not in self._open)
         self._pack(out, "I", new)
-        self._open[new] = Opened(entry, rights, flags)
+        rights &= FOLDER_RIGHTS if isinstance(entry, Folder) else ALL_RIGHTS
+        self._open[new] = Opened(entry, rights, flags, inherited=inherited)
+        self._disk.hold(entry)
 
     @call("iiiii")
     def path_filestat_get(self, fd: int, _flags: int, at: int, size: int, out: int) -> None:
-        folder, name = self._locate(fd, at, size)
-        self._describe(folder.get(name), out)
+        self._describe(self._disk.find(*self._name(fd, at, size)), out)
+
+    @call("iiiiIIi")
+    def path_filestat_set_times(self, fd: int, _flags: int, at: int, size: int, *to: int) -> None:
+        self._set_times(self._disk.find(*self._name(fd, at, size)), *to)
+
+    @call("iiiiii")
+    def path_readlink(self, fd: int, at: int, size: int, *_: int) -> None:
+        """There are no links; resolving a path asks this of each of its names."""
+        self._disk.find(*self._name(fd, at, size))
+        raise Denied(Errno.INVAL)
 
     @call("iii")
     def path_create_directory(self, fd: int, at: int, size: int) -> None:
-        self._disk.make_folder(*self._locate(fd, at, size))
+        self._disk.make_folder(*self._disk.locate(*self._name(fd, at, size)))
 
     @call("iii")
     def path_remove_directory(self, fd: int, at: int, size: int) -> None:
-        folder, name = self._locate(fd, at, size)
-        if _need_folder(folder.get(name)).entries or not name:
-            raise Denied(Errno.NOTEMPTY)
-        del folder.entries[name]
+        self._disk.remove_folder(*self._disk.locate(*self._name(fd, at, size)))
 
     @call("iii")
     def path_unlink_file(self, fd: int, at: int, size: int) -> None:
-        folder, name = self._locate(fd, at, size)
-        _need_file(folder.get(name))
-        del folder.entries[name]
+        self._disk.remove_file(*self._disk.locate(*self._name(fd, at, size)))
 
     @call("iiiiii")
     def path_rename(self, fd: int, at: int, size: int, *to: int) -> None:
-        """Of files alone."""
-        (folder, name), (target, new) = self._locate(fd, at, size), self._locate(*to)
-        if isinstance(folder.get(name), Folder):
-            raise Denied(Errno.NOTSUP)
-        if not new or new in target.entries:
-            _need_file(target.get(new))
-        target.entries[new] = folder.entries.pop(name)
+        self._rename(*self._name(fd, at, size), *self._name(*to))
 
     # --- what calls share ---------------------------------------------------------------------
-
-    def _view(self, at: int, size: int) -> memoryview:
-        """The only way into the module's memory: checked, and paid for."""
-        if at + size > len(self.memory):
-            raise Denied(Errno.FAULT)
-        self._burn(PIECE_FUEL + BYTE_FUEL * size)
-        return self.memory[at : at + size]
-
-    def _put(self, out: int, data: bytes | bytearray | memoryview) -> None:
-        self._view(out, len(data))[:] = data
-
-    def _pack(self, out: int, layout: str, *values: int) -> None:
-        self._put(out, struct.pack(f"<{layout}", *values))
 
     def _list_buffers(self, at: int, count: int) -> list[tuple[int, int]]:
         if count > PIECES_MAX:
@@ -312,26 +333,30 @@ class System:
     def _write(self, fd: int, at: int, count: int, start: int, out: int) -> int:
         file, position = self._get_file(fd, WRITE), start
         pieces = [self._view(*buffer) for buffer in self._list_buffers(at, count)]
-        if size := sum(map(len, pieces)):
-            self._resize(file, max(len(file.data), start + size))
         for piece in pieces:
-            file.data[position : position + len(piece)] = piece
+            self._store(file, position, piece)
             position += len(piece)
-        self._pack(out, "I", size)
+        self._pack(out, "I", position - start)
         return position
 
-    def _resize(self, file: File, size: int) -> None:
-        if file in (self.output, self.errors) and size > OUTPUT_BYTES_MAX:
-            raise Ended(1, f"the module printed more than {OUTPUT_BYTES_MAX} bytes")
-        self._disk.resize(file, size)
-
     def _read_clock(self, clock: int) -> int:
-        return self._passed_ns + (0 if clock else BEGIN_S * 10**9)
+        return self._disk.passed_ns + (0 if clock else BEGIN_NS)
 
     def _describe(self, entry: File | Folder, out: int) -> None:
         size = len(entry.data) if isinstance(entry, File) else 0
-        times = [BEGIN_S * 10**9] * 3
-        self._pack(out, "8xQB7x5Q", entry.number, FILE_TYPES[type(entry)], 1, size, *times)
+        counts = (entry.is_named, size, entry.accessed_ns, entry.modified_ns, entry.modified_ns)
+        self._pack(out, "8xQB7x5Q", entry.number, FILE_TYPES[type(entry)], *counts)
+
+    def _set_times(self, entry: File | Folder, accessed: int, modified: int, flags: int) -> None:
+        first, second, now = flags & 3, flags >> 2 & 3, self._disk.tick()
+        if TIME_GIVEN | TIME_NOW in (first, second):
+            raise Denied(Errno.INVAL)
+        entry.accessed_ns = (entry.accessed_ns, accessed, now)[first]
+        entry.modified_ns = (entry.modified_ns, modified, now)[second]
+
+    def _check_root(self, fd: int) -> None:
+        if fd != ROOT_FD or self._get(fd).entry is not self._disk.root:
+            raise Denied(Errno.BADF)
 
     def _get(self, fd: int) -> Opened:
         if fd not in self._open:
@@ -341,29 +366,11 @@ class System:
     def _get_file(self, fd: int, right: int = 0) -> File:
         if right & ~self._get(fd).rights:
             raise Denied(Errno.BADF)
-        return _need_file(self._get(fd).entry)
+        return need_file(self._get(fd).entry)
 
     def _get_folder(self, fd: int) -> Folder:
-        return _need_folder(self._get(fd).entry)
+        return need_folder(self._get(fd).entry)
 
-    def _locate(self, fd: int, at: int, size: int) -> tuple[Folder, str]:
-        if size > PATH_BYTES_MAX:
-            raise Denied(Errno.NAMETOOLONG)
-        try:
-            path = str(self._view(at, size), "utf-8")
-        except UnicodeDecodeError:
-            raise Denied(Errno.ILSEQ) from None
-        self._burn(PIECE_FUEL * path.count("/"))
-        return self._disk.locate(self._get_folder(fd), path)
-
-
-def _need_file(entry: File | Folder) -> File:
-    if not isinstance(entry, File):
-        raise Denied(Errno.ISDIR)
-    return entry
-
-
-def _need_folder(entry: File | Folder) -> Folder:
-    if not isinstance(entry, Folder):
-        raise Denied(Errno.NOTDIR)
-    return entry
+    def _name(self, fd: int, at: int, size: int) -> tuple[Folder, str]:
+        """A path, and the folder at which it starts."""
+        return self._get_folder(fd), self._read_path(at, size)

@@ -79,6 +79,11 @@ def test_scripts():
     report = measure_scripts(1, lambda _: None)
     assert {figure.name for figure in report.figures} == {
         "start",
+        "start_fuel",
+        "library",
+        "library_fuel",
+        "files",
+        "files_fuel",
         "loop_slowdown",
         "words_slowdown",
         "wasm_first",

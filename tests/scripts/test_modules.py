@@ -14,7 +14,7 @@ from node.agents.offers import list_capabilities
 from node.home.built_in import WASM
 from node.home.config import Config
 from node.scripts import compiler, modules, wasi
-from node.scripts.disk import Denied, Disk, Errno
+from node.scripts.disk import DISK_BYTES_MAX, NAMES_MAX, Denied, Disk, Errno
 from node.work.executor import Completed, Executor, Limits
 
 
@@ -99,6 +99,11 @@ ENDINGS = {
     "trap": (make("(drop (i32.load (i32.const -1)))"), 134, "memory out of bounds"),
     "data outside": (make("", '(memory 0) (data (i32.const 9) "x")'), 134, "out of bounds"),
     "foreign import": (make("", '(import "env" "f" (func))'), 126, "env.f"),
+    "relaxed": (
+        make(f"(drop (f32x4.relaxed_madd {'(v128.const i64x2 0 0)' * 3}))"),
+        126,
+        "relaxed",
+    ),
     "library": (bytes(wat2wasm("(module)")), 126, "_start"),
     "cut short": (JOINS[:-9], 126, "end-of-file"),
     "text": (b"(module)", 126, "no core module"),
@@ -144,7 +149,8 @@ def test_files_are_moved_listed_and_bounded():
     system.path_rename(3, 2, 1, 3, 0, 3)
     assert [name for name, _ in disk.root.list_files()] == ["d/f"]
     system.fd_readdir(3, 14, 80, 0, 10)
-    assert struct.unpack_from("<I16xIB3xc", system.memory, 10) == (25, 1, 3, b"d")
+    listed = struct.unpack_from("<I16xIB3xc16xIB3x2s16xIB3xc", system.memory, 10)
+    assert listed == (76, 1, 3, b".", 2, 3, b"..", 1, 3, b"d")
     system.path_open(3, 0, 0, 3, 0, wasi.WRITE, 0, 0, 10)
     with pytest.raises(Denied, match=Errno.NOSPC.name):
         system.fd_filestat_set_size(4, 1 << 40)
@@ -153,6 +159,99 @@ def test_files_are_moved_listed_and_bounded():
     system.path_unlink_file(3, 0, 3)
     system.path_remove_directory(3, 0, 1)
     assert not disk.root.entries
+
+
+class Program:
+    """Calls the system as a module does, with paths for texts."""
+
+    def __init__(self, *files):
+        self.disk = Disk()
+        for name in files:
+            self.disk.put(name, b"x")
+        self.system = wasi.System([], b"", self.disk, lambda _: None)
+        self.system.memory = memoryview(bytearray(4_096))
+
+    def __call__(self, name, *given):
+        """The error's name, or the numbers that the call left at address 0."""
+        values, at = [], 1_024
+        for each in given:
+            if isinstance(each, str):
+                self.system.memory[at : at + len(each)] = each.encode()
+                values += [at, len(each)]
+                at += len(each)
+            else:
+                values.append(each)
+        try:
+            getattr(self.system, name)(*values)
+        except Denied as denied:
+            return denied.errno.name
+        return struct.unpack_from("<8Q", self.system.memory)
+
+    def open(self, path, how=0, rights=wasi.READ | wasi.WRITE):
+        opened = self("path_open", 3, 0, path, how, rights, 0, 0, 0)
+        return opened if isinstance(opened, str) else opened[0] & 0xFFFF
+
+
+@pytest.mark.parametrize(
+    ("given", "errno"),
+    [
+        (("path_unlink_file", 3, "d/f/"), "NOTDIR"),
+        (("path_unlink_file", 3, "d/"), "ISDIR"),
+        (("path_filestat_get", 3, 0, "d/f/.", 0), "NOTDIR"),
+        (("path_filestat_get", 3, 0, "none/../d", 0), "NOENT"),
+        (("path_filestat_get", 3, 0, "/d", 0), "NOTCAPABLE"),
+        (("path_filestat_get", 3, 0, "d/../..", 0), "NOTCAPABLE"),
+        (("path_open", 3, 0, "new/", wasi.CREATE, wasi.WRITE, 0, 0, 0), "ISDIR"),
+        (("path_open", 3, 0, "d", wasi.DIRECTORY, wasi.WRITE, 0, 0, 0), "ISDIR"),
+        (("path_rename", 3, "d/f", 3, "g/"), "NOTDIR"),
+        (("path_rename", 3, "d", 3, "d/in"), "INVAL"),
+        (("path_rename", 3, "d", 3, "e"), "NOTEMPTY"),
+        (("path_rename", 3, "d", 3, "x" * 511), "NAMETOOLONG"),
+        (("path_readlink", 3, "d", 0, 9, 0), "INVAL"),
+        (("path_filestat_set_times", 3, 0, "d", 1, 1, 3), "INVAL"),
+        (("fd_tell", 3, 0), "ISDIR"),
+        (("fd_fdstat_set_rights", 0, wasi.WRITE, 0), "NOTCAPABLE"),
+    ],
+)
+def test_paths_are_refused_as_wasi_says_and_nothing_changes(given, errno):
+    program = Program("d/f", "e/f")
+    assert program(*given) == errno
+    assert sorted(path for path, _ in program.disk.root.walk()) == ["d", "d/f", "e", "e/f"]
+
+
+def test_times_sizes_and_rights_can_be_set():
+    program = Program("d/e/f")
+    program("path_rename", 3, "d/", 3, "moved/")
+    fd = program.open("moved/./e//f")
+    program("fd_allocate", fd, 5, 5)
+    program("fd_allocate", fd, 0, 2)
+    assert not isinstance(program("fd_advise", fd, 0, 9, 0), str)
+    program("fd_filestat_set_times", fd, 7, 0, 1)
+    program("path_filestat_set_times", 3, 0, "moved/e/f", 0, 8, 4)
+    assert program("fd_filestat_get", fd, 0)[4:7] == (10, 7, 8)
+    program("fd_fdstat_set_rights", fd, wasi.READ, 0)
+    assert program("fd_allocate", fd, 0, 99) == "BADF"
+    assert [path for path, _ in program.disk.root.list_files()] == ["moved/e/f"]
+
+
+def test_a_file_takes_room_while_it_has_a_name_or_is_open():
+    program, most = Program(), DISK_BYTES_MAX
+    first, second = program.open("a", wasi.CREATE), program.open("b", wasi.CREATE)
+    program("fd_filestat_set_size", first, most)
+    program("path_unlink_file", 3, "a")
+    assert program("fd_filestat_set_size", second, 1) == "NOSPC"
+    program("fd_close", first)
+    program("fd_filestat_set_size", second, most)
+    assert program("fd_filestat_get", second, 0)[4] == most
+    for _ in range(NAMES_MAX + 1):
+        program("fd_close", program.open("c", wasi.CREATE))
+        assert not isinstance(program("path_unlink_file", 3, "c"), str)
+
+
+def test_two_tasks_draw_other_numbers():
+    module = make(call("random_get", 64, 16) + move("fd_write", 1, 64, 16))
+    assert run(module, "a")["output"] == run(module, "a", fuel=10**7)["output"]
+    assert run(module, "a")["output"] != run(module, "b")["output"]
 
 
 @given(st.randoms(use_true_random=True))

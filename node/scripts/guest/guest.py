@@ -1,188 +1,189 @@
 """The Python inside of the sandbox: runs one script that came with a task.
 
-`make guest` builds python.wasm.xz from it. Everything that a script may import is loaded while it
-is built, for there are no files later.
+`make guest` imports this file and keeps a snapshot of the memory, from which each run begins.
 """
 
-import base64
-import builtins
+import atexit
+import errno
+import gc
 import importlib
 import io
 import itertools
-import json
 import linecache
 import os
-import random
 import sys
-import time
-import traceback
 import types
-import warnings
-from typing import Any
+from typing import Any, NoReturn
 
+import library
 import wit_world
 
-NAME = "script.py"
-LEFT_OUT = {
-    *("antigravity", "asyncio", "ensurepip", "idlelib", "pip", "test", "this", "tkinter", "turtle"),
-    *("turtledemo", "unittest", "venv", "pdb", "doctest", "pydoc", "pydoc_data", "multiprocessing"),
-    *("smtplib", "poplib", "imaplib", "ftplib", "socketserver", "xmlrpc", "wsgiref", "webbrowser"),
-    *(
-        "http",
-        "sqlite3",
-        "cProfile",
-        "profile",
-        "pstats",
-        "trace",
-        "tracemalloc",
-        "bdb",
-        "cmd",
-        "code",
-    ),
-    *(
-        "codeop",
-        "curses",
-        "dbm",
-        "mailbox",
-        "netrc",
-        "rlcompleter",
-        "subprocess",
-        "zipapp",
-        "shelve",
-    ),
-    *("compileall", "py_compile", "pyclbr", "symtable", "tabnanny", "modulefinder", "pkgutil"),
-    *("pickletools", "sched", "site", "sre_compile", "sre_constants", "sre_parse", "selectors"),
-    *("select", "signal", "socket"),
-    *(
-        "concurrent",
-        "faulthandler",
-        "getpass",
-        "timeit",
-        "runpy",
-        "logging",
-        "email",
-        "annotationlib",
-    ),
-}
-MORE = ("collections.abc", "html.entities", "html.parser", "urllib.parse", "xml.etree.ElementTree")
+NAME, FOLDER = "script.py", "/work"
+LOADED = (
+    "ast",
+    "collections",
+    "datetime",
+    "encodings.utf_8_sig",
+    "functools",
+    "json",
+    "math",
+    "pathlib",
+    "random",
+    "re",
+    "traceback",
+    "typing",
+    "_colorize",
+)
+"""Imported before the snapshot, because most scripts or their errors need them."""
+STARTED = frozenset({"encodings", "linecache", *sys.builtin_module_names})
+"""With the frozen modules, what a script's own module of the same name cannot hide."""
+INCOMPLETE = ("hashlib", "os", "select", "shutil", "signal", "socket", "time")
+NO_NETWORK = "the sandbox has no network"
+ALONE = "The sandbox has one process with one thread."
+MEMORY = "The sandbox has 256 MiB of memory."
+FLUSH_FAILED = 120
 
 
-def load_library() -> None:
-    """Import what computes; what talks to networks, processes or people is left out."""
-    warnings.simplefilter("ignore")
-    for name in (*sorted(sys.stdlib_module_names), *MORE):
-        if name.partition(".")[0] not in LEFT_OUT and not name.startswith("_"):
-            try:
-                importlib.import_module(name)
-            except ImportError:  # it needs what this system has not got
-                continue
-    warnings.resetwarnings()
-    sys.path.clear()
-    sys.path_importer_cache.clear()
-    sys.meta_path[:] = sys.meta_path[:2]  # built-in and frozen modules; the others read files
+def refuse_network(*_: object, **__: object) -> NoReturn:
+    raise OSError(errno.ENOTSUP, NO_NETWORK)
 
 
-class Files:
-    """What a script sees of a disk: the files that came with it, and those that it writes."""
-
-    def __init__(self, held: dict[str, bytes]) -> None:
-        self.given, self.held = dict(held), held
-        self._open: list[_File] = []
-
-    def open(
-        self,
-        name: str | os.PathLike[str],
-        mode: str = "r",
-        buffering: int = -1,
-        encoding: str | None = None,
-        errors: str | None = None,
-        newline: str | None = None,
-        *_: object,
-    ) -> "io.TextIOWrapper | _File":
-        """What `open` does elsewhere."""
-        name = os.path.normpath(os.fspath(name))
-        kind = mode.replace("b", "").replace("t", "").replace("+", "")
-        if kind not in ("r", "w", "a", "x"):
-            raise ValueError(f"invalid mode: {mode!r}")
-        if kind == "r" and name not in self.held:
-            raise FileNotFoundError(2, "No such file or directory", name)
-        if kind == "x" and name in self.held:
-            raise FileExistsError(17, "File exists", name)
-        file = _File(self, name, b"" if kind in "wx" else self.held.get(name, b""), mode)
-        if kind == "a":
-            file.seek(0, io.SEEK_END)
-        self._open.append(file)
-        if file.writable():
-            self.held[name] = file.getvalue()
-        return file if "b" in mode else io.TextIOWrapper(file, encoding or "utf-8", errors, newline)
-
-    def has(self, name: str | os.PathLike[str]) -> bool:
-        return os.path.normpath(os.fspath(name)) in self.held
-
-    def list_written(self) -> dict[str, bytes]:
-        for file in self._open:
-            if not file.closed:
-                file.close()
-        return {name: data for name, data in self.held.items() if self.given.get(name) != data}
+def prepare() -> None:
+    """Runs once, before the snapshot."""
+    library.install()
+    for name in LOADED:
+        importlib.import_module(name)
+    mend_process(*(importlib.import_module(name) for name in ("os", "posix", "time")))
+    mend_sockets(importlib.import_module("_socket"))
+    mend_locales(importlib.import_module("_locale"))
+    library.ADJUSTED["asyncio.selector_events"] = mend_loop
+    sys.dont_write_bytecode = True
+    sys.path.insert(0, FOLDER)
+    os.environ.clear()
+    gc.collect()
+    gc.freeze()
 
 
-class _File(io.BytesIO):
-    def __init__(self, files: Files, name: str, data: bytes, mode: str) -> None:
-        super().__init__(data)
-        self.name, self._mode, self._files = name, mode, files
-
-    def readable(self) -> bool:
-        return "r" in self._mode or "+" in self._mode
-
-    def writable(self) -> bool:
-        return self._mode.strip("bt") != "r"
-
-    def write(self, data: Any) -> int:
-        if not self.writable():
-            raise io.UnsupportedOperation("not writable")
-        return super().write(data)
-
-    def close(self) -> None:
-        if not self.closed and self.writable():
-            self._files.held[self.name] = self.getvalue()
-        super().close()
+def mend_process(system: Any, posix: Any, clocks: Any) -> None:
+    # The C library would count the processor's time from a moment of the build.
+    clocks.process_time, clocks.process_time_ns = clocks.monotonic, clocks.monotonic_ns
+    for module in (system, posix):
+        module.times = lambda: os.times_result((now := clocks.monotonic(), 0.0, 0.0, 0.0, now))
+        module._exit = lambda status: wit_world.end(status & 0xFF)
 
 
-def read(value: str | dict[str, str]) -> bytes:
-    """The same as in econode/script.py, which is not here."""
-    return value.encode() if isinstance(value, str) else base64.b64decode(value["base64"])
+def mend_sockets(sockets: Any) -> None:
+    refusing = type("socket", (sockets.socket,), {"__init__": refuse_network, "__slots__": ()})
+    sockets.socket = sockets.SocketType = refusing
+    sockets.getaddrinfo = sockets.gethostbyname = sockets.socketpair = refuse_network
+    sockets.gethostname = lambda: "sandbox"
 
 
-def spell(data: bytes) -> str | dict[str, str]:
-    try:
-        return data.decode()
-    except UnicodeDecodeError:
-        return {"base64": base64.b64encode(data).decode()}
+def mend_locales(locales: Any) -> None:
+    """The C library accepts any locale's name, and then formats as in English."""
+    choose = locales.setlocale
+
+    def setlocale(category: int, locale: str | None = None) -> str:
+        names = {part.rpartition("=")[2].partition(".")[0] for part in (locale or "").split(";")}
+        if names - {"", "C", "POSIX"}:
+            raise locales.Error("unsupported locale setting: the sandbox has the C locale alone")
+        return choose(category, locale)
+
+    locales.setlocale = setlocale
+
+
+def mend_loop(events: Any) -> None:
+    """asyncio keeps a socket by which other threads wake its loop. There are neither."""
+    for name in ("_make_self_pipe", "_close_self_pipe", "_write_to_self"):
+        setattr(events.BaseSelectorEventLoop, name, lambda _: None)
+
+
+def open_streams() -> None:
+    """As Python opens them for pipes."""
+    for number, (name, mode, errors) in enumerate(
+        (("stdin", "r", "strict"), ("stdout", "w", "strict"), ("stderr", "w", "backslashreplace"))
+    ):
+        stream: Any = open(number, mode, -1, "utf-8", errors, "\n", closefd=False)  # noqa: SIM115
+        stream.reconfigure(line_buffering=name == "stderr")
+        stream.buffer.raw.name = f"<{name}>"
+        setattr(sys, name, stream)
+        setattr(sys, f"__{name}__", stream)
+
+
+def forget_hidden() -> None:
+    """Lets a module that came with the script hide one that is loaded already."""
+    for name in ("guest", "library"):
+        OURS.append(sys.modules.pop(name))
+    given = {
+        name.removesuffix(".py")
+        for name in os.listdir()
+        if name.endswith(".py") or (name in sys.modules and os.path.exists(f"{name}/__init__.py"))
+    }
+    for name in (given & sys.modules.keys()) - STARTED:
+        if getattr(sys.modules[name].__spec__, "origin", None) != "frozen":
+            for loaded in [each for each in sys.modules if each.partition(".")[0] == name]:
+                OURS.append(sys.modules.pop(loaded))
 
 
 def run_script(source: str) -> int:
     """Its exit code; what it says of errors looks as if Python had been started with it."""
     main = sys.modules["__main__"] = types.ModuleType("__main__")
-    main.__file__ = NAME
-    linecache.cache[NAME] = (len(source), None, source.splitlines(keepends=True), NAME)
+    vars(main).update(__file__=f"{FOLDER}/{NAME}", __builtins__=sys.modules["builtins"])
+    lines = io.StringIO(source, newline=None).readlines()
+    for name in (NAME, f"{FOLDER}/{NAME}"):
+        linecache.cache[name] = (len(source), None, lines, name)
     try:
-        exec(compile(source, NAME, "exec"), main.__dict__)
+        exec(compile(source, NAME, "exec", dont_inherit=True), vars(main))
     except SystemExit as end:
         if end.code is None or isinstance(end.code, int):
             return (end.code or 0) & 0xFF
-        sys.stderr.write(f"{end.code}\n")
+        say(end.code)
         return 1
     except BaseException as error:  # a script may raise anything
-        traceback.print_exception(error.with_traceback(leave_out_ours(error.__traceback__)))
-        return 1
+        trace = leave_out_ours(error.__traceback__)
+        sys.excepthook(type(error), error.with_traceback(trace), trace)
+        if note := explain(error):
+            say(note)
+        return 130 if isinstance(error, KeyboardInterrupt) else 1
     return 0
 
 
+def say(text: object) -> None:
+    if sys.stderr is not None:
+        sys.stderr.write(f"{text}\n")
+
+
+def explain(error: BaseException) -> str:
+    """What the sandbox lacks, where that is the likely cause of an error that ended the script."""
+    text = str(error) if type(error).__module__ == "builtins" else ""
+    if isinstance(error, ModuleNotFoundError):
+        name = (error.name or "").partition(".")[0]
+        if name == "_multiprocessing":
+            return ALONE
+        if name in sys.stdlib_module_names:
+            return f"The sandbox's standard library lacks {error.name}."
+        return "The sandbox has the standard library alone. Send other modules along as files."
+    if isinstance(error, AttributeError) and isinstance(error.obj, types.ModuleType):
+        name = error.obj.__name__
+        return f"The sandbox has no {name}.{error.name}." if name in INCOMPLETE else ""
+    if any(words in text for words in ("start new thread", "support processes", "multiprocessing")):
+        return ALONE
+    if isinstance(error, RecursionError) and text.startswith("Stack overflow"):
+        return "The sandbox's stack has 1 MiB: some 2,000 calls through functools.cache."
+    if isinstance(error, OverflowError) and ("C ssize_t" in text or "index-sized" in text):
+        return "The sandbox's Python has 32 bits: lengths and indices end at 2**31 - 1."
+    if isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.EDQUOT):
+        return "The sandbox's disk has 32 MiB, 4,096 names and 1,024 open files."
+    if isinstance(error, OSError) and error.strerror == os.strerror(errno.ENOTSUP):
+        return "The sandbox has no links, and cannot duplicate a file descriptor."
+    return MEMORY if isinstance(error, MemoryError) else ""
+
+
 def leave_out_ours(trace: types.TracebackType | None) -> types.TracebackType | None:
-    """The part of a traceback that is not about this file."""
+    """The part of a traceback that is not about the guest's own files."""
     kept: list[types.TracebackType] = []
     while trace is not None:
-        if trace.tb_frame.f_code.co_filename != __file__:
+        if trace.tb_frame.f_code.co_filename not in (__file__, library.__file__):
             kept.append(trace)
         trace = trace.tb_next
     for step, after in itertools.zip_longest(kept, kept[1:]):
@@ -190,32 +191,84 @@ def leave_out_ours(trace: types.TracebackType | None) -> types.TracebackType | N
     return kept[0] if kept else None
 
 
+def list_streams() -> list[Any]:
+    """The script's file objects, each before those that it may write into."""
+    kinds: list[Any] = [io.IOBase.__base__]
+    found = set()
+    while kinds:
+        found.add(kind := kinds.pop())
+        kinds += type.__subclasses__(kind)
+    layers = (io.TextIOBase, io.BufferedWriter | io.BufferedRandom, io.RawIOBase)
+
+    def rank(stream: object) -> int:
+        return next((2 * n for n, kind in enumerate(layers) if isinstance(stream, kind)), 1)
+
+    found -= {io.StringIO, io.BytesIO}
+    return sorted((each for each in gc.get_referrers(*found) if type(each) in found), key=rank)
+
+
+def finish(known: set[str]) -> bool:
+    """What Python does at its exit: threads' and `atexit` functions, destructors, and writing out
+    the files that are still open. Whether all of them could be written."""
+    if "threading" in sys.modules:
+        sys.modules["threading"]._shutdown()
+    atexit._run_exitfuncs()
+    streams = list_streams()  # held, or the collector would close a file before its buffer
+    is_whole = close([getattr(sys, name, None) for name in ("stdout", "stderr")], "flush")
+    sys.stdout, sys.stderr = sys.__stdout__, sys.__stderr__
+    files = {
+        name: getattr(sys.modules[name], "__file__", "") for name in sys.modules.keys() - known
+    }
+    own = {name: file for name, file in files.items() if str(file).startswith(FOLDER)}
+    for name in own:
+        del sys.modules[name]
+    gc.collect()
+    is_whole &= close([each for each in streams if isinstance(each, io.TextIOBase)], "flush")
+    is_whole &= close([each for each in streams if type(each).__module__ in own], "close")
+    for holder in gc.get_referrers(*own.values()):  # the globals that something still refers to
+        if type(holder) is dict and "__builtins__" in holder:
+            clear_globals(holder)
+    return close(streams, "close") & is_whole
+
+
+def clear_globals(names: dict[str, object]) -> None:
+    """The last defined first, so that a destructor finds the modules and functions that it uses."""
+    for name in reversed(list(names)):
+        if name != "__builtins__":
+            names[name] = None
+
+
+def close(streams: list[Any], how: str) -> bool:
+    is_whole = True
+    for stream in streams:
+        try:
+            if stream is not None and not getattr(stream, "closed", False):
+                getattr(stream, how)()
+        except (ValueError, AttributeError):  # detached, or never opened
+            continue
+        except Exception as error:  # a script's own class may raise anything
+            os.write(2, f"{getattr(stream, 'name', 'a file')} is not whole: {error!r}\n".encode())
+            is_whole = False
+    return is_whole
+
+
 class WitWorld(wit_world.WitWorld):
-    def run(self, request: str) -> str:
-        wanted = json.loads(request)
-        files = Files({name: read(value) for name, value in wanted.get("files", {}).items()})
-        for place, name, function in (
-            *((builtins, "open", files.open), (io, "open", files.open)),
-            *((os.path, "exists", files.has), (os.path, "isfile", files.has)),
-            (os, "listdir", lambda _=".": sorted(files.held)),
-            (time, "sleep", lambda _: None),
-        ):
-            setattr(place, name, function)
-        output, errors = io.BytesIO(), io.BytesIO()
-        sys.stdin = io.TextIOWrapper(io.BytesIO(read(wanted.get("input", ""))), "utf-8")
-        sys.stdout = io.TextIOWrapper(output, "utf-8", write_through=True)
-        sys.stderr = io.TextIOWrapper(errors, "utf-8", "backslashreplace", write_through=True)
-        sys.argv = [NAME, *wanted.get("arguments", ())]
-        random.seed(0)
-        code = run_script(wanted["script"])
-        written = {name: spell(data) for name, data in sorted(files.list_written().items())}
-        answer = {
-            "exit_code": code,
-            "output": spell(output.getvalue()),
-            "errors": spell(errors.getvalue()),
-            "files": written,
-        }
-        return json.dumps(answer, ensure_ascii=False, separators=(",", ":"))
+    def run(self, source: str) -> None:
+        code = 1
+        try:
+            os.chdir(FOLDER)
+            open_streams()
+            forget_hidden()
+            known = sys.modules.keys() - {"__main__"}
+            try:
+                code = run_script(source.removeprefix("\ufeff"))
+            finally:
+                ended, code = code, code or FLUSH_FAILED
+                code = ended if finish(known) else code
+        finally:  # whatever a script has broken, the run has a result
+            wit_world.end(code)
 
 
-load_library()
+OURS: list[object] = []
+"""Modules that scripts do not see, and that must stay alive."""
+prepare()

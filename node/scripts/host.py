@@ -1,0 +1,73 @@
+"""What both previews of WASI share: the guest's memory, standard streams, randomness and fuel."""
+
+import hashlib
+import itertools
+import struct
+from collections.abc import Callable
+
+from node.scripts.disk import PATH_BYTES_MAX, Denied, Device, Disk, Errno, File, Folder
+from node.scripts.python import BYTE_FUEL, OUTPUT_BYTES_MAX, PIECE_FUEL
+
+
+class Ended(Exception):
+    """The run is over; `why` unless the module said so itself."""
+
+    def __init__(self, code: int, why: str = "") -> None:
+        super().__init__(why)
+        self.code, self.why = code, why
+
+
+class Host:
+    """Of one run. `burn` takes fuel; the caller sets `memory` before each call. All randomness
+    follows from `seed`."""
+
+    subject = "module"
+
+    def __init__(self, data: bytes, disk: Disk, burn: Callable[[int], None], seed: bytes) -> None:
+        self.memory = memoryview(bytearray())
+        self.input, self.output, self.errors = Device(0, bytearray(data)), Device(0), Device(0)
+        self._disk, self._burn = disk, burn
+        self._seed, self._draws = seed, itertools.count()
+
+    def _view(self, at: int, size: int) -> memoryview:
+        """The only way into the guest's memory: checked, and paid for."""
+        if at + size > len(self.memory):
+            raise Denied(Errno.FAULT)
+        self._burn(PIECE_FUEL + BYTE_FUEL * size)
+        return self.memory[at : at + size]
+
+    def _put(self, out: int, data: bytes | bytearray | memoryview) -> None:
+        self._view(out, len(data))[:] = data
+
+    def _pack(self, out: int, layout: str, *values: int) -> None:
+        self._put(out, struct.pack(f"<{layout}", *values))
+
+    def _read_path(self, at: int, size: int) -> str:
+        if size > PATH_BYTES_MAX:
+            raise Denied(Errno.NAMETOOLONG)
+        try:
+            path = str(self._view(at, size), "utf-8")
+        except UnicodeDecodeError:
+            raise Denied(Errno.ILSEQ) from None
+        self._burn(PIECE_FUEL * path.count("/"))
+        return path
+
+    def _draw(self, size: int) -> bytes:
+        return hashlib.shake_128(self._seed + next(self._draws).to_bytes(8)).digest(size)
+
+    def _store(self, file: File, position: int, piece: memoryview) -> None:
+        if file is self.output or file is self.errors:
+            if len(file.data) + len(piece) > OUTPUT_BYTES_MAX:
+                raise Ended(1, f"the {self.subject} printed more than {OUTPUT_BYTES_MAX} bytes")
+            file.data += piece
+        elif len(piece) and not isinstance(file, Device):
+            self._resize(file, max(len(file.data), position + len(piece)))
+            file.data[position : position + len(piece)] = piece
+
+    def _resize(self, file: File, size: int) -> None:
+        before = len(file.data)
+        self._disk.resize(file, size)
+        self._burn(max(0, len(file.data) - before))
+
+    def _rename(self, start: Folder, path: str, to_start: Folder, to_path: str) -> None:
+        self._disk.rename(start, path, to_start, to_path, lambda n: self._burn(PIECE_FUEL * n))

@@ -1,0 +1,80 @@
+"""Known answers, fuel included, which a machine must give before its node offers `python` or
+`wasm`: one that differs from the others would lose its bond. `python -m node.scripts.known NAME`
+fails unless it does; without a name it prints the digests of this machine's answers."""
+
+import hashlib
+import sys
+
+from econode.script import pack
+from node.scripts import python, wasm
+
+DIGESTS = {
+    python.NAME: "9f10fbbf55d1b7f751fa6a345888c5d7ce37472ac70a3244fca743759b476a5b",
+    wasm.NAME: "bda565343758138446cf9e4c0218efae61d1e4c515ee9e9e63f324d56f9e56b2",
+}
+SCRIPT = """
+import datetime, math, os, random, struct, sys, zlib, zoneinfo
+odd = [math.inf - math.inf, math.inf * 0, math.fma(0.1, 10, -1), 5e-324 / 2, math.sin(1e22)]
+print(struct.pack("<5d5f", *odd, *odd).hex(), round(2.5), math.floor(-0.5), 7**300 // 3**200)
+print(random.random(), {"a", "b", "c"}, id(sys), datetime.datetime.now(zoneinfo.ZoneInfo("CET")))
+open("out", "wb").write(zlib.compress(open("in", encoding="cp1252").read().encode() * 99))
+print(os.listdir(), input())
+one, other = [], []
+for _ in range(70_000):
+    one, other = [one], [other]
+try:
+    print(one == other)
+finally:
+    del one, other
+"""
+"""Floats, chance, hashes, addresses, clocks, the library, files, and the depth of the stack."""
+_UNARY = ("sqrt", "ceil", "floor", "trunc", "nearest")
+_BINARY = ("add", "sub", "mul", "div", "min", "max")
+_ODD = r"\01\00\a0\ff\00\00\80\7f\00\00\00\80\01\00\00\00\01\00\00\00\00\00\f4\ff" + r"\00" * 6
+_ODD += r"\f0\7f\00\00\20\40\00\00\c0\bf\00\00\00\00\00\00\04\40"
+"""48 bytes: signalling NaNs, infinities, minus zero, the least number and halves, of both sizes."""
+
+
+def make_module() -> bytes:
+    """Prints what each operation on floats makes of odd values."""
+    from wasmtime import wat2wasm
+
+    steps = []
+    for kind in ("f32", "f64", "f32x4", "f64x2"):
+        value, size = ("v128", 16) if "x" in kind else (kind, int(kind[1:]) // 8)
+        loads = [f"({value}.load (i32.const {16 + at}))" for at in range(0, 48, size)]
+        results = [f"({kind}.{name} {each})" for name in _UNARY for each in loads]
+        results += [f"({kind}.{name} {each} {loads[1]})" for name in _BINARY for each in loads]
+        steps += [(value, each) for each in results]
+    stores = (f"({kind}.store (i32.const {64 + 16 * n}) {x})" for n, (kind, x) in enumerate(steps))
+    text = f"""(module
+      (import "wasi_snapshot_preview1" "fd_write"
+        (func $write (param i32 i32 i32 i32) (result i32)))
+      (memory (export "memory") 1) (data (i32.const 16) "{_ODD}")
+      (func (export "_start") {" ".join(stores)}
+        (i64.store (i32.const 0) (i64.const {64 + (16 * len(steps) << 32)}))
+        (drop (call $write (i32.const 1) (i32.const 0) (i32.const 1) (i32.const 8)))))"""
+    return bytes(wat2wasm(text))
+
+
+def compute_answer(name: str) -> bytes:
+    if name == python.NAME:
+        from node.scripts import sandbox
+
+        return sandbox.run(pack(SCRIPT, "a line\n", files={"in": b"\x80"}))
+    from node.scripts import modules
+
+    return modules.run(pack(make_module()))
+
+
+def main(names: list[str]) -> None:
+    for name in names or DIGESTS:
+        found = hashlib.sha256(compute_answer(name)).hexdigest()
+        if not names:
+            sys.stdout.write(f"{name} {found}\n")
+        elif found != DIGESTS[name]:
+            raise SystemExit(f"expected an answer with SHA-256 {DIGESTS[name]}, got {found}")
+
+
+if __name__ == "__main__":
+    main(sys.argv[1:])

@@ -1,0 +1,155 @@
+"""One run of a script or a module, from its request to its answer."""
+
+import abc
+import contextlib
+import hashlib
+import json
+import posixpath
+import traceback
+from collections.abc import Iterator
+
+import wasmtime
+from wasmtime import TrapCode
+
+from econode.script import spell
+from node.scripts.disk import DISK_BYTES_MAX, NAMES_MAX, Denied, Disk, Errno
+from node.scripts.forms import Request, read_content, refuse, spell_answer
+from node.scripts.host import Ended, Host
+from node.scripts.python import CALL_FUEL, ENDED_BY_SANDBOX, OUT_OF_FUEL, OUTPUT_BYTES_MAX
+from node.scripts.wasm import TRAPPED
+
+FULL = f"all files may have {DISK_BYTES_MAX >> 20} MiB and {NAMES_MAX} names"
+
+
+class Refused(Exception):
+    """A request that no machine would run."""
+
+
+class Run(abc.ABC):
+    """Takes files and input out of the request, so that a worker holds them once. `folder` is where
+    the files are put. Raises Refused."""
+
+    host: Host
+    store: wasmtime.Store
+
+    def __init__(
+        self, request: Request, code: bytes, fuel_max: int, subject: str, folder: str = ""
+    ) -> None:
+        self.disk, self._folder, self._subject = Disk(), folder, subject
+        self.fuel = self._left = min(max(request.fuel, 1), fuel_max)
+        self._given: dict[str, bytes] = {}
+        for name in list(request.files):
+            try:
+                self.give(name, read_content(request.files.pop(name)))
+            except Denied as denied:
+                why = FULL if denied.errno is Errno.NOSPC else f"E{denied}"
+                said = f"the file {name[:100]!a} cannot be given to a {subject}: {why}"
+                raise Refused(said) from None
+        self._input, request.input = read_content(request.input), ""
+        files = {path: digest.hex() for path, digest in self._given.items()}
+        digests = [_digest(code).hex(), _digest(self._input).hex()]
+        # Two tasks draw other numbers. More fuel for one task changes nothing.
+        self.seed = _digest(
+            json.dumps([digests, request.arguments, files], sort_keys=True).encode()
+        )
+
+    def give(self, name: str, data: bytes) -> None:
+        """Puts a file on the disk. It is part of the answer only if it changes. Raises Denied."""
+        self.disk.put(path := posixpath.join(self._folder, name), data)
+        self._given[posixpath.normpath(path.lstrip("/"))] = _digest(data)
+
+    def take_input(self) -> bytes:
+        data, self._input = self._input, b""
+        return data
+
+    @abc.abstractmethod
+    def execute(self) -> int:
+        """Runs the code in `store`; its exit code. Raises Ended and wasmtime's Trap."""
+
+    def name_file(self, path: str) -> str | None:
+        """What the answer calls a written file; None leaves it out."""
+        return path
+
+    def answer(self, engine: wasmtime.Engine) -> bytes:
+        """Ends this run. Raises RuntimeError for an end that depends on the machine."""
+        try:
+            with wasmtime.Store(engine) as self.store:
+                self.store.set_fuel(self.fuel)
+                return self._spell(*self._end(), self.fuel - self.store.get_fuel())
+        finally:
+            # A worker has no room for two runs, and the view of the memory must not outlive it.
+            vars(self.host).clear()
+            vars(self).clear()
+
+    def _end(self) -> tuple[int, str]:
+        """The exit code, and why unless the code chose it."""
+        try:
+            return self.execute(), ""
+        except (Ended, wasmtime.Trap) as end:
+            traceback.clear_frames(end.__traceback__)  # they hold files, in a cycle
+            return (end.code, end.why) if isinstance(end, Ended) else self._explain(end.trap_code)
+
+    @contextlib.contextmanager
+    def calling(self) -> Iterator[None]:
+        """Around each call to the system, which then may `burn`."""
+        self._left = self.store.get_fuel()
+        try:
+            self.burn(CALL_FUEL)
+            yield
+        finally:
+            self.store.set_fuel(max(self._left, 0))
+
+    def call_back(self, function: wasmtime.Func, *values: int) -> int:
+        """Calls the guest from within `calling`."""
+        self.store.set_fuel(self._left)
+        try:
+            result = function(self.store, *values)
+        finally:
+            self._left = self.store.get_fuel()
+        assert isinstance(result, int)
+        return result
+
+    def burn(self, fuel: int) -> None:
+        self._left -= fuel
+        if self._left < 0:
+            raise Ended(*self._explain(TrapCode.OUT_OF_FUEL))
+
+    def show_memory(self, memory: wasmtime.Memory) -> None:
+        """Lets the host see all of the guest's memory, which grows but never moves."""
+        if memory.data_len(self.store) != len(self.host.memory):
+            self.host.memory = memoryview(memory.get_buffer_ptr(self.store)).cast("B")
+
+    def _explain(self, trap: TrapCode | None) -> tuple[int, str]:
+        if trap is TrapCode.OUT_OF_FUEL:
+            return OUT_OF_FUEL, f"the {self._subject} used up its fuel of {self.fuel}"
+        why = trap.name.lower().replace("_", " ") if trap else "an unknown trap"
+        if trap in (None, TrapCode.STACK_OVERFLOW):  # frames differ in size between processors
+            raise RuntimeError(f"{ENDED_BY_SANDBOX} the {self._subject}: {why}")
+        return TRAPPED, f"the {self._subject} was stopped: {why}"
+
+    def _spell(self, code: int, why: str, used: int) -> bytes:
+        files = {
+            name: file.data
+            for path, file in self.disk.root.list_files()
+            if (name := self.name_file(path)) and self._given.get(path) != _digest(file.data)
+        }
+        output, errors = self.host.output.data, self.host.errors.data
+        size = sum(map(len, (output, errors, *files.values())))
+        if size <= OUTPUT_BYTES_MAX:
+            answer = spell_answer(
+                {
+                    "exit_code": code,
+                    "output": spell(bytes(output)),
+                    "errors": spell(bytes(errors) + (f"{why}\n".encode() if why else b"")),
+                    "files": {name: spell(bytes(data)) for name, data in files.items()},
+                    "fuel": used,
+                }
+            )
+            if (size := len(answer)) <= OUTPUT_BYTES_MAX:
+                return answer
+        said = f"the {self._subject} wrote {size} bytes, {OUTPUT_BYTES_MAX} bytes are allowed"
+        return refuse(code or 1, f"{why}\n{said}".lstrip(), used)
+
+
+def _digest(data: bytes | bytearray) -> bytes:
+    return hashlib.sha256(data).digest()

@@ -1,0 +1,444 @@
+"""The part of WASI 0.2 that the C library of the scripts' Python calls, on `disk.py`.
+
+Methods that are marked as a `call` take what the canonical ABI passes: numbers without a sign,
+handles, and `at` and `size` for a text or bytes in the guest's memory.
+"""
+
+import itertools
+import struct
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, TypeVar
+
+from node.scripts.disk import (
+    TICK_NS,
+    Denied,
+    Device,
+    Disk,
+    Errno,
+    File,
+    Folder,
+    need_file,
+    need_folder,
+)
+from node.scripts.host import Ended, Host
+from node.scripts.python import BYTE_FUEL, PIECE_FUEL
+from node.scripts.runs import FULL
+from node.scripts.wasm import TRAPPED
+
+OPEN_MAX = 1_024
+READ, WRITE, CHANGE_FOLDER = 1, 2, 32
+FILE_TYPES = {Device: 2, Folder: 3, File: 6}
+ERROR_CODES = {
+    Errno.BADF: 3,
+    Errno.MFILE: 6,  # "quota": there is no code for it
+    Errno.EXIST: 7,
+    Errno.ILSEQ: 9,
+    Errno.INVAL: 12,
+    Errno.ISDIR: 14,
+    Errno.NAMETOOLONG: 18,
+    Errno.NOENT: 20,
+    Errno.NOSPC: 23,
+    Errno.NOTDIR: 24,
+    Errno.NOTEMPTY: 25,
+    Errno.NOTSUP: 27,
+    Errno.NOTCAPABLE: 31,
+}
+DONE, FAILED = 0, 1
+CLOSED = 1
+"""The error of a stream at its end."""
+NO_CHANGE, NOW = 0, 1
+NS_PER_S = 10**9
+STAT = "B7x2Q" + "B7xQI4x" * 3
+F = TypeVar("F", bound=Callable[..., Any])
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class Call:
+    """With a `layout`, the last parameter is the address for the method's values. `error_at` makes
+    them a WIT result: a tag, and from that offset on the values or an error code."""
+
+    method: Callable[..., Any]
+    layout: str | None
+    error_at: int
+
+
+class _Closed(Exception):
+    """A stream is at its end."""
+
+
+CALLS: dict[tuple[str, str], Call] = {}
+"""By interface and function."""
+
+
+def call(interface: str, *names: str, gives: str | None = None, at: int = 0) -> Callable[[F], F]:
+    def note(method: F) -> F:
+        CALLS.update({(interface, name): Call(method, gives, at) for name in names})
+        return method
+
+    return note
+
+
+def on_file(*names: str, gives: str = "", at: int = 1) -> Callable[[F], F]:
+    methods = (f"[method]descriptor.{name}" for name in names)
+    return call("wasi:filesystem/types", *methods, gives=gives, at=at)
+
+
+@dataclass(slots=True)
+class Descriptor:
+    entry: File | Folder
+    flags: int
+
+
+@dataclass(slots=True)
+class Stream:
+    entry: File
+    position: int | None
+    """None appends."""
+
+
+@dataclass(slots=True)
+class Listing:
+    folder: Folder
+    left: list[str]
+
+
+@dataclass(slots=True)
+class Pollable:
+    ready_ns: int
+
+
+class System(Host):
+    """Of one run of a script. `allocate` gives the address of so many bytes in the guest."""
+
+    subject = "script"
+
+    def __init__(
+        self,
+        arguments: Sequence[str],
+        environment: Mapping[str, str],
+        data: bytes,
+        disk: Disk,
+        burn: Callable[[int], None],
+        allocate: Callable[[int], int],
+        seed: bytes,
+    ) -> None:
+        super().__init__(data, disk, burn, seed)
+        self._arguments, self._environment, self._allocate = arguments, environment, allocate
+        self._handles: dict[int, Descriptor | Stream | Listing | Pollable] = {}
+        self._numbers, self._opened = itertools.count(1), 0
+
+    def serve(self, interface: str, name: str, values: Sequence[int]) -> int | None:
+        """One call of the guest. Raises Ended."""
+        if name.startswith("[resource-drop]"):
+            self._drop(*values)
+            return None
+        if (found := CALLS.get((interface, name))) is None:
+            raise Ended(1, f"the sandbox has no {interface} for the script")
+        try:
+            if found.layout is None:
+                return found.method(self, *values)
+            self._answer(found, found.layout, values[:-1], values[-1])
+        except Denied as denied:  # only a guest that has damaged its own memory gets here
+            raise Ended(TRAPPED, f"the script was stopped: E{denied} in {name}") from None
+        return None
+
+    def _answer(self, found: Call, layout: str, given: Sequence[int], out: int) -> None:
+        if not found.error_at:
+            self._pack(out, layout, *found.method(self, *given))
+            return
+        tag = f"B{found.error_at - 1}x"
+        try:
+            values = found.method(self, *given) or ()
+        except _Closed:
+            self._pack(out, f"{tag}B", FAILED, CLOSED)
+        except Denied as denied:
+            if denied.errno not in ERROR_CODES:
+                raise
+            self._pack(out, f"{tag}B", FAILED, ERROR_CODES[denied.errno])
+        else:
+            self._pack(out, tag + layout, DONE, *values)
+
+    def give(self, data: bytes | bytearray | memoryview) -> tuple[int, int]:
+        """Copies bytes into the guest, which frees them: their address and size."""
+        at = self._allocate(len(data))
+        self._put(at, data)
+        return at, len(data)
+
+    # --- the process --------------------------------------------------------------------------
+
+    @call("wasi:cli/environment", "get-arguments", gives="2I")
+    def get_arguments(self) -> tuple[int, int]:
+        return self._give_texts(self._arguments), len(self._arguments)
+
+    @call("wasi:cli/environment", "get-environment", gives="2I")
+    def get_environment(self) -> tuple[int, int]:
+        texts = [text for pair in self._environment.items() for text in pair]
+        return self._give_texts(texts), len(self._environment)
+
+    @call("wasi:cli/exit", "exit")
+    @call("$root", "end")
+    def end(self, code: int) -> None:
+        raise Ended(code & 0xFF)
+
+    @call("wasi:random/random", "get-random-bytes", gives="2I")
+    def get_random_bytes(self, size: int) -> tuple[int, int]:
+        if size > len(self.memory):
+            raise Denied(Errno.FAULT)
+        self._burn(BYTE_FUEL * size)
+        return self.give(self._draw(size))
+
+    @call("wasi:clocks/wall-clock", "now", gives="QI")
+    def read_date(self) -> tuple[int, int]:
+        return divmod(self._disk.tick(), NS_PER_S)
+
+    @call("wasi:clocks/wall-clock", "resolution", gives="QI")
+    def get_date_resolution(self) -> tuple[int, int]:
+        return 0, TICK_NS
+
+    @call("wasi:clocks/monotonic-clock", "now")
+    def read_clock(self) -> int:
+        self._disk.tick()
+        return self._disk.passed_ns % (1 << 63)
+
+    @call("wasi:clocks/monotonic-clock", "resolution")
+    def get_clock_resolution(self) -> int:
+        return TICK_NS
+
+    @call("wasi:clocks/monotonic-clock", "subscribe-instant")
+    def subscribe_instant(self, ns: int) -> int:
+        return self._add(Pollable(ns))
+
+    @call("wasi:clocks/monotonic-clock", "subscribe-duration")
+    def subscribe_duration(self, ns: int) -> int:
+        return self._add(Pollable(self._disk.passed_ns + ns))
+
+    @call("wasi:io/poll", "[method]pollable.block")
+    def block(self, handle: int) -> None:
+        """Sleeping only sets the clocks forward."""
+        self._disk.passed_ns = max(self._disk.passed_ns, self._get(handle, Pollable).ready_ns)
+
+    @call("wasi:io/poll", "poll", gives="2I")
+    def poll(self, at: int, count: int) -> tuple[int, int]:
+        self._burn(PIECE_FUEL * count)
+        handles = struct.unpack(f"<{count}I", self._view(at, 4 * count))
+        times = [self._get(handle, Pollable).ready_ns for handle in handles]
+        now = self._disk.passed_ns = max(self._disk.passed_ns, min(times, default=0))
+        ready = [number for number, ns in enumerate(times) if ns <= now]
+        return self.give(struct.pack(f"<{len(ready)}I", *ready))[0], len(ready)
+
+    # --- streams ------------------------------------------------------------------------------
+
+    @call("wasi:cli/stdin", "get-stdin")
+    def get_stdin(self) -> int:
+        return self._add(Stream(self.input, 0))
+
+    @call("wasi:cli/stdout", "get-stdout")
+    def get_stdout(self) -> int:
+        return self._add(Stream(self.output, None))
+
+    @call("wasi:cli/stderr", "get-stderr")
+    def get_stderr(self) -> int:
+        return self._add(Stream(self.errors, None))
+
+    @call("wasi:cli/terminal-stdin", "get-terminal-stdin", gives="B")
+    @call("wasi:cli/terminal-stdout", "get-terminal-stdout", gives="B")
+    @call("wasi:cli/terminal-stderr", "get-terminal-stderr", gives="B")
+    def get_terminal(self) -> tuple[int]:
+        """There is none."""
+        return (0,)
+
+    @call("wasi:io/streams", "[method]input-stream.subscribe", "[method]output-stream.subscribe")
+    def subscribe(self, _handle: int) -> int:
+        return self._add(Pollable(0))
+
+    @call("wasi:io/streams", "[method]input-stream.read", gives="2I", at=4)
+    def read_stream(self, handle: int, size: int) -> tuple[int, int]:
+        stream = self._get(handle, Stream)
+        start = stream.position or 0
+        if start >= len(stream.entry.data):
+            raise _Closed
+        at, size = self._read(stream.entry, start, size)
+        stream.position = start + size
+        return at, size
+
+    @call("wasi:io/streams", "[method]output-stream.check-write", gives="Q", at=8)
+    def check_write(self, _handle: int) -> tuple[int]:
+        return (len(self.memory),)
+
+    @call("wasi:io/streams", "[method]output-stream.write", gives="", at=4)
+    @call("wasi:io/streams", "[method]output-stream.blocking-write-and-flush", gives="", at=4)
+    def write_stream(self, handle: int, at: int, size: int) -> None:
+        stream, piece = self._get(handle, Stream), self._view(at, size)
+        start = len(stream.entry.data) if stream.position is None else stream.position
+        try:
+            self._store(stream.entry, start, piece)
+        except Denied:  # the C library would call any error of a stream EIO
+            raise Ended(1, f"the script's disk is full: {FULL}") from None
+        if stream.position is not None:
+            stream.position += size
+
+    @call("wasi:io/streams", "[method]output-stream.blocking-flush", gives="", at=4)
+    def flush(self, _handle: int) -> None:
+        """Nothing waits to be written."""
+
+    # --- what is open -------------------------------------------------------------------------
+
+    @call("wasi:filesystem/preopens", "get-directories", gives="2I")
+    def get_directories(self) -> tuple[int, int]:
+        root = self._add(Descriptor(self._disk.root, READ | WRITE | CHANGE_FOLDER))
+        return self.give(struct.pack("<3I", root, *self.give(b"/")))[0], 1
+
+    @on_file("read-via-stream", gives="I", at=4)
+    def read_via_stream(self, handle: int, position: int) -> tuple[int]:
+        return (self._add(Stream(self._get_file(handle, READ), position)),)
+
+    @on_file("write-via-stream", "append-via-stream", gives="I", at=4)
+    def write_via_stream(self, handle: int, position: int | None = None) -> tuple[int]:
+        return (self._add(Stream(self._get_file(handle, WRITE), position)),)
+
+    @on_file("read", gives="2I?", at=4)
+    def read(self, handle: int, size: int, start: int) -> tuple[int, int, bool]:
+        file = self._get_file(handle, READ)
+        return *self._read(file, start, size), start + size >= len(file.data)
+
+    @on_file("write", gives="Q", at=8)
+    def write(self, handle: int, at: int, size: int, start: int) -> tuple[int]:
+        self._store(self._get_file(handle, WRITE), start, self._view(at, size))
+        return (size,)
+
+    @on_file("advise", "sync", "sync-data")
+    def sync(self, handle: int, *_: int) -> None:
+        self._get(handle, Descriptor)
+
+    @on_file("get-flags", gives="B")
+    def get_flags(self, handle: int) -> tuple[int]:
+        return (self._get(handle, Descriptor).flags,)
+
+    @on_file("set-size")
+    def set_size(self, handle: int, size: int) -> None:
+        self._resize(self._get_file(handle, WRITE), size)
+
+    @on_file("stat", "stat-at", gives=STAT, at=8)
+    def stat(self, *given: int) -> tuple[int, ...]:
+        entry = self._find(*given)
+        size = len(entry.data) if type(entry) is File else 0
+        times = (entry.accessed_ns, entry.modified_ns, entry.modified_ns)
+        dates = [part for ns in times for part in (1, *divmod(ns, NS_PER_S))]
+        return FILE_TYPES[type(entry)], entry.is_named, size, *dates
+
+    @on_file("metadata-hash", "metadata-hash-at", gives="2Q", at=8)
+    def identify(self, *given: int) -> tuple[int, int]:
+        return self._find(*given).number, 0
+
+    @on_file("set-times", "set-times-at")
+    def set_times(self, *given: int) -> None:
+        entry, now = self._find(*given[:-6]), self._disk.tick()
+
+        def choose(old: int, how: int, seconds: int, ns: int) -> int:
+            return {NO_CHANGE: old, NOW: now}.get(how, (seconds * NS_PER_S + ns) % (1 << 64))
+
+        entry.accessed_ns = choose(entry.accessed_ns, *given[-6:-3])
+        entry.modified_ns = choose(entry.modified_ns, *given[-3:])
+
+    @on_file("read-directory", gives="I", at=4)
+    def list_folder(self, handle: int) -> tuple[int]:
+        """In the order of the names."""
+        folder = need_folder(self._find(handle))
+        self._burn(PIECE_FUEL * len(folder.entries))
+        return (self._add(Listing(folder, sorted(folder.entries, reverse=True))),)
+
+    @call(
+        "wasi:filesystem/types",
+        "[method]directory-entry-stream.read-directory-entry",
+        gives="B3xB3x2I",
+        at=4,
+    )
+    def read_entry(self, handle: int) -> tuple[int, ...]:
+        listing = self._get(handle, Listing)
+        while listing.left:
+            if entry := listing.folder.entries.get(name := listing.left.pop()):
+                return 1, FILE_TYPES[type(entry)], *self.give(name.encode())
+        return 0, 0, 0, 0
+
+    # --- names --------------------------------------------------------------------------------
+
+    @on_file("open-at", gives="I", at=4)
+    def open(self, *given: int) -> tuple[int]:
+        handle, _, at, size, how, flags = given
+        if self._opened >= OPEN_MAX:
+            raise Denied(Errno.MFILE)
+        entry = self._disk.open(*self._name(handle, at, size), how, to_write=bool(flags & WRITE))
+        return (self._add(Descriptor(entry, flags & 0xFF)),)
+
+    @on_file("create-directory-at")
+    def make_folder(self, *given: int) -> None:
+        self._disk.make_folder(*self._disk.locate(*self._name(*given)))
+
+    @on_file("remove-directory-at")
+    def remove_folder(self, *given: int) -> None:
+        self._disk.remove_folder(*self._disk.locate(*self._name(*given)))
+
+    @on_file("unlink-file-at")
+    def remove_file(self, *given: int) -> None:
+        self._disk.remove_file(*self._disk.locate(*self._name(*given)))
+
+    @on_file("rename-at")
+    def rename(self, *given: int) -> None:
+        self._rename(*self._name(*given[:3]), *self._name(*given[3:]))
+
+    @on_file("readlink-at", gives="2I", at=4)
+    def read_link(self, *given: int) -> None:
+        """There are no links; resolving a path asks this of each of its names."""
+        self._disk.find(*self._name(*given))
+        raise Denied(Errno.INVAL)
+
+    @on_file("link-at", "symlink-at")
+    def link(self, *_: int) -> None:
+        raise Denied(Errno.NOTSUP)
+
+    # --- what calls share ---------------------------------------------------------------------
+
+    def _add(self, thing: Descriptor | Stream | Listing | Pollable) -> int:
+        if isinstance(thing, Descriptor | Stream):
+            self._disk.hold(thing.entry)
+        self._opened += isinstance(thing, Descriptor)
+        self._handles[handle := next(self._numbers)] = thing
+        return handle
+
+    def _drop(self, handle: int) -> None:
+        thing = self._handles.pop(handle, None)
+        if isinstance(thing, Descriptor | Stream):
+            self._disk.release(thing.entry)
+        self._opened -= isinstance(thing, Descriptor)
+
+    def _get(self, handle: int, kind: type[T]) -> T:
+        if not isinstance(thing := self._handles.get(handle), kind):
+            raise Denied(Errno.FAULT)
+        return thing
+
+    def _get_file(self, handle: int, flag: int) -> File:
+        opened = self._get(handle, Descriptor)
+        file = need_file(opened.entry)
+        if not opened.flags & flag:
+            raise Denied(Errno.BADF)
+        return file
+
+    def _name(self, handle: int, at: int, size: int) -> tuple[Folder, str]:
+        """A path, and the folder at which it starts."""
+        return need_folder(self._find(handle)), self._read_path(at, size)
+
+    def _find(self, handle: int, _flags: int = 0, *path: int) -> File | Folder:
+        """What is open, or what a path from there leads to."""
+        if path:
+            return self._disk.find(*self._name(handle, *path))
+        return self._get(handle, Descriptor).entry
+
+    def _read(self, file: File, start: int, size: int) -> tuple[int, int]:
+        with memoryview(file.data)[start : start + size] as piece:
+            return self.give(piece)
+
+    def _give_texts(self, texts: Sequence[str]) -> int:
+        given = [struct.pack("<2I", *self.give(text.encode())) for text in texts]
+        return self.give(b"".join(given))[0]
