@@ -3,7 +3,7 @@
 import econode
 
 with econode.connect() as node:
-    print(node.run("word-count", "to be or not to be", budget=100).decode())
+    print(node.run("word-count", "to be or not to be").decode())
 
 On asyncio and trio it is `async with`, and `await node.run(...)`.
 """
@@ -16,6 +16,7 @@ from econode.errors import (
     ActorFailed,
     Error,
     GraphFailed,
+    InputRejected,
     LeaseLost,
     NoAnswer,
     NotRunning,
@@ -23,6 +24,7 @@ from econode.errors import (
     TaskFailed,
 )
 from econode.proofs import check_proof
+from econode.runs import progress
 
 if TYPE_CHECKING:
     from econode.connection import Connection
@@ -33,6 +35,7 @@ __all__ = [
     "ActorFailed",
     "Error",
     "GraphFailed",
+    "InputRejected",
     "LeaseLost",
     "NoAnswer",
     "NotRunning",
@@ -41,6 +44,7 @@ __all__ = [
     "capability",
     "check_proof",
     "connect",
+    "progress",
 ]
 
 

@@ -25,7 +25,6 @@ from pydantic import BaseModel, Field, ValidationError
 
 from econode.async_node import Document
 from econode.errors import Error, Refused
-from econode.work import BUDGET, SECONDS
 
 EXTENSION = "urn:econode:a2a:work:1"
 """Under this key a message's metadata has an `Order`, and an artifact's a receipt."""
@@ -49,11 +48,11 @@ _ID = re.compile(r"([0-9a-f]{64})\.([A-Za-z0-9_-]+)")
 
 
 class Order(BaseModel, extra="forbid"):
-    """What a message wants done, and for how much."""
+    """What a message wants done, and for how much; the node chooses what is left out."""
 
     capability: str
-    budget: int = BUDGET
-    seconds: Annotated[float, Field(gt=0, le=SECONDS_MAX)] = SECONDS
+    budget: int | None = None
+    seconds: Annotated[float, Field(gt=0, le=SECONDS_MAX)] | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,6 +163,7 @@ def make_artifact(found: Document, result: bytes) -> a2a.Artifact:
         artifact_id="result", name="result", parts=[part], extensions=[EXTENSION]
     )
     receipt = {"task": found["id"], "price": found["price"], "executor": found["executor"]}
+    receipt["checked"] = bool(found.get("checked"))
     artifact.metadata.update({EXTENSION: receipt})
     return artifact
 

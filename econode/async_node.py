@@ -22,7 +22,7 @@ from econode.proofs import Subject
 from econode.script import ScriptResult, pack, unpack
 from econode.script_terms import choose_terms
 from econode.tracing import trace_call, trace_each
-from econode.work import BUDGET, FINAL_STATES, SECONDS, Accept, Done, Input, Result, Terms
+from econode.work import FINAL_STATES, Accept, Done, Input, Result, Terms
 
 Document = dict[str, Any]
 """An answer of the local API, as docs/reference-api.md tells it."""
@@ -62,10 +62,9 @@ class AsyncNode:
         """Have a task done: the checked result. Raises TaskFailed, which says why there is none.
         `accept` decides about results that nobody else checks (verification `accepted`); without it
         they are paid."""
-        ended = work.work_off(self._caller, capability, [data], terms, accept, ahead=1, key=key)
         with trace_call(f"run {capability}") as tell_task:
-            async with aclosing(ended):
-                result = (await anext(ended)).result
+            tasks, start = await work.submit(self._caller, capability, [data], terms, key)
+            result = await work.wait_behind(self._caller, tasks[0], accept, start)
             tell_task(result.task)
             return result
 
@@ -78,8 +77,9 @@ class AsyncNode:
         ahead: int = AHEAD,
         **terms: Unpack[Terms],
     ) -> AsyncGenerator[Done, None]:
-        """The same for each input: how they end, as they do. At most `ahead` are under way, and
-        inputs are read no sooner."""
+        """Run one task per input; yield how they end, as they do. At most `ahead` are under way,
+        and only as many as free credits pay; inputs are read no sooner. An input that cannot be
+        read, or is rejected, fails alone."""
         return trace_each(
             f"map {capability}",
             inputs,
@@ -159,6 +159,13 @@ class AsyncNode:
                     return
             await self._caller.sleep(LOOK_S)
 
+    async def logs(self, task: str, *, agent: str | None = None, offset: int = 0) -> Document:
+        """A piece of the standard error of a task's executor (`text`), and its progress. Pass the
+        `agent` and `offset` of one answer to get what follows it."""
+        return await self.ask(
+            "GET", f"/v1/tasks/{task}/logs", params={"agent": agent, "offset": offset}
+        )
+
     async def cancel(self, task: str) -> Document:
         """Take a task back: for nothing until somebody works on it."""
         return await self.ask("POST", f"/v1/tasks/{task}/cancel")
@@ -198,13 +205,14 @@ class AsyncNode:
         capability: str,
         *,
         count: int = 1,
-        budget: int = BUDGET,
-        seconds: float = SECONDS,
+        budget: int | None = None,
+        seconds: float | None = None,
+        input_bytes: int = 0,
     ) -> Document:
         """Who would do `count` such tasks, how they are checked, and what they would cost."""
-        body = {"capability": capability, "count": count, "budget": budget}
+        body = {"capability": capability, "count": count, "input_bytes": input_bytes}
         return await self.ask(
-            "POST", "/v1/tasks/plan", body={**body, "duration_ms": round(seconds * 1000)}
+            "POST", "/v1/tasks/plan", body=body | work.name_limits(budget, seconds)
         )
 
     def actor(self, address: str, *, seconds: float = CALL_S, key: str | None = None) -> ActorRef:

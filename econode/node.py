@@ -20,7 +20,7 @@ from econode.once import Once, do_once_blocking
 from econode.proofs import Subject
 from econode.script import ScriptResult
 from econode.transport import finish, iterate
-from econode.work import BUDGET, SECONDS, Accept, Done, Input, Result, Terms
+from econode.work import Accept, Done, Input, Result, Terms
 
 
 class Node:
@@ -94,6 +94,9 @@ class Node:
     def watch(self, task: str) -> Iterator[Document]:
         return iterate(self._node.watch(task))
 
+    def logs(self, task: str, *, agent: str | None = None, offset: int = 0) -> Document:
+        return finish(self._node.logs(task, agent=agent, offset=offset))
+
     def cancel(self, task: str) -> Document:
         return finish(self._node.cancel(task))
 
@@ -124,10 +127,15 @@ class Node:
         capability: str,
         *,
         count: int = 1,
-        budget: int = BUDGET,
-        seconds: float = SECONDS,
+        budget: int | None = None,
+        seconds: float | None = None,
+        input_bytes: int = 0,
     ) -> Document:
-        return finish(self._node.plan(capability, count=count, budget=budget, seconds=seconds))
+        return finish(
+            self._node.plan(
+                capability, count=count, budget=budget, seconds=seconds, input_bytes=input_bytes
+            )
+        )
 
     def actor(self, address: str, *, seconds: float = CALL_S, key: str | None = None) -> ActorRef:
         return refer(self._caller, address, seconds, key, finish)

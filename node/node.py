@@ -16,7 +16,11 @@ from identity.keys import PrivateKey, compute_peer_id
 from node.actors.driver import Actors
 from node.agents.bid_book import BidBook
 from node.agents.card_writer import CardWriter
+from node.agents.departure import depart
 from node.agents.offers import Offers, list_capabilities
+from node.agents.run_reports import RunReports
+from node.agents.samples import Samples
+from node.agents.trials import Trials
 from node.audit.pruner import HOUR_MS, Pruner
 from node.consensus.driver import Listener
 from node.consensus.vote_log import VoteLog
@@ -53,6 +57,7 @@ from node.watch.span_settings import open_sender
 from node.watch.spans import TaskSpans
 from node.watch.versions import list_outdated
 from node.work.executor import Executor, read_limits
+from node.work.limits import count_workers
 from protocols.actors.messages import AboutActors
 from protocols.blob_messages import BlobChunk, BlobHave, BlobMissing, BlobOffer, BlobWant
 from protocols.economy.state import EconomyState
@@ -60,6 +65,7 @@ from protocols.evidence import TellEvidence
 from protocols.genesis import Genesis
 from protocols.messages import GiveReceipt, WantReceipt
 from protocols.router import AnyHop
+from protocols.task_logs import GiveTaskLog, WantTaskLog
 
 logger = logging.getLogger("econode.node")
 
@@ -90,6 +96,9 @@ class Node(Means):
         self.docket = Docket(self)
         self.bids = BidBook(ledger)
         self.offers = Offers(config, self.executor, key.public, self._list_states)
+        self.trials, self.samples = Trials(self, self.offers), Samples(self, self.offers)
+        self.offers.holds_back = self.trials.holds_back
+        self.reports = RunReports(self)
         self.card_writer = CardWriter(self, self.offers.costs)
         self.transport.reach.on_change = self.card_writer.look
         self.carrier = Carrier(self.places)
@@ -112,13 +121,24 @@ class Node(Means):
         self._pruner = Pruner(self)
         self._absences = Absences(self)
         self._peers: list[PeerAddress] = []
+        self._collect_alarms()
+
+    def _collect_alarms(self) -> None:
+        self.warnings += (
+            lambda: [
+                text for each in self.staff.values() for text in each.penalties.list_warnings()
+            ],
+            lambda: self.samples.warnings.values(),
+        )
         self.alarms += (
+            lambda: [text for each in self.staff.values() for text in each.penalties.list_alarms()],
+            self.trials.list_alarms,
             self.docket.list_alarms,
             self.logs.list_alarms,
-            ledger.troubles.list_alarms,
+            self.ledger.troubles.list_alarms,
             lambda: list_outdated(self.places.values()),
             self.border_guard.list_alarms,
-            hooks.list_alarms,
+            self.hooks.list_alarms,
             self.invitations.list_alarms,
             self._absences.list_alarms,
             list_shifts,
@@ -134,7 +154,9 @@ class Node(Means):
 
     def _hire(self, place: Place) -> Staff:
         tell_run = self._spans.tell_run if self._spans else lambda *_: None
-        return Staff(place, self.telemetry, self.docket, self.bids, self.offers, tell_run)
+        return Staff(
+            place, self.telemetry, self.docket, self.bids, self.offers, tell_run, self.reports
+        )
 
     def _list_states(self) -> list[EconomyState]:
         return [place.chain.state for place in self.places.values()]
@@ -180,6 +202,9 @@ class Node(Means):
             nursery.start_soon(self.invitations.run)
             nursery.start_soon(self._pruner.run)
             nursery.start_soon(self.offers.run)
+            nursery.start_soon(self.trials.run)
+            nursery.start_soon(self.samples.run)
+            nursery.start_soon(self.reports.links.run)
             nursery.start_soon(self._keep_peers)
             nursery.start_soon(self.disk.run)
             nursery.start_soon(keep_releasing)
@@ -188,6 +213,10 @@ class Node(Means):
                 nursery.start_soon(self.neighbours.run)
             if self._span_sender:
                 nursery.start_soon(self._span_sender.run)
+
+    async def withdraw(self) -> None:
+        """Before the node stops: take back its offers and its work, within a bounded time."""
+        await depart(self.offers, [(each.place, each.agent) for each in self.staff.values()])
 
     def handle(self, peer: bytes, message: AnyHop) -> None:
         """Handle hop messages that are not about consensus. Raises InvalidBytes."""
@@ -200,6 +229,8 @@ class Node(Means):
                 place = self.places.get(message.committee)
                 if place is not None:
                     place.receipts.handle(peer, message)
+            case WantTaskLog() | GiveTaskLog():
+                self.reports.links.handle(peer, message)
             case TellEvidence():
                 self.docket.handle(peer, message)
             case _ if isinstance(message, AntiEntropyMessage):
@@ -296,7 +327,7 @@ def _make_executor(home: Home, config: Config) -> Executor:
     return Executor(
         [spec for pair in pair_judges(config, list_capabilities) for spec in pair if spec],
         read_limits(config),
-        config.agent.workers,
+        count_workers(config),
         home.path / SCRATCH_NAME,
         home.path,
     )

@@ -58,6 +58,7 @@ from protocols.pbft.pool import Request
 from protocols.pbft.restore import make_core, restore
 from protocols.requests import load_admissible, load_batch
 from protocols.step import Certified, Fault, Persist, Send, Step
+from protocols.task_logs import GiveTaskLog, WantTaskLog
 
 FORGED_MAX = 8
 """Forged votes in one message after which the rest of it is not looked at."""
@@ -187,6 +188,8 @@ class Seat:
     def _go_on(self, step: Step, now_ms: int) -> Step:
         """Enter the next epoch, if the present one is over and this program can execute the next;
         its certificate is durable before anything is said in it."""
+        if step.executed:
+            self.catch_up.tell_followers(now_ms, step)
         while entry := find_entry(self.core, self.catch_up.transfer.skipped):
             committee, catch_up = entry.committee, self.catch_up
             if committee.semantics > SUPPORTED:
@@ -360,6 +363,8 @@ AnyHop = (
     | AntiEntropyMessage
     | TellEvidence
     | AboutActors
+    | WantTaskLog
+    | GiveTaskLog
 )
 """All hop messages there are."""
 

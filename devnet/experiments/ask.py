@@ -23,6 +23,7 @@ from devnet.experiments.ask_town import FORM, Job, Town
 from node.answers.task_options import PLAIN
 from node.home.ask_rules import load_rules
 from node.problem import Problem
+from protocols.agents.quotes import add_check_fee
 from protocols.ask.choice import Request, Unfit, Way, choose, fit_budget
 from protocols.ask.past import deserves_another, select_recent
 from protocols.ask.rules import RULES, Rule
@@ -50,7 +51,14 @@ class Result:
 def list_ways(town: Town, job: Job) -> list[Way]:
     state, hints, rows = town.state, town.list_hints(), town.rows.values()
     return [
-        Way("main", state, each, hints, select_recent(rows, each.id, state.time_ms))
+        Way(
+            "main",
+            state,
+            each,
+            hints,
+            select_recent(rows, each.id, state.time_ms),
+            town.get_supply(each.id),
+        )
         for each in job.offered
     ]
 
@@ -66,7 +74,8 @@ def by_hand(mode: Verification, town: Town, job: Job, request: Request) -> tuple
     offered = {each.verification for each in job.offered}
     mode = next(each for each in (mode, *FALLBACKS) if each in offered)
     votes = PLAIN.make_votes(FORM, len(town.agents)) if mode == "votes" else None
-    terms = PLAIN.make_terms(mode, votes)
+    supply = town.get_supply(job.offered[0].id)
+    terms = add_check_fee(town.state, supply, request.input_bytes, PLAIN.make_terms(mode, votes))
     return terms, fit_budget(town.state, terms, request.budget)
 
 

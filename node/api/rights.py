@@ -67,6 +67,7 @@ RIGHTS: dict[Right, tuple[str, ...]] = {
         "GET /v1/status",
         "GET /v1/tasks",
         "GET /v1/tasks/{prefix}",
+        "GET /v1/tasks/{prefix}/logs",
         "GET /v1/tasks/{prefix}/proof",
         "GET /v1/tasks/{prefix}/result",
         "GET /v1/upgrades",
@@ -139,6 +140,7 @@ RIGHTS: dict[Right, tuple[str, ...]] = {
         "POST /v1/actors/stop",
         "POST /v1/hooks",  # the node calls any address that it is given here
         "POST /v1/invitations",
+        "POST /v1/offers/{name}/again",  # it stakes the whole bond
         "POST /v1/shutdown",
         "POST /v1/tokens",
     ),

@@ -78,6 +78,9 @@ class Capability(Section, frozen=True, kw_only=True, forbid_unknown_fields=True)
     price_per_kib: Annotated[
         Credits | None, Meta(description="What each further KiB of its input costs.")
     ] = None
+    price_per_mib: Annotated[
+        Credits | None, Meta(description="What each whole MiB of its input costs.")
+    ] = None
     price_per_second: Annotated[
         Credits | None,
         Meta(
@@ -88,6 +91,13 @@ class Capability(Section, frozen=True, kw_only=True, forbid_unknown_fields=True)
     margin_ppm: Annotated[
         Annotated[int, Meta(ge=0, le=10_000_000)] | None,
         Meta(description="Millionths of the cost that cost_plus adds."),
+    ] = None
+    sample: Annotated[
+        Annotated[str, Meta(max_length=4_096)] | None,
+        Meta(
+            description="For exact: an input that is run at each start. The digest of its result is"
+            " published, and you are warned if other offers got another one for the same input."
+        ),
     ] = None
 
 

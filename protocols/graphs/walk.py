@@ -10,7 +10,7 @@ from typing import Literal
 import msgspec
 
 from identity.schema import U63_MAX
-from protocols.graphs.graph import Graph
+from protocols.graphs.graph import Graph, choose_budget
 from protocols.graphs.inputs import Place
 
 FEES = 3
@@ -155,6 +155,16 @@ class Walk:
         else:
             self.progress.items[name] = [Item() for _ in range(count)]
 
+    def widen(self, costs: Mapping[str, int], fee: int) -> None:
+        """A graph that names no budget may spend what its steps can cost at these `costs`: prices
+        follow the inputs, which become known on the way."""
+        if self.graph.budget is None:
+            each = {
+                name: costs[name] + fee * (FEES + s.retries) for name, s in self.graph.step.items()
+            }
+            needed = choose_budget(self.graph, self._counts, each)
+            self.progress.budget = max(self.progress.budget, needed)
+
     def take(self, costs: Mapping[str, int], fee: int, free: int = U63_MAX) -> list[Place]:
         """Tasks to open now, as many as the budget and the `free` credits of the account allow, if
         each costs what `costs` says for its step at most, and FEES times the `fee`."""
@@ -225,6 +235,12 @@ class Walk:
         for place in opening.places:
             self.get(place).tries += 1
             self._fail(place, reason, is_final=False)
+
+    def defer(self, opening: Opening) -> None:
+        """The committee had no room for the operation's tasks, or the account no free credits: its
+        fee is gone, and the tasks wait without having used an attempt."""
+        self.progress.openings.remove(opening)
+        self.put_back(opening.places)
 
     def lose(self, opening: Opening) -> None:
         """The operation never took effect, and never will."""

@@ -34,6 +34,7 @@ from crdt.facts import COMMON, Fact, Move
 from crdt.stake import StakeView
 from identity import keys
 from node.answers import service
+from node.answers.task_logs import TaskLog
 from node.api.server import Api, bind
 from node.grants.book import GrantBook
 from node.home.config import Config
@@ -250,6 +251,9 @@ class FakeNode(FakeViews):
                 )
             if request.input not in self._blobs:
                 raise not_found("blob", request.input)
+        wanted = msgspec.structs.replace(
+            wanted, budget=wanted.budget or 100, duration_ms=wanted.duration_ms or 60_000
+        )
         free = self._stake.get(self._key, "free")
         needed = wanted.budget * len(wanted.tasks)
         if free < needed:
@@ -319,9 +323,11 @@ class FakeNode(FakeViews):
 
     async def _end_task(self, prefix: str, state: service.TaskState, reason: str) -> service.Task:
         found = await self.task(prefix)
-        ended = msgspec.structs.replace(found, state=state, reason=reason)
-        self._tasks[found.id] = ended
+        ended = self._tasks[found.id] = msgspec.structs.replace(found, state=state, reason=reason)
         return ended
+
+    async def task_log(self, prefix: str, agent: str | None, offset: int) -> TaskLog:
+        return TaskLog(task=prefix, state=(await self.task(prefix)).state, offset=offset)
 
     async def result(self, prefix: str) -> bytes:
         output = (await self.task(prefix)).output

@@ -11,6 +11,7 @@ from protocols.economy.model import REVEAL_STAGES, Refused, Task
 from protocols.economy.operations.tasks import ScoreOpening
 from protocols.economy.task_terms import DRAWS_PER_ROUND, compute_check_ms
 from protocols.economy.tasks.bidding import find_round
+from protocols.economy.tasks.checks import begin_checks
 from protocols.economy.tasks.settlement import (
     compute_verdict,
     end_undecided,
@@ -24,10 +25,13 @@ def draw(books: Books, task: Task, *, escalated: bool) -> None:
     """Draw a panel; when escalated, as many judges again."""
     room = min(DRAWS_PER_ROUND * task.terms.panel, task.draws_max) - len(task.verifiers)
     count = max(0, min(task.terms.panel, room))
-    drawn = tuple(sorted(_list_candidates(books, task)[:count]))
+    candidates = _list_candidates(books, task)
+    if task.under_v5 and not escalated:
+        count = min(count, _count_seats(books, task, candidates))
+    drawn = tuple(sorted(candidates[:count]))
     task.verifiers += drawn
     stage: Phase = "extra_commit" if escalated else "work_commit"
-    books.enter_stage(task, stage, drawn, compute_check_ms(books.parameters, task))
+    begin_checks(books, task, stage, drawn, compute_check_ms(books.parameters, task))
     books.emit(
         VerifiersDrawn(
             task=task.id,
@@ -35,7 +39,7 @@ def draw(books: Books, task: Task, *, escalated: bool) -> None:
             seed=books.seed,
             verifiers=drawn,
             escalated=escalated,
-            deadline_ms=task.stage_deadline_ms,
+            deadline_ms=task.result_due_ms,
         )
     )
 
@@ -90,6 +94,15 @@ def evaluate(books: Books, task: Task) -> None:
     if median < rules.score_satisfactory:
         verdict = verdict.degrade(rules)
     settle_undisputed(books, task, verdict, agreeing)
+
+
+def _count_seats(books: Books, task: Task, candidates: list[bytes]) -> int:
+    """The seats of a first panel. That of a member that failed the task goes to no stranger while
+    the others are a majority: failing costs little, and the stranger may be the member's own."""
+    is_member, panel = books.committee.is_member, task.terms.panel
+    members = sum(map(is_member, candidates))
+    failed = sum(is_member(key) and key != task.executor for key in task.excluded)
+    return max(members, panel - failed, panel // 2 + 1)
 
 
 def _list_candidates(books: Books, task: Task) -> list[bytes]:
