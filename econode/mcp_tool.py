@@ -142,12 +142,14 @@ def _read_arguments(tool: Tool, data: bytes) -> dict[str, Any]:
 
 
 def _read_answer(answer: CallToolResult) -> bytes:
-    """The texts of an answer, or its only picture or sound."""
+    """The texts of an answer, its only picture or sound, or its structured content as JSON."""
     texts = [part.text for part in answer.content if isinstance(part, TextContent)]
     if answer.is_error:
         detail = "\n".join(texts) or "the tool failed and does not say why"
         raise RunFailed("crashed", detail, rejection=classify_message("tool error", detail)[0])
     if len(texts) == len(answer.content):
+        if not any(texts) and (structured := answer.structured_content) is not None:
+            return json.dumps(structured, ensure_ascii=False, sort_keys=True).encode()
         return "\n".join(texts).encode()
     match answer.content:
         case [ImageContent() | AudioContent() as part]:

@@ -30,11 +30,13 @@ ADDING = frozenset(
     f"/v1/{name}"
     for name in (
         *("ask", "auctions", "bonds", "crossings", "fundings", "graphs", "invitations", "tasks"),
-        *("actors/payments", "transfers", "unbondings"),
+        *("actors/payments", "payments", "transfers", "unbondings", "variables", "variables/value"),
+        *("actors/move", "auctions/{prefix}/bids", "committees", "hooks", "reopenings", "tokens"),
     )
 )
 """What comes on top each time that it is asked for. Other changes may be made twice: the second
 one changes nothing, or is refused."""
+_PREFIX = re.compile("(?<=/)[0-9a-fA-F]{4,64}(?=/)")
 
 T = TypeVar("T")
 S = TypeVar("S", bound=msgspec.Struct)
@@ -86,11 +88,13 @@ class HttpClient:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def _stream(self, path: str, params: Mapping[str, Any], kind: type[T]) -> Iterator[T]:
+    def _stream(
+        self, path: str, params: Mapping[str, Any], kind: type[T], *, queues: bool = True
+    ) -> Iterator[T]:
         """The events of one connection, until that is lost. Raises Problem where no node is."""
         given = {**params, "committee": self.committee}
         with _explain():
-            for *_, data in iterate(self._caller.read_stream(path, given)):
+            for *_, data in iterate(self._caller.read_stream(path, given, queues=queues)):
                 yield decode_json(data, kind)
 
     def ask(self, path: str, kind: type[T], /, **params: Any) -> T:
@@ -138,7 +142,7 @@ class HttpClient:
         self, method: str, path: str, params: Mapping[str, Any], content: bytes = b""
     ) -> Answer:
         given = {"committee": self.committee, **params}
-        if method == "POST" and path in ADDING:
+        if method == "POST" and _PREFIX.sub("{prefix}", path) in ADDING:
             return self._add(path, given, content)
         with _explain():
             return finish(self._caller.send(method, path, given, content=content))

@@ -11,17 +11,17 @@ from identity.keys import compute_peer_id, parse_peer_id
 from node.actors.driver import Actors
 from node.answers import actors as service
 from node.answers.service import Executed
+from node.grants.purse import ASKER
 from node.owner.orders import order_fact
 from node.place import Means
 from node.problem import Problem, not_found
 from protocols.actors.deployment import ActorAddress, Deployment, compute_id, split_address
 from protocols.actors.messages import VALUE_BYTES_MAX, ActorAnswer, ActorCall, Verb
 from protocols.actors.records import Arguments, GroupStatus, Reading
+from protocols.economy.cells.rules import NAMES
 from protocols.economy.operations.cells import Prepay
 
 ASK_S = 20.0
-NAMES = "names/"
-"""A cell of this node with such a name holds the PeerId that the rest stands for."""
 
 T = TypeVar("T")
 
@@ -36,6 +36,14 @@ class ActorService:
         self, verb: Verb, message: service.ActorMessage, key: str | None
     ) -> service.ActorReply:
         """The same message with the same `key` takes effect once."""
+        if message.method.startswith("_") and ASKER.get() is not None:
+            raise Problem(
+                "not-allowed",
+                f"{message.method} is private: only the owner and timers reach such methods",
+                where="method",
+                remedy="call a method that does not begin with _, or use the owner's api.token",
+                status=403,
+            )
         found, actor = self._find(message.actor)
         given = Arguments(message.arguments, message.keywords, message.are_words)
         arguments = check_size("the arguments", msgspec.json.encode(given))
@@ -81,7 +89,7 @@ class ActorService:
         paid = (self._me, actor.owner)
         return await order_fact(
             self._node.main,
-            Prepay(actor.owner, actor.compute_purpose(), wanted.amount),
+            Prepay(actor.owner, actor.compute_purpose(found), wanted.amount),
             lambda fact: isinstance(fact, Paid) and (fact.account, fact.to) == paid,
         )
 

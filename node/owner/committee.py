@@ -29,6 +29,7 @@ from node.owner.graphs import GraphService
 from node.owner.history import HistoryService
 from node.owner.log_news import LogNews
 from node.owner.market import MarketService
+from node.owner.offered import list_offered
 from node.owner.orders import order, order_fact, order_transfer, require_rules, tell_fact
 from node.owner.pacing import count_escrow, take_affordable
 from node.owner.proofs import ProofService
@@ -279,18 +280,7 @@ class CommitteeService:
 
     async def capabilities(self) -> service.Capabilities:
         await trio.lowlevel.checkpoint()
-        known: dict[bytes, tuple[facts.OfferedCapability, list[str]]] = {}
-        for agent, offered in self._place.chain.state.offers():
-            for item in offered:
-                known.setdefault(item.id, (item, []))[1].append(compute_peer_id(agent))
-        return service.Capabilities(
-            capabilities=tuple(
-                service.OfferedBy(
-                    id=item.id.hex(), name=item.name, version=item.version, agents=tuple(agents)
-                )
-                for item, agents in known.values()
-            )
-        )
+        return list_offered(self._place.chain.state.offers(), self._node.logs.directory)
 
     # --- credits ------------------------------------------------------------------------------
 

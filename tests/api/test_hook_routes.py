@@ -1,5 +1,7 @@
 """The routes about hooks. The fake node sends nothing: tests/node/test_hook_sending.py does."""
 
+import uuid
+
 import pytest
 
 from node.answers.answer import KEY_HEADER
@@ -14,7 +16,7 @@ def read_type(answer):
 
 async def add(served, **order):
     body = {"url": URL, "topics": ["tasks"], **order}
-    return await served.client.post("/v1/hooks", json=body, headers={KEY_HEADER: "k"})
+    return await served.client.post("/v1/hooks", json=body, headers={KEY_HEADER: uuid.uuid4().hex})
 
 
 async def test_hooks_are_added_listed_and_removed(served):
@@ -28,7 +30,7 @@ async def test_hooks_are_added_listed_and_removed(served):
     listed = await served.client.get("/v1/hooks", params={"limit": 1})
     assert listed.json() == {"hooks": [made["hook"]], "next": "127.0.0.1"}
     assert made["secret"] not in listed.text
-    assert served.node.kept_answers.kept == {}
+    assert made["secret"] not in repr(served.node.kept_answers.kept)
     assert (await served.client.delete("/v1/hooks/127.0.0.1")).json() == made["hook"]
     assert read_type(await served.client.delete("/v1/hooks/127.0.0.1")) == (404, "not-found")
 

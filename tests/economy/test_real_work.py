@@ -1,17 +1,12 @@
 """Version 5 of the rules: open leases, room, prices, check fees, bad input and strikes."""
 
-from dataclasses import replace
-
 import msgspec
 import pytest
 
 from crdt import facts
-from crdt.facts import COMMON
-from crdt.tasks import REJECTED, fold_task
+from crdt.tasks import REJECTED
 from identity.errors import InvalidSchema
-from protocols.agents.plan import Failure, Output, Planner, Rejection, plan_offer
-from protocols.agents.strategies import Cost, cost_plus
-from protocols.agents.workload import Load
+from protocols.agents.plan import Failure, Output, Rejection, plan_offer
 from protocols.auction.commit_reveal import compute_rejection_digest
 from protocols.auction.verify import InvalidResult, verify_award
 from protocols.economy.operations.operation import (
@@ -22,99 +17,14 @@ from protocols.economy.operations.operation import (
     Operation,
     RevealWork,
     Transfer,
+    Unbond,
     WorkOpening,
 )
 from protocols.economy.operations.upgrades import AnnounceSemantics, ConsentUpgrade
 from protocols.economy.semantics import check_operation
-from protocols.economy.state import EconomyState
 from protocols.economy.tasks.strikes import STRIKE_MS
-from tests.economy.world import BOND, CAPABILITY, World, check_receipt, digest
-
-HOUR_MS = 3_600_000
-RIGHT = Output(digest("right"), 7)
-
-
-class Town(World):
-    """Agents with one worker each, which takes `run_ms` for a run, and asks 10 credits."""
-
-    def __init__(self, sellers=("m1", "m2", "m3"), run_ms=5_000, semantics=5, **more):
-        super().__init__(semantics=semantics, **more)
-        self.run_ms, self.gone, self.finds = run_ms, set(), {}
-        self.queues = {name: [] for name in self.members}
-        self.done = {name: {} for name in self.members}
-        self.timed = dict.fromkeys(self.members, ())
-        for name in self.members:
-            self.ask(name, 10)
-        self.run(*self.offer(*sellers))
-
-    def ask(self, name, price):
-        costs = {CAPABILITY: Cost(price)}
-        self.planners[name] = Planner(
-            self.committee, self.keys[name], digest(name), cost_plus, costs
-        )
-
-    def submit(self, count=1, budget=15, **terms):
-        usual = {"duration_ms": HOUR_MS}
-        if self.state.committee.semantics >= 5:
-            usual["check_fee"] = 11
-        return self.run(self.open("alice", count, budget, **usual | terms))
-
-    def step(self, wait_ms=100):
-        pairs = []
-        for name in self.queues:
-            if name not in self.gone:
-                pairs += [(name, body) for body in self.act(name)]
-        made = self.run(*self.sign_all(pairs), wait_ms=wait_ms)
-        if self.state.position % 7 == 0:  # a node that loads this state goes on alike
-            data = self.state.dump()
-            self.state = EconomyState.load(data, self.genesis, self.committee, check_receipt)
-            assert self.state.dump() == data
-        return made
-
-    def act(self, name):
-        key, queue, done = self.keys[name], self.queues[name], self.done[name]
-        wanted = [d.task for d in self.state.duties(key) if d.kind == "work" and d.task not in done]
-        queue[:] = [run for run in queue if run[0] in wanted]
-        queue += [[task, None] for task in wanted if all(task != run[0] for run in queue)]
-        if queue and queue[0][1] is not None and self.time_ms >= queue[0][1]:
-            done[queue.pop(0)[0]] = self.finds.get(name, RIGHT)
-            self.timed[name] = (self.run_ms,)
-        if queue and queue[0][1] is None:
-            queue[0][1] = self.time_ms + self.run_ms
-        load = Load(1, self.timed[name], len(queue), len(queue) * sum(self.timed[name]))
-        findings = replace(self.find(name, "right"), loads={CAPABILITY: load})
-        return self.planners[name].plan_operations(self.state, done, findings=findings)
-
-    def until(self, kind=None, wait_ms=100):
-        """Play until a fact of this kind, or until no task is left; the milliseconds it took."""
-        began_ms = self.time_ms
-        for _ in range(20_000):
-            made = self.step(wait_ms)
-            if any(isinstance(f, kind) for f in made) if kind else not self.state.books.tasks:
-                return self.time_ms - began_ms
-        raise AssertionError("it never happens")
-
-    def of(self, kind):
-        return [fact for fact in self.log if isinstance(fact, kind)]
-
-    def outcomes(self):
-        return [fact.outcome for fact in self.of(facts.TaskEnded)]
-
-    def burned(self):
-        return self.state.stake.get(COMMON, "burned")
-
-    def gain(self, name):
-        """Without the fees of operations, and without the members' share of them."""
-        key, moves = self.keys[name], [m for f in self.log if f.topic == "task" for m in f.moves]
-        moves = [move for move in moves if move.target_bucket != "treasury"]
-        return sum(m.amount * ((m.target == key) - (m.source == key)) for m in moves)
-
-    def row(self):
-        row = None
-        for fact in self.log:
-            row = fold_task(row, fact, 0) if fact.topic == "task" else row
-        return row
-
+from tests.economy.town import HOUR_MS, RIGHT, Town
+from tests.economy.world import BOND, CAPABILITY, World, digest
 
 # --- time --------------------------------------------------------------------------------------
 
@@ -440,3 +350,69 @@ def test_older_rules_order_no_field_of_version_5(body):
     check_operation(Operation(1, body), 5)
     with pytest.raises(InvalidSchema, match="since version 5"):
         check_operation(Operation(1, body), 4)
+
+
+# --- stallers ----------------------------------------------------------------------------------
+
+
+class Stalled(Town):
+    """m4 declines all bids, claims every slot, and never ends a run."""
+
+    def act(self, name):
+        if name != "m4":
+            return super().act(name)
+        self.queues[name].clear()
+        return [
+            CommitBids(tuple(BidCommitment(bid.task, bid.round, None, 64) for bid in body.bids))
+            if isinstance(body, CommitBids)
+            else body
+            for body in super().act(name)
+        ]
+
+
+def test_a_verifier_that_only_sends_heartbeats_is_replaced():
+    town = Stalled(("m1", "m2", "m3", "m4"), run_ms=100)
+    town.submit(60)
+    assert town.until(wait_ms=200) < 120_000
+    assert any(town.keys["m4"] in fact.verifiers for fact in town.of(facts.VerifiersDrawn))
+    assert (town.outcomes(), town.gain("m4")) == (["settled"] * 60, 0)
+    burns = [move for fact in town.log for move in fact.moves if move.target_bucket == "burned"]
+    assert {move.source for move in burns} <= {town.keys["m4"]}
+
+
+def test_a_verifier_that_only_sends_heartbeats_holds_up_no_second_draw():
+    town = Stalled(("m1", "m2", "m3", "m4"), run_ms=100)
+    town.ask("m3", 100)
+    town.submit(12)
+    assert town.until(wait_ms=200) < 180_000
+    assert any(fact.escalated for fact in town.of(facts.VerifiersDrawn))
+    assert town.outcomes() == ["settled"] * 12
+
+
+def test_a_task_that_waits_for_a_busy_agent_holds_up_none_that_an_idle_one_can_do():
+    town = Town(("m1", "m2"), run_ms=600_000, verification="accepted")
+    town.run(town.open("m1", 2, 15, duration_ms=HOUR_MS))
+    town.until(facts.Awarded)
+    town.submit()
+    assert town.until(facts.Awarded) < 2_000
+    assert town.names[town.of(facts.Awarded)[-1].winner] == "m1"
+
+
+def test_a_result_of_an_input_that_others_reject_is_unpaid_but_no_offence():
+    town = Town()
+    town.ask("m1", 5)
+    town.finds = {"m2": Rejection("http 413"), "m3": Rejection("http 413")}
+    town.submit()
+    town.until()
+    assert (town.gain("m1"), town.burned(), town.of(facts.Outvoted)) == (0, 0, [])
+
+
+def test_a_sealed_bid_holds_the_least_bond():
+    town = Town()
+    town.run(town.sign("alice", Transfer(town.keys["bob"], 1_100)))
+    town.run(town.sign("bob", Bond(1_000)))
+    town.run(*town.offer("bob"))
+    town.submit()
+    (task,) = town.state.tasks()
+    town.run(town.sign("bob", CommitBids((BidCommitment(task.task, 1, digest("seal")),))))
+    assert [fact.reason for fact in town.run(town.sign("bob", Unbond(1_000)))] == ["bond_needed"]

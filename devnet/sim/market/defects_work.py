@@ -50,7 +50,7 @@ WORK: tuple[Defect, ...] = (
     make(
         "deposit_by_the_budget",
         "the winner's deposit follows the requester's budget",
-        (f"{TASKS}.bidding:_adjust_deposit", "share(task.price", "share(task.budget"),
+        (f"{TASKS}.deposits:adjust_deposit", "share(task.price", "share(task.budget"),
     ),
     make(
         "weight_by_reputation",
@@ -75,7 +75,11 @@ WORK: tuple[Defect, ...] = (
     make(
         "crying_is_free",
         "a party that calls good input bad is not fined",
-        (f"{TASKS}.settlement:settle", "(code and task.works", "(task.works"),
+        (
+            f"{TASKS}.settlement:settle",
+            "if party not in liars:",
+            "if party not in liars and not task.works[party].rejection:",
+        ),
     ),
     make(
         "first_difference_bans",

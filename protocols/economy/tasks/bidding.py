@@ -32,7 +32,6 @@ from protocols.economy.model import (
     OrderedOperation,
     Refused,
     Task,
-    compute_share,
     compute_task_id,
 )
 from protocols.economy.operations.operation import BidCommitment, BidOpening, OpenTasks, TaskSpec
@@ -49,9 +48,10 @@ from protocols.economy.task_terms import (
     extend_lease_ms,
 )
 from protocols.economy.tasks import prices, room
+from protocols.economy.tasks.deposits import adjust_deposit, fine_unopened
 from protocols.economy.tasks.endings import end_task, open_pool
 from protocols.economy.tasks.retries import end_round, list_askable
-from protocols.economy.tasks.slashing import compute_fine_moves, pause
+from protocols.economy.tasks.slashing import pause
 
 BLOCKED_MAX = 16
 """Queued tasks of one capability that are looked at in vain per batch, before it is left."""
@@ -386,19 +386,9 @@ def award(books: Books, task: Task) -> None:
     spared = (key for key in task.bids if key not in silent and key != winner.bidder)
     moves += return_deposits(task, spared)
     if task.under_v5:
-        moves += _fine_unopened(books, task, silent, task.bids[winner.bidder].price or 0)
+        moves += fine_unopened(books, task, silent, task.bids[winner.bidder].price or 0)
     counted = tuple(TaskBid(bid.bidder, bid.price, bid.weight_ppm) for bid in bids)
     _start_lease(books, task, winner, counted, moves)
-
-
-def _fine_unopened(
-    books: Books, task: Task, silent: tuple[bytes, ...], bid: int
-) -> tuple[Move, ...]:
-    """A bid that stays closed costs as much as the winning `bid`, its deposit included: that alone
-    deters no sybil where prices are far above it. The least bond is all that a sybil has at stake,
-    and it bounds what a node loses that stops in this phase."""
-    due = max(0, min(bid, books.parameters.bond_min) - task.deposit)
-    return tuple(move for key in silent for move in compute_fine_moves(books, key, due))
 
 
 def _has_room(books: Books, task: Task, key: bytes) -> bool:
@@ -441,7 +431,7 @@ def _start_lease(
     task.executor, task.price = winner.bidder, price
     task.bids = {}
     if task.under_v5:
-        moves += _adjust_deposit(books, task, winner.bidder)
+        moves += adjust_deposit(books, task, winner.bidder)
     books.agents[winner.bidder].active += 1
     begin_lease(books, task, winner.bidder, compute_lease_ms(books.parameters, task.terms))
     books.emit(
@@ -460,15 +450,6 @@ def _start_lease(
         )
     )
     prices.note_award(books, task.capability, task.price)
-
-
-def _adjust_deposit(books: Books, task: Task, winner: bytes) -> tuple[Move, ...]:
-    """Turn the winner's bid deposit into a share of the price, as far as its free credits go."""
-    locked, free = task.deposit, books.stake.get(winner, "free")
-    task.deposit = min(compute_share(task.price, books.parameters.deposit_ppm), locked + free)
-    if task.deposit < locked:
-        return compute_moves((winner, "locked", winner, "free", locked - task.deposit))
-    return compute_moves((winner, "free", winner, "locked", task.deposit - locked))
 
 
 def begin_lease(books: Books, task: Task, executor: bytes, lease_ms: int) -> None:
