@@ -8,14 +8,13 @@ import logging
 import os
 import platform
 import subprocess
-from importlib import metadata
 from importlib.util import find_spec
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import msgspec
 
-from node.machine.installation import check_extra, describe_extra, make_command
+from node.machine.installation import check_extra, make_command
 from node.problem import Problem
 from node.scripts import python, wasm
 from node.scripts.python import GUEST_SHA256, TARGET, WASMTIME
@@ -145,15 +144,7 @@ def _check_modules() -> None:
 
 def _check_wasmtime() -> None:
     """Another version counts other fuel."""
-    package = f"wasmtime=={WASMTIME}"
-    check_extra("wasmtime", "scripts", package)
-    try:
-        found = metadata.version("wasmtime")
-    except metadata.PackageNotFoundError:
-        found = "of an unknown version"
-    if found != WASMTIME:
-        detail = f"wasmtime {found} is installed, and scripts and modules need {WASMTIME}"
-        raise Problem(_CANNOT, detail, remedy=describe_extra("scripts", package))
+    check_extra("wasmtime", "scripts")
 
 
 def _is_right(path: Path) -> bool:
