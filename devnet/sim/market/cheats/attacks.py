@@ -5,6 +5,7 @@ with an honest coalition and with a cheating one (`trial.py`).
 """
 
 from crdt.facts_auctions import AuctionKind
+from devnet.sim.market.cheats.attack import NO_EXTRAS as NO_EXTRAS
 from devnet.sim.market.cheats.attack import ROLES as ROLES
 from devnet.sim.market.cheats.attack import Attack as Attack
 from devnet.sim.market.cheats.attack import Role
