@@ -365,6 +365,11 @@ def list_slashed(history: History) -> set[bytes]:
     return {fact.offender for _, fact in history.facts() if isinstance(fact, facts.Slashed)}
 
 
+def list_struck(history: History) -> set[bytes]:
+    outvoted = (fact for _, fact in history.facts() if isinstance(fact, facts.Outvoted))
+    return {fact.party for fact in outvoted if fact.strike}
+
+
 def _changes(moves: Iterable[Move]) -> Iterator[tuple[tuple[bytes, str], int]]:
     """How moves change deposits and escrow, summed per fact so that the order of moves does not
     matter."""

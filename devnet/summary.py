@@ -144,7 +144,9 @@ def summarise(seen: Observed) -> Summary:
         ok=not breaches
         and len(settled) == len(seen.files) > 0
         and wrong == 0
-        and set(seen.liars) <= slashed <= seen.list_slashable(),
+        # A short job may end before a liar with a strike lies again.
+        and set(seen.liars) <= slashed | invariants.list_struck(longest)
+        and slashed <= seen.list_slashable(),
         nodes=seen.nodes,
         byzantine=len(dishonest.union(seen.liars)),
         seed=seen.seed,
@@ -289,7 +291,8 @@ def _render_verdict(summary: Summary) -> list[str]:
         told = "" if score is None else f", score {score / 1_000_000:.3f}"
         lines.append(f"slashed       …{peer[-8:]} ({lied}{banned}{told})")
     if missed := len(set(summary.liars) - set(summary.slashed)):
-        lines.append(f"liars         {missed} of {len(summary.liars)} were not slashed")
+        why = ": one strike each, then the job ended" if summary.ok else ""
+        lines.append(f"liars         {missed} of {len(summary.liars)} were not slashed{why}")
     lines.append(f"credits       {'conserved' if summary.conserved else 'NOT CONSERVED'}")
     lines.append(f"state roots   {'equal on all nodes' if summary.roots_equal else 'DIFFER'}")
     lines += [f"violation     {text}" for text in summary.invariants]

@@ -20,7 +20,7 @@ PATCHES = {
         ('        return metadata.version("econode")', f'        return "{RELEASE}"'),
     ],
     "protocols/economy/semantics.py": [
-        ("import Operation\n", "import Operation, Transfer\n"),
+        ("    RevealWork,\n)", "    RevealWork,\n    Transfer,\n)"),
         (")\nADDED", VERSION + ")\nADDED"),
         (
             "ADDED: tuple[Added, ...] = (",

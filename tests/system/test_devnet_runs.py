@@ -77,7 +77,9 @@ def count_again(report: dict) -> int:
 def check_liars(report: dict) -> None:
     """They lied, were caught, banned, and their scores are the lowest."""
     assert set(report["liars"]) <= set(report["banned"])
-    assert report["grades"]["byzantine"] >= 1
+    # The first lie is graded poor; the one that costs the bond may be a verifier's, which is not.
+    assert report["grades"]["poor"] >= 1
+    assert all(cheat["bond_burned"] > 0 for cheat in report["cheats"])
     honest = [score for peer, score in report["scores"].items() if peer not in report["liars"]]
     assert max(report["scores"][liar] for liar in report["liars"]) < min(honest)
 
