@@ -111,7 +111,9 @@ def fold_task(row: TaskRow | None, fact: Fact, time_ms: int) -> TaskRow | None:
             held = b"".join(holders)
             return replace(row, state=state, output=output, output_bytes=size, holders=held)
         case facts.ScoreRevealed(party=judge, score=score):
-            return replace(row, scores=row.scores + judge + bytes([score]))
+            # When more judges are drawn, those that have opened their scores open them again.
+            entry = judge + bytes([score])
+            return row if entry in row.scores else replace(row, scores=row.scores + entry)
         case facts.Judged(score=score):
             return replace(row, score=score)
         case facts.WorkFailed(party=party, reason=reason) if party == row.winner:

@@ -22,6 +22,7 @@ from crdt.facts import (
     Paused,
     Progressed,
     Rejected,
+    ScoreRevealed,
     Settled,
     Slashed,
     TaskEnded,
@@ -166,6 +167,14 @@ def test_nodes_live_with_any_rules(seed, version):
     plan = make_former(seed, version=version) if version < 5 else make_plan(seed, None)
     assert plan.parameters != make_plan(seed, None, usual=True).parameters
     assert MarketWorld(plan).run().referee.violations == []
+
+
+def test_a_score_that_is_opened_again_is_listed_once():
+    """A second panel is drawn in this world, and the first one's judge opens its score again."""
+    world = MarketWorld(make_plan(92, None)).run()
+    opened = [(x.task, x.round, x.party) for x in list_facts(world, ScoreRevealed)]
+    assert len(opened) > len(set(opened))
+    assert world.referee.violations == []
 
 
 def test_rules_are_drawn_within_their_bounds():
