@@ -7,7 +7,8 @@ orders nothing twice. docs/adr/0017 tells why.
 """
 
 import logging
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager
 
 import trio
 from msgspec.structs import replace
@@ -25,6 +26,7 @@ from node.grants.purse import reserving
 from node.ledger import funding_notes
 from node.ledger.funding_notes import ENDED, Funding
 from node.ledger.projections import compute_deltas
+from node.ledger.troubles import is_fatal
 from node.logger.lines import about
 from node.place import Means, Place
 from node.problem import Problem
@@ -57,7 +59,7 @@ class Funder:
         self._node = node
         self._open: dict[bytes, Funding] = {}
         self._resumed: dict[bytes, Ordered] = {}
-        """By funding: operations that were signed before the start and not executed by then."""
+        """By funding: the signed operation whose end nobody has seen yet."""
         self._news = trio.Event()
         self._started: set[bytes] = set()
         self._steps: dict[Stage, Callable[[Funding], Awaitable[Funding]]] = {
@@ -122,14 +124,29 @@ class Funder:
                 signed_at=source.chain.get_position(),
             )
             self._pin(funding)
-            self._resumed[funding.id] = ordered
-            with trio.CancelScope(shield=True):  # a nonce that is never sent would stop the account
+            with self._sending(funding, source, ordered):
                 await hold(ordered)
                 await once.note(source, ordered)
                 await self._keep(funding)
-                source.account.release(ordered)
-        self._wake()
         return funding
+
+    @contextmanager
+    def _sending(self, funding: Funding, place: Place, ordered: Ordered) -> Iterator[None]:
+        """Send the operation after the block that notes it, also when the block fails: a nonce
+        that is never sent would stop the account. The funding then goes on from memory. Only a
+        failed ledger sends nothing, since the node ends and would not know of it afterwards."""
+        is_ending = False
+        try:
+            with trio.CancelScope(shield=True):
+                yield
+        except Exception as error:
+            is_ending = is_fatal(error)
+            raise
+        finally:
+            if not is_ending:
+                self._open[funding.id], self._resumed[funding.id] = funding, ordered
+                place.account.release(ordered)
+                self._wake()
 
     # --- running ------------------------------------------------------------------------------
 
@@ -285,7 +302,7 @@ class Funder:
     async def _order(self, funding: Funding, place: Place, body: AnyBody) -> tuple[Fact, int]:
         """The fact that this stage's operation led to, and where. Raises Rejection, _Failed."""
         while True:
-            ordered = self._resumed.pop(funding.id, None)
+            ordered = self._resumed.get(funding.id)
             if ordered is None and not funding.statement:
                 ordered = await _prepare(place, body)
                 funding = replace(
@@ -294,16 +311,17 @@ class Funder:
                     signed_at=place.chain.get_position(),
                     returned=funding.returned,
                 )
-                with trio.CancelScope(shield=True):  # as in `begin`
+                with self._sending(funding, place, ordered):
                     await self._keep(funding)
-                    place.account.release(ordered)
             if ordered is not None:
                 try:
                     await ordered.wait()
                 except Rejection:
+                    del self._resumed[funding.id]
                     raise
                 except EconodeError:
                     pass  # another operation took its nonce, or it was executed unseen
+                del self._resumed[funding.id]
             await self._wait_for(lambda: not place.seat.catch_up.is_behind())
             await place.flush()
             found = await self._find_outcome(funding, place)

@@ -291,14 +291,15 @@ class Ledger(LedgerReader):
         self._put(len(data), lambda rows: rows.add("evidence", (offence, data, seen_ms)))
 
     def put_funding(self, id_: bytes, is_open: bool, data: bytes) -> None:
-        """Queue what is known now of a funding, instead of what was known before."""
+        """Queue what is known now of a funding, instead of what was known before. There is always
+        room: few fundings are under way, and each waits for its last write."""
         row = (id_, int(is_open), data)
 
         def build(rows: Rows) -> None:
             rows.add("fundings", row)
             rows.statements.append((_FORGET_FUNDINGS, [(FUNDINGS_KEPT_MAX,)]))
 
-        self._put(len(data), build)
+        self._put(len(data), build, has_place=True)
 
     def put_graph(self, id_: bytes, is_open: bool, job: bytes, data: bytes) -> None:
         """Queue what is known now of a graph of tasks; its `job` stays as it was put first,

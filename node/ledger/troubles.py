@@ -20,7 +20,8 @@ TOLD_MAX = 64
 AGAIN_S, AGAIN_S_MAX = 1.0, 600.0
 
 
-def _is_fatal(error: Exception) -> bool:
+def is_fatal(error: Exception) -> bool:
+    """Whether the ledger has failed, which ends the node."""
     return isinstance(error, LedgerError) and not isinstance(error, LedgerFull)
 
 
@@ -64,7 +65,7 @@ class Troubles:
                 return
             except Exception as error:  # whatever a feature does, the member goes on
                 group = error if isinstance(error, ExceptionGroup) else ExceptionGroup("", [error])
-                if group.subgroup(_is_fatal):
+                if group.subgroup(is_fatal):
                     raise
                 logger.exception(
                     "%s failed: %s; it is started again in %g s",
