@@ -171,17 +171,21 @@ class Funder:
                     self._resumed[funding.id] = ordered
 
     async def run(self) -> None:
-        """Take the steps until cancelled. Raises LedgerError."""
+        """Take the steps until cancelled. A funding that fails raises an alarm and is taken up
+        again, while the others go on. Raises LedgerError."""
+        self._started.clear()
         async with trio.open_nursery() as nursery:
             while True:
                 news = self._news
                 for id_ in [id_ for id_ in self._open if id_ not in self._started]:
                     self._started.add(id_)
-                    nursery.start_soon(self._run, id_)
+                    nursery.start_soon(self._node.ledger.troubles.contain, self._run, id_)
                 await news.wait()
 
     async def _run(self, id_: bytes) -> None:
-        funding = self._open[id_]
+        if (funding := self._open.get(id_)) is None:  # it failed after its end
+            self._started.discard(id_)
+            return
         sides = {funding.source, funding.target}
         await self._wait_for(lambda: sides <= self._node.places.keys())
         while funding.stage not in ENDED:

@@ -18,10 +18,10 @@ from node.graphs.opener import TaskOpener
 from node.graphs.results import ResultTaker
 from node.graphs.run import Run
 from node.ledger.graph_notes import GraphStore, Order, State
-from node.ledger.rows import LedgerError
 from node.logger.lines import about
 from node.place import Means, Place
 from node.problem import Problem
+from node.text.causes import name_cause
 from protocols.economy.operations.operation import ITEMS_MAX
 from protocols.graphs.graph import GraphError
 from protocols.graphs.walk import Progress
@@ -116,24 +116,29 @@ class Walker:
             place.account.resume(statement)
 
     async def run(self) -> None:
-        """Walk until cancelled. Raises LedgerError."""
+        """Walk until cancelled. A graph that fails raises an alarm and is taken up again, while
+        the others go on. Raises LedgerError."""
+        self._started.clear()
+        contain = self._node.ledger.troubles.contain
         async with trio.open_nursery() as nursery:
             while True:
                 news = self._news
                 for id_ in self._runs.keys() - self._started:
                     self._started.add(id_)
-                    nursery.start_soon(self._guard, self._runs[id_])
+                    nursery.start_soon(contain, self._take_up, self._runs[id_])
                 await news.wait()
 
-    async def _guard(self, run: Run) -> None:
-        """Walk; a fault here must stop neither the node nor other graphs."""
+    async def _take_up(self, run: Run) -> None:
+        """Walk as after a restart: what an earlier walk had begun has ended with that walk."""
+        run.walk.resume()
+        run.ending.clear()
+        run.waiting = ""
         try:
             await self._walk(run)
-        except* LedgerError:
-            raise
-        except* Exception as group:  # the graph stays open: another program may do better
-            run.wait(f"a fault of this node: {group.exceptions[0]!r}")
+        except Exception as error:  # the graph stays open, and shows why it waits
+            run.wait(f"a fault of this node: {name_cause(error)}")
             logger.error("%s", run.waiting, extra=about("graph_fault", graph=run.order.id))
+            raise
 
     async def _walk(self, run: Run) -> None:
         while run.order.committee not in self._node.places:

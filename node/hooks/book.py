@@ -91,7 +91,9 @@ class HookBook:
         return _describe(courier)
 
     async def run(self, find_log: FindLog) -> None:
-        """Send events until cancelled."""
+        """Send events until cancelled. It may be run again, which needs new couriers."""
+        for name, former in self._couriers.items():
+            self._couriers[name] = Courier(former.target, self._note)
         async with trio.open_nursery() as nursery:
             self._start = lambda courier: nursery.start_soon(courier.run, find_log)
             for courier in self._couriers.values():

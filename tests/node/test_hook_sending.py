@@ -340,3 +340,16 @@ def test_retry_after_is_a_number_or_a_date(text, seconds):
 @given(st.text() | st.from_regex(r"\w{3}, \d+ Jan \d+ \d+:\d+:\d+ [+-]\d+", fullmatch=True))
 def test_any_retry_after_is_within_bounds(text):
     assert 0 <= post.read_retry_after(text, 10_000) <= post.RETRY_AFTER_S_MAX
+
+
+async def test_hooks_go_on_when_they_are_run_again_after_a_failure(receiver, path):
+    log = FakeLog()
+    log.grow(2)
+    with open_hooks(path) as book:
+        await add(book, receiver)
+        with pytest.RaisesGroup(KeyError):
+            await book.run({}.__getitem__)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(book.run, lambda _: log)
+            await until(lambda: receiver.taken == log.list_ids())
+            nursery.cancel_scope.cancel()

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from node.consensus.account import Ordered
 from node.crossings.funding import Funder
+from node.graphs.walker import Walker
 from node.ledger.funding_notes import Funding
 from node.ledger.rows import LedgerError, LedgerFull
 from node.ledger.troubles import Troubles
@@ -57,3 +58,38 @@ async def test_a_note_that_fails_leaves_no_nonce_held_while_the_node_lives(error
     with pytest.raises(error):
         await funder._run(b"1")
     assert (len(account.signed), len(account.sent)) == (1, sent)
+
+
+async def test_a_funding_that_fails_goes_on_with_the_operation_it_signed(autojump_clock):
+    funder, account, troubles = make_funder([KeyError("seeded")], b"1", b"2")
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(funder.run)
+        await trio.sleep(60)
+        for each in account.sent:
+            each.settle(1, (), None)
+        await trio.sleep(60)
+        nursery.cancel_scope.cancel()
+    assert (len(account.signed), funder.is_busy(b"a")) == (2, False)
+    assert "seeded" in troubles.list_alarms()[0]
+
+
+async def test_a_graph_that_fails_is_resumed_and_stops_no_other(autojump_clock):
+    troubles, seen = Troubles(), {b"bad": [], b"good": []}
+    walker = Walker(Fake(ledger=Fake(troubles=troubles)), None)
+
+    async def walk(run):
+        told = seen[run.order.id]
+        told.append(set(run.ending))
+        run.ending.add("a task")
+        if run.order.id == b"bad" and len(told) == 2:
+            raise LedgerFull("seeded")
+        await trio.sleep_forever()
+
+    for id_, told in seen.items():
+        steps = Fake(resume=lambda told=told: told.append("resumed"))
+        walker._runs[id_] = Fake(order=Fake(id=id_), walk=steps, ending=set(), wait=lambda _: None)
+    walker._walk = walk
+    with trio.move_on_after(60):
+        await walker.run()
+    assert seen == {b"bad": ["resumed", set()] * 2, b"good": ["resumed", set()]}
+    assert "seeded" in troubles.list_alarms()[0]
