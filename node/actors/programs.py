@@ -51,6 +51,7 @@ class Turn:
         self.letters: list[Letter] = []
         self.published: list[tuple[str, bytes]] = []
         self.timers: dict[str, Timer | None] = {}
+        self.encode: Callable[[Any], bytes] = encode
         self._calls = 0
         self._unawaited: dict[Letter, Coroutine[Any, Any, Any]] = {}
 
@@ -62,7 +63,7 @@ class Turn:
         if to == self._run.actor:
             raise ValueError(f"an actor would wait for itself: write `await self.{method}()`")
         self._calls += 1
-        letter = Letter(to, "call", _check(method), _pack(arguments, keywords), self._calls)
+        letter = Letter(to, "call", _check(method), self._pack(arguments, keywords), self._calls)
         self._unawaited[letter] = self._await_reply(letter)
         return self._unawaited[letter]
 
@@ -78,7 +79,7 @@ class Turn:
             )
 
     def send(self, actor: str, method: str, arguments: Any, keywords: Any) -> None:
-        packed = _pack(arguments, keywords)
+        packed = self._pack(arguments, keywords)
         self.letters.append(Letter(self._find(actor), "send", _check(method), packed))
 
     def subscribe(self, actor: str, topic: str, method: str | None) -> None:
@@ -91,7 +92,7 @@ class Turn:
             self.letters.append(Letter(to, "subscribe", _check(method), named))
 
     def publish(self, topic: str, arguments: Any) -> None:
-        self.published.append((str(topic), _pack(arguments, {})))
+        self.published.append((str(topic), self._pack(arguments, {})))
 
     def set_timer(self, method: str, seconds: float | None, repeat: bool, arguments: Any) -> None:
         least = EVERY_S_MIN if repeat else 0
@@ -99,9 +100,12 @@ class Turn:
             self.timers[_check(method)] = None
         elif least <= seconds <= TIMER_S_MAX:
             ms = round(seconds * 1000)
-            self.timers[_check(method)] = Timer(ms, ms if repeat else 0, _pack(arguments, {}))
+            self.timers[_check(method)] = Timer(ms, ms if repeat else 0, self._pack(arguments, {}))
         else:
             raise ValueError(f"this timer takes {least} seconds to 100 years, not {seconds}")
+
+    def _pack(self, arguments: Any, keywords: Any) -> bytes:
+        return self.encode(Arguments(list(arguments), keywords))
 
     def _find(self, text: str) -> ActorAddress:
         name, key, owner = split_address(text)
@@ -111,28 +115,24 @@ class Turn:
 TURN: ContextVar[Turn | None] = ContextVar("turn", default=None)
 
 
-def _pack(arguments: Any, keywords: Any) -> bytes:
-    return encode(Arguments(list(arguments), keywords))
-
-
 def _check(method: str) -> str:
     if not 0 < len(method) <= METHOD_CHARS_MAX:
         raise ValueError(f"the name of a method has 1 to {METHOD_CHARS_MAX} characters")
     return method
 
 
-def _read_value(given: Any, kind: Any) -> Any:
+def _read_value(given: Any, kind: Any, is_exact: bool) -> Any:
     """An argument as its parameter's type. Raises ValidationError or TypeError."""
     typed = msgspec.convert(given, kind, str_keys=True)
-    if typed is not given and (dropped := find_dropped(given, typed)):
+    if is_exact and typed is not given and (dropped := find_dropped(given, typed)):
         raise TypeError(f"its type has no place for `{dropped.lstrip('.')}`")
     return typed
 
 
-def _read_word(word: str, kind: Any = Any) -> Any:
+def _read_word(word: str, kind: Any = Any, is_exact: bool = True) -> Any:
     """What was typed on a command line: JSON where that fits, else the text."""
     try:
-        return _read_value(word if kind is str else msgspec.json.decode(word), kind)
+        return _read_value(word if kind is str else msgspec.json.decode(word), kind, is_exact)
     except msgspec.DecodeError:
         return msgspec.convert(word, kind)
 
@@ -146,7 +146,7 @@ class ClassProgram:
         file = f"{program.file}@{id_.hex()[:8]}"
         linecache.cache[file] = (len(program.source), None, program.source.splitlines(True), file)
         exec(compile(program.source, file, "exec"), vars(module))
-        self._class = _choose_class(module, program)
+        self._class, self._is_exact = _choose_class(module, program), program.is_exact
         self._fields = {
             name: kind
             for name, kind in get_type_hints(self._class, include_extras=True).items()
@@ -178,6 +178,8 @@ class ClassProgram:
     def migrate(self, state: bytes) -> bytes:
         fields = self._class.migrate(msgspec.json.decode(state))
         actor = self._load(fields)
+        if not self._is_exact:
+            return self._dump(actor)
         for name, given in msgspec.json.decode(encode(fields)).items():
             if dropped := find_dropped(given, getattr(actor, name), counting=True):
                 raise Mistake(f"the new types have no place for `{name}{dropped}`: write `migrate`")
@@ -192,19 +194,20 @@ class ClassProgram:
         arguments, keywords = self._bind(name, given)
         actor = self._load(msgspec.json.decode(state))
         actor._turn = turn
+        turn.encode = encode if self._is_exact else msgspec.json.encode
         reply = await getattr(actor, name)(*arguments, **keywords)
         turn.check_awaited()
-        return encode(reply), self._dump(actor)
+        return turn.encode(reply), self._dump(actor)
 
     def _bind(self, method: str, given: Arguments) -> tuple[list[Any], dict[str, Any]]:
         """The arguments and keywords, each as the type of its parameter."""
         signature, kinds = self._methods[method]
-        read: Callable[[Any, Any], Any] = _read_word if given.are_words else _read_value
+        read: Callable[[Any, Any, bool], Any] = _read_word if given.are_words else _read_value
         name, arguments, keywords = "", given.arguments, given.keywords
         try:
             for name, place in self._recall_places(method, len(arguments), *keywords):
                 holder: Any = arguments if isinstance(place, int) else keywords
-                holder[place] = read(holder[place], kinds.get(name, Any))
+                holder[place] = read(holder[place], kinds.get(name, Any), self._is_exact)
         except (TypeError, msgspec.ValidationError) as error:
             wanted = ", ".join(map(str, list(signature.parameters.values())[1:]))
             raise Mistake(f"{method}({wanted}): {name and f'{name}: '}{error}") from None
@@ -238,6 +241,8 @@ class ClassProgram:
         kept = {name: value for name, value in vars(actor).items() if not name.startswith("_")}
         state = msgspec.json.encode(kept)
         loaded = self._load(msgspec.json.decode(state))
+        if not self._is_exact:
+            return state
         for name, value in kept.items():  # a state that would come back changed is never written
             if change := find_change(value, getattr(loaded, name)):
                 raise Mistake(

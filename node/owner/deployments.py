@@ -111,7 +111,8 @@ class DeploymentService:
             return b"", ()
         if wanted.source is not None and wanted.url is not None:
             raise Problem("invalid-request", "a program is a file or a URL, not both", where="url")
-        given = Program(wanted.source or "", wanted.file, wanted.class_name, wanted.url or "")
+        source, url = wanted.source or "", wanted.url or ""
+        given = Program(source, wanted.file, wanted.class_name, url, is_exact=bool(source))
         program = check_size("the program", msgspec.json.encode(given))
         effect = await self._actors.try_program(wanted.name, program)
         if effect.outcome != "done":

@@ -15,13 +15,17 @@ T = TypeVar("T")
 _Date = Annotated[int, msgspec.Meta(ge=0, lt=1 << 47)]
 
 
-class Program(msgspec.Struct, frozen=True):
-    """What actors run, as JSON: a class in the Python text `source`, or the service at `url`."""
+class Program(msgspec.Struct, frozen=True, omit_defaults=True):
+    """What actors run, as JSON: a class in the Python text `source`, or the service at `url`.
+
+    `is_exact`: values that JSON would change are refused. Programs that earlier releases deployed
+    lack it and run as they did; hosts of those releases ignore it."""
 
     source: str
     file: str
     class_name: str
     url: str
+    is_exact: bool = False
 
 
 class Arguments(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -22,8 +22,8 @@ class A(econode.Actor):
 """
 
 
-def run(body, *words, state=b"{}", method="m", caller=OWNER, **keywords):
-    text = msgspec.json.encode(Program(HEAD + textwrap.indent(body, " "), "a.py", "", ""))
+def run(body, *words, state=b"{}", method="m", caller=OWNER, is_exact=True, **keywords):
+    text = msgspec.json.encode(Program(HEAD + textwrap.indent(body, " "), "a.py", "", "", is_exact))
     arguments = msgspec.json.encode(Arguments(list(words), keywords, True))
     message, id_ = Message(b"1", caller, method, arguments), compute_id(text)
     job = Run(b"", 1, ActorAddress(OWNER, "a", ""), id_, b"", state, message)
@@ -134,7 +134,7 @@ def test_a_typed_state_comes_back_as_it_was(kind, value):
 def test_a_new_program_drops_nothing_unasked(field, state, place):
     def load(body):
         source = HEAD + textwrap.indent(f"{field}\nasync def m(self): pass\n{body}", " ")
-        return ClassProgram(Program(source, "a.py", "", ""), compute_id(source.encode()))
+        return ClassProgram(Program(source, "a.py", "", "", True), compute_id(source.encode()))
 
     with pytest.raises(Mistake, match=re.escape(place)):
         load("").migrate(json.dumps(state).encode())
@@ -145,3 +145,19 @@ def test_arguments_and_replies_lose_nothing():
     effect = run("async def m(self, item: Item): pass", '{"day": "2030-01-01", "dya": 1}')
     assert b"item: its type has no place for `dya`" in effect.value
     assert b"no NaN" in run("async def m(self): return [float('nan')]").value
+
+
+@pytest.mark.parametrize(
+    ("body", "words"),
+    [
+        ("n: dict[str, int] = collections.Counter()\nasync def m(self): pass", ()),
+        ("n: list[int] = (0, 0)\nasync def m(self): pass", ()),
+        ("n: list = []\nasync def m(self): self.n.append(('a', 1))", ()),
+        ("async def m(self, item: Item): pass", ('{"day": "2030-01-01", "more": 1}',)),
+        ("async def m(self): return float('nan')", ()),
+        ("async def m(self): self.actor('b').m.send(float('inf'))", ()),
+    ],
+)
+def test_a_program_that_an_earlier_release_deployed_runs_as_it_did(body, words):
+    assert run(body, *words, is_exact=False).outcome == "done"
+    assert run(body, *words).outcome != "done"
