@@ -40,8 +40,9 @@ class Call:
                 self._renew()
             try:
                 self.task = await node.submit(capability, text, key=self.key, **terms)
-            except Refused:  # the node would give the same refusal for this key again
-                self._renew()
+            except Refused as refused:
+                if _is_definite(refused):  # the node would give it for this key again
+                    self._renew()
                 raise
             return True
 
@@ -59,6 +60,15 @@ class Call:
 
 
 _WITHOUT_RESULT = ("failed", "cancelled")
+
+
+def _is_definite(refused: Refused) -> bool:
+    """Whether the refusal shows that no task was opened with the key, by an earlier try neither."""
+    return (
+        refused.status < 500
+        and refused.status not in (401, 403, 408, 421, 429)
+        and refused.type not in ("outcome-unknown", "done-already")
+    )
 
 
 class Calls:
