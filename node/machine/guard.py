@@ -6,12 +6,15 @@ descendants are killed, and then this process. So a starter that is stopped, or 
 `kill -9`, leaves nothing running. The exit code is the program's.
 
 The program stays in the starter's session and process group, and inherits its descriptors and
-ignored signals: the terminal, job control and `nohup` work as they do without a guard.
+ignored signals: the terminal, job control and `nohup` work as they do without a guard. The
+guard leaves both, so it outlives a `kill -9` of that group and ends what has left the group. A
+child of the guard, the witness, stays there and tells which signals the whole group got.
 """
 
 import os
 import select
 import signal
+import socket
 import struct
 import subprocess
 import sys
@@ -33,12 +36,36 @@ PASSED_ON = (
 """The starter blocks these while it starts the guard."""
 _STOPPING = (signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU)
 SAME_SIGNAL_S = 1.0
-"""A signal that guard and starter get within this time was sent to their whole group."""
+"""A signal that witness and starter get within this time was sent to their whole group."""
+
+
+class _Witness:
+    """A fork of the guard. It shares the guard's wakeup pipe, so its signals are written there."""
+
+    def __init__(self) -> None:
+        self._line, theirs = socket.socketpair()
+        self.pid = os.fork()
+        if not self.pid:
+            try:
+                self._line.close()
+                while asked := theirs.recv(1):
+                    theirs.send(asked)
+            finally:
+                os._exit(0)
+        theirs.close()
+        self._line.settimeout(SAME_SIGNAL_S)
+
+    def catch_up(self) -> None:
+        """Wait until it has written the signals that it got so far."""
+        with suppress(OSError):  # it is stopped, or killed
+            self._line.send(b"?")
+            self._line.recv(4_096)
 
 
 class _Guard:
     def __init__(self, starter: int) -> None:
         self._starter, self._until = starter, 0.0
+        self._session, self._group = os.getsid(0), os.getpgrp()
         self._heard: dict[int, float] = {}
         self._woken, waking = os.pipe()
         for descriptor in (self._woken, waking):
@@ -56,6 +83,7 @@ class _Guard:
             if early := self._listen():  # what has happened while this process was loaded
                 return 128 + early
         adopt_orphans()
+        witness = _Witness()
         self._note_signals()
         self._heard.clear()  # the program was not there to get them
         try:
@@ -63,14 +91,18 @@ class _Guard:
         except OSError as error:
             sys.stderr.write(f"error: {command[0]!r} cannot be run: {error.strerror}\n")
             return CANNOT_RUN
+        with suppress(PermissionError):  # it leads a group, so it is not in the starter's
+            os.setsid()
         while (code := _reap(program.pid)) is None:
             left_s = max(0.0, self._until - time.monotonic())
             ready, _, _ = select.select([self._starter, self._woken], [], [], left_s)
             self._note_signals()
             if (self._starter in ready or not left_s) and (number := self._listen()):
-                self._pass_on(number)
+                self._pass_on(number, program.pid, witness)
         program.returncode = code
-        kill_descendants(lambda pid: os.getsid(pid) == os.getsid(0))  # daemons go on
+        kill_descendants(lambda pid: os.getsid(pid) == self._session)  # daemons go on
+        with suppress(ChildProcessError):
+            os.waitpid(witness.pid, 0)
         return code if code >= 0 else 128 - code
 
     def _listen(self) -> int:
@@ -91,10 +123,17 @@ class _Guard:
         with suppress(BlockingIOError):
             self._heard |= dict.fromkeys(os.read(self._woken, 4_096), time.monotonic())
 
-    def _pass_on(self, number: int) -> None:
-        """Signal the program, unless the terminal or a `kill` of the group has done so."""
-        if time.monotonic() - self._heard.pop(number, -SAME_SIGNAL_S) >= SAME_SIGNAL_S:
-            signal_each(list_descendants(), number, lambda pid: os.getpgid(pid) == os.getpgrp())
+    def _pass_on(self, number: int, program: int, witness: _Witness) -> None:
+        """Signal the program's own group, if it has made one, and its processes in the starter's
+        group, unless the terminal or a `kill` of that group has done so."""
+        witness.catch_up()
+        self._note_signals()
+        groups = {self._group}
+        with suppress(ProcessLookupError):
+            groups.add(os.getpgid(program))
+        if time.monotonic() - self._heard.pop(number, -SAME_SIGNAL_S) < SAME_SIGNAL_S:
+            groups.remove(self._group)
+        signal_each(list_descendants([witness.pid]), number, lambda pid: os.getpgid(pid) in groups)
 
 
 def list_unignored(numbers: tuple[signal.Signals, ...]) -> list[signal.Signals]:

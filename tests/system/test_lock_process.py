@@ -71,10 +71,11 @@ def test_descriptors_and_ignored_signals_are_inherited_and_nothing_else(node):
         os.close(each)
 
 
+@pytest.mark.parametrize("first", ["", "import os; os.setpgid(0, 0)"])
 @pytest.mark.parametrize("send", [os.kill, os.killpg])
-def test_each_signal_reaches_the_command_once(node, send):
+def test_each_signal_reaches_the_command_once(node, send, first):
     numbers = (signal.SIGINT, signal.SIGTERM, signal.SIGQUIT, signal.SIGUSR1)
-    with lock(node, send.__name__, sys.executable, "-c", COUNTING) as process:
+    with lock(node, send.__name__, sys.executable, "-c", first + COUNTING) as process:
         assert process.stdout.readline() == b"ready\n"
         for number in numbers:
             send(process.pid, number)
@@ -83,7 +84,7 @@ def test_each_signal_reaches_the_command_once(node, send):
         assert (process.stdout.read(), process.wait()) == (b"", 5)
 
 
-@pytest.mark.parametrize("fate", ["killed", "guard killed", "stopped", "ends"])
+@pytest.mark.parametrize("fate", ["killed", "group killed", "guard killed", "stopped", "ends"])
 def test_orphans_of_the_command_do_not_outlive_the_lock(node, fate):
     script = "(timeout 600 sleep 600 & echo $! $PPID); read word"  # in a process group of its own
     name, options = fate.replace(" ", "-"), {"lasts": "4s", "stdin": subprocess.PIPE}
@@ -92,13 +93,17 @@ def test_orphans_of_the_command_do_not_outlive_the_lock(node, fate):
         assert lives(orphan)
         if fate == "ends":
             process.stdin.close()
+        elif fate == "group killed":
+            wait_until(lambda: os.getpgid(guard) != process.pid, "the guard has left the group")
+            wait_until(lambda: os.getpgid(orphan) != process.pid, "the orphan has left it")
+            os.killpg(process.pid, signal.SIGKILL)
         elif fate == "stopped":
             os.kill(process.pid, signal.SIGSTOP)
         else:
             os.kill(process.pid if fate == "killed" else guard, signal.SIGKILL)
         wait_until(lambda: not lives(orphan), "the orphan has ended")
         process.send_signal(signal.SIGCONT)
-        assert process.wait(30) == {"killed": -9, "ends": 1}.get(fate, LOST)
+        assert process.wait(30) == {"killed": -9, "group killed": -9, "ends": 1}.get(fate, LOST)
 
 
 def test_hundreds_wait_in_turn_while_the_holder_renews(node):
