@@ -45,6 +45,8 @@ from protocols.economy.operations.operation import BLOB_BYTES_MAX
 
 SPARE_BYTES = 16 << 20
 """What must stay free beside a backup."""
+HELD_S = 2.0
+"""A database that lets no reader in for so long is held by its node."""
 WITH_KEY = ("node.key", "api.token")
 """Whoever has one of these can act as the node: they are in a backup only on request."""
 DISPOSABLE = (
@@ -126,10 +128,23 @@ def _write_parts(
         if data is not None:
             writer.add(name, io.BytesIO(data), len(data))
     for path in _list_databases(home):
+        if path == home.actors_path and _is_held(path):
+            continue  # `list_left_out` names it
         copy = folder / path.name
         copy_at_one_moment(path, copy, progress)
         with copy.open("rb") as source:
             writer.add(path.name, source, copy.stat().st_size)
+
+
+def _is_held(path: Path) -> bool:
+    """Whether a process keeps readers out, as nodes of earlier releases do with their actors."""
+    uri = f"{path.absolute().as_uri()}?mode=ro"
+    try:
+        with closing(sqlite3.connect(uri, uri=True, timeout=HELD_S)) as connection:
+            connection.execute("SELECT 1 FROM sqlite_schema LIMIT 1").fetchone()
+    except sqlite3.Error as error:  # the copy reports any other
+        return error.sqlite_errorcode == sqlite3.SQLITE_BUSY
+    return False
 
 
 def _list_databases(home: Home) -> list[Path]:

@@ -69,6 +69,12 @@ def backup(
     show(document, json, lambda: _render(document))
     if node_home.blobs_path.name in left_out:
         hint("inputs and results are not in it, which graphs under way need: use --blobs", json)
+    if node_home.actors_path.name in left_out:
+        hint(
+            "actors are not in it, since a node of an earlier release holds their file: stop that "
+            "node, or restart it with this release, and back up again",
+            json,
+        )
     if not with_key:
         hint(f"the key is not in it: keep {node_home.key_path} elsewhere, or use --with-key", json)
     elif not _is_sealed(node_home.key_path):

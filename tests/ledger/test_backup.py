@@ -21,10 +21,11 @@ from identity.keys import PrivateKey
 from node.actors.store import ActorStore
 from node.audit.verify import verify_ledger
 from node.care import backup_file
-from node.care.backup import DISPOSABLE, copy_at_one_moment, read_tips, write_backup
+from node.care.backup import DISPOSABLE, copy_at_one_moment, list_left_out, read_tips, write_backup
 from node.care.backup_file import Manifest, verify_backup
 from node.care.restore import restore_backup
 from node.client.unanswered import Unanswered
+from node.commands import backup as commands
 from node.consensus.vote_log import VoteLog
 from node.grants.store import GrantStore
 from node.home.config_file import render_config
@@ -368,3 +369,14 @@ def test_notes_of_a_strangers_backup_are_checked(tmp_path: Path, data: bytes) ->
     with pytest.raises(ValueError, match=r"Expected|truncated"):
         Unanswered(tmp_path).load(data)
     assert not list(tmp_path.iterdir())
+
+
+def test_actors_that_an_earlier_node_holds_are_left_out(home: Home, tmp_path: Path, capsys):
+    used = Home(Path(shutil.copytree(home.path, tmp_path / "used")))
+    ActorStore(used.actors_path).close()
+    with closing(sqlite3.connect(used.actors_path, isolation_level=None)) as held:
+        held.execute("PRAGMA locking_mode = EXCLUSIVE")
+        held.execute("CREATE TABLE written (x)")
+        commands.backup(tmp_path / "one", home=used.path)
+    assert "actors.sqlite3" in list_left_out(used, verify_backup(tmp_path / "one", ignore))
+    assert "restart it with this release" in "".join(capsys.readouterr())
