@@ -4,8 +4,7 @@ import dataclasses
 import datetime
 import json
 import reprlib
-from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from typing import Any
 
 import msgspec
@@ -28,21 +27,49 @@ def encode(value: Any) -> bytes:
 def find_dropped(given: Any, typed: Any, *, counting: bool = False) -> str | None:
     """The path of a part of the JSON value `given` that its conversion `typed` lacks, such as
     `[].paid`. With `counting`, an item that a list has lost is one, too."""
-    if not isinstance(given, dict | list):
+    if typed is given or not isinstance(given, dict | list):
         return None
-    had = Counter(_list_paths(given, ""))
-    has = Counter(_list_paths(msgspec.json.decode(msgspec.json.encode(typed)), ""))
-    return next((path for path in had if has[path] < (had[path] if counting else 1)), None)
+    if isinstance(typed, msgspec.Struct):
+        typed = _open_struct(typed)
+    elif dataclasses.is_dataclass(typed):
+        typed = {each.name: getattr(typed, each.name, None) for each in dataclasses.fields(typed)}
+    elif not isinstance(typed, dict | list | tuple | set | frozenset):
+        typed = msgspec.to_builtins(typed)
+    if isinstance(given, list):
+        return _find_dropped_item(given, typed, counting)
+    if not isinstance(typed, dict):
+        typed = {}
+    elif len(typed) == len(given) and any(type(key) is not str for key in typed):
+        typed = dict(zip(given, typed.values(), strict=True))  # converted keys keep their order
+    for key, each in given.items():
+        if key not in typed:
+            return f".{key}"
+        if path := find_dropped(each, typed[key], counting=counting):
+            return f".{key}{path}"
+    return None
 
 
-def _list_paths(value: Any, path: str) -> Iterator[str]:
-    yield path
-    if isinstance(value, dict):
-        for key, each in value.items():
-            yield from _list_paths(each, f"{path}.{key}")
-    elif isinstance(value, list):
-        for each in value:
-            yield from _list_paths(each, f"{path}[]")
+def _find_dropped_item(given: list[Any], typed: Any, counting: bool) -> str | None:
+    items = list(typed) if isinstance(typed, list | tuple | set | frozenset) else []
+    is_set = isinstance(typed, set | frozenset)
+    if len(items) < len(given) and (counting or not is_set):
+        return "[]"
+    for index, each in enumerate(given):
+        path = None
+        for item in items if is_set else [items[index]]:  # in a set any item may be its own
+            if (path := find_dropped(each, item, counting=counting)) is None:
+                break
+        if path:
+            return f"[]{path}"
+    return None
+
+
+def _open_struct(value: msgspec.Struct) -> dict[str, Any] | list[Any]:
+    """Its tag and fields as JSON names them, with those that encoding would omit."""
+    config = value.__struct_config__
+    fields: dict[str, Any] = {config.tag_field: config.tag} if config.tag_field else {}
+    fields.update(zip(value.__struct_encode_fields__, msgspec.structs.astuple(value), strict=True))
+    return list(fields.values()) if config.array_like else fields
 
 
 def find_change(stored: Any, loaded: Any) -> str | None:

@@ -4,10 +4,12 @@ import asyncio
 import json
 import re
 import textwrap
+import uuid
 
 import msgspec
 import pytest
 
+from econode.actor_values import find_dropped
 from node.actors.programs import ClassProgram, Mistake, Turn, run_message
 from protocols.actors.deployment import ActorAddress, compute_id
 from protocols.actors.records import Arguments, Message, Program, Run
@@ -161,3 +163,32 @@ def test_arguments_and_replies_lose_nothing():
 def test_a_program_that_an_earlier_release_deployed_runs_as_it_did(body, words):
     assert run(body, *words, is_exact=False).outcome == "done"
     assert run(body, *words).outcome != "done"
+
+
+class Sparse(msgspec.Struct, omit_defaults=True, frozen=True, rename="camel", tag=True):
+    a_b: int = 0
+
+
+class Row(msgspec.Struct, array_like=True, omit_defaults=True):
+    a: int = 0
+
+
+@pytest.mark.parametrize("counting", [False, True])
+@pytest.mark.parametrize(
+    ("kind", "given", "dropped"),
+    [
+        (Sparse, {"type": "Sparse", "aB": 0}, None),
+        (Sparse, {"a_b": 0}, ".a_b"),
+        (set[Sparse], [{"aB": 0}, {"aB": 1}], None),
+        (set[Sparse], [{"aB": 0}, {"aB": 1, "c": 1}], "[].c"),
+        (Row, [0], None),
+        (Row, [0, 1], "[]"),
+        (dict[float, int], {"1": 0}, None),
+        (dict[float, int], {"1": 0, "1.0": 1}, ".1"),
+        (dict[float, Sparse], {"1": {}, "2": {"c": 0}}, ".2.c"),
+        (dict[uuid.UUID, int], {"A" * 32: 0}, None),
+    ],
+)
+def test_only_what_a_conversion_loses_counts_as_dropped(kind, given, dropped, counting):
+    typed = msgspec.convert(given, kind, str_keys=True)
+    assert find_dropped(given, typed, counting=counting) == dropped
