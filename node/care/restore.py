@@ -52,8 +52,9 @@ def restore_backup(
     """Make `home`, which is not there yet, of the backup in `source`.
 
     `key` is the key file where the backup has none. `votes_are_current`: nothing was signed with
-    that key since the backup. Without it, tokens and actors may have changed since, and are put
-    back only `with_tokens` and `with_actors`. Raises Problem; then nothing is left behind.
+    that key since the backup. Without it, tokens, hooks and actors may have changed since: the
+    first two are put back only `with_tokens`, actors only `with_actors`. Raises Problem; then
+    nothing is left behind.
     """
     _check_free(home)
     _check_room(source, home.path.parent)
@@ -71,6 +72,7 @@ def restore_backup(
             if not with_tokens:
                 made.grants_path.unlink(missing_ok=True)
                 made.token_path.unlink(missing_ok=True)
+                made.hooks_path.unlink(missing_ok=True)
         _place_notes(made, source)
         made.blobs_path.mkdir(mode=HOME_MODE, exist_ok=True)
         if not made.token_path.exists():

@@ -75,6 +75,8 @@ def backup(
             "node, or restart it with this release, and back up again",
             json,
         )
+    if any(part.name == node_home.hooks_path.name for part in manifest.parts):
+        hint("it holds the signing secrets of this node's hooks, if any: keep it private", json)
     if not with_key:
         hint(f"the key is not in it: keep {node_home.key_path} elsewhere, or use --with-key", json)
     elif not _is_sealed(node_home.key_path):
@@ -100,7 +102,7 @@ def restore(
         bool,
         typer.Option(
             "--with-tokens",
-            help="Put back the tokens as they were, even those that were revoked since. "
+            help="Put back tokens and hooks as they were, even those revoked or removed since. "
             "--votes-are-current includes it.",
         ),
     ] = False,
@@ -148,7 +150,11 @@ def _show_restored(
         "home": str(node_home.path),
         "observes": not votes_are_current,
     }
-    flags = {node_home.grants_path: "--with-tokens", node_home.actors_path: "--with-actors"}
+    flags = {
+        node_home.grants_path: "--with-tokens",
+        node_home.hooks_path: "--with-tokens",
+        node_home.actors_path: "--with-actors",
+    }
     held = {part.name for part in manifest.parts}
     missing = [path for path in flags if path.name in held and not path.exists()]
     document["left_out"] = [path.name for path in missing]

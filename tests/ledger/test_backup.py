@@ -30,6 +30,7 @@ from node.consensus.vote_log import VoteLog
 from node.grants.store import GrantStore
 from node.home.config_file import render_config
 from node.home.folder import Home
+from node.hooks.store import HookStore
 from node.problem import Problem
 from node.replication.blob_store import BlobStore
 from protocols.actors.step import NOTHING_YET, Standing
@@ -380,3 +381,15 @@ def test_actors_that_an_earlier_node_holds_are_left_out(home: Home, tmp_path: Pa
         commands.backup(tmp_path / "one", home=used.path)
     assert "actors.sqlite3" in list_left_out(used, verify_backup(tmp_path / "one", ignore))
     assert "restart it with this release" in "".join(capsys.readouterr())
+
+
+def test_the_secrets_of_hooks_are_named_and_come_back_only_when_asked(home: Home, tmp_path, capsys):
+    used = Home(Path(shutil.copytree(home.path, tmp_path / "used")))
+    HookStore(used.hooks_path).close()
+    commands.backup(tmp_path / "one", home=used.path)
+    assert "signing secrets" in "".join(capsys.readouterr())
+    for flag in ("with_actors", "with_tokens", "votes_are_current"):
+        new = Home(tmp_path / flag)
+        commands.restore(tmp_path / "one", key=used.key_path, home=new.path, **{flag: True})
+        is_named = "hooks.sqlite3 may have changed" in "".join(capsys.readouterr())
+        assert is_named == (not new.hooks_path.exists()) == (flag == "with_actors")
