@@ -56,7 +56,7 @@ def remember_command(arguments: Sequence[str]) -> None:
 def find_option(name: str) -> str | None:
     """The value of an option as it was typed, the last one."""
     found = None
-    for argument, value in zip(_typed, [*_typed[1:], ""], strict=True):
+    for argument, value in zip(_typed, [*_typed, ""][1:], strict=True):
         if argument == name:
             found = value
         elif argument.startswith(f"{name}="):
@@ -66,7 +66,7 @@ def find_option(name: str) -> str | None:
 
 def find_name(value: str) -> str | None:
     """The first option that was typed with this value, in quotes as usage errors name it."""
-    for argument, following in zip(_typed, [*_typed[1:], ""], strict=True):
+    for argument, following in zip(_typed, [*_typed, ""][1:], strict=True):
         name, _, given = argument.partition("=")
         if name.startswith("--") and value in (following, given):
             return repr(name)
