@@ -72,6 +72,7 @@ class Collector(Woken):
 
     async def run(self) -> None:
         """Act until cancelled. Raises LedgerError."""
+        self._begun = set()  # what an earlier run had begun has ended with it
         async with trio.open_nursery() as nursery:
             while True:
                 self._news = trio.Event()

@@ -39,12 +39,14 @@ class Samples:
         self._unsampled = {
             make_spec(item).id: item.sample for item in entries if item.verification == "exact"
         }
+        self._running: set[bytes] = set()
         self._configured: dict[bytes, Sample] = {}
         self.warnings: dict[bytes, str] = {}
         """By capability."""
 
     async def run(self) -> None:
         """Until cancelled."""
+        self._running.clear()  # what an earlier run had begun has ended with it
         async with trio.open_nursery() as nursery:
             while True:
                 await await_beat(LOOK_SECONDS)
@@ -60,8 +62,8 @@ class Samples:
             is_wanted = text is not None or any(
                 each.input == _USUAL for each in self._read_others(id_).values()
             )
-            if is_wanted and self._node.executor.health.can_run(id_):
-                del self._unsampled[id_]
+            if is_wanted and id_ not in self._running and self._node.executor.health.can_run(id_):
+                self._running.add(id_)
                 nursery.start_soon(self._run, id_, SAMPLE if text is None else text.encode())
 
     async def _run(self, capability: bytes, data: bytes) -> None:
@@ -70,6 +72,7 @@ class Samples:
             if isinstance(outcome, Completed):
                 digests = (hashlib.sha256(each).digest() for each in (data, outcome.output))
                 self._configured[capability] = Sample(capability, *digests)
+        del self._unsampled[capability]
 
     def _publish(self, own: dict[bytes, Sample]) -> None:
         me, logs = self._node.key.public, self._node.logs

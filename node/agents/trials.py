@@ -82,6 +82,8 @@ class Trials:
 
     async def run(self) -> None:
         """Try each capability once it can run, until cancelled."""
+        # Trials that an earlier run left undecided have ended with it.
+        self._begun = {id_: item for id_, (item, _) in self._verdicts.items()}
         with trio.move_on_after(HEARING_SECONDS_MAX):
             while not self._node.main.seat.catch_up.has_heard():
                 await trio.sleep(_POLL_SECONDS)

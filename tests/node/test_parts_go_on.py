@@ -1,4 +1,4 @@
-"""Fundings and graphs after a failure: each goes on by itself, and nothing is signed twice."""
+"""Features after a failure: each goes on by itself, and nothing is signed twice."""
 
 from types import SimpleNamespace as Fake
 
@@ -6,6 +6,9 @@ import pytest
 import trio
 from msgspec.structs import replace
 
+from node.agents.collector import Collector
+from node.agents.samples import Samples
+from node.agents.trials import Trials
 from node.consensus.account import Ordered
 from node.crossings.funding import Funder
 from node.graphs.walker import Walker
@@ -93,3 +96,27 @@ async def test_a_graph_that_fails_is_resumed_and_stops_no_other(autojump_clock):
         await walker.run()
     assert seen == {b"bad": ["resumed", set()] * 2, b"good": ["resumed", set()]}
     assert "seeded" in troubles.list_alarms()[0]
+
+
+@pytest.mark.parametrize("kind", [Collector, Samples, Trials])
+async def test_work_that_a_failure_ended_is_begun_again(autojump_clock, kind):
+    async def work(*_):
+        begun.append(trio.current_time())
+        if len(begun) == 1:
+            raise KeyError("seeded")
+        await trio.sleep_forever()
+
+    begun = []
+    catch_up = Fake(has_heard=lambda: True, is_behind=lambda: False)
+    node = Fake(
+        main=Fake(seat=Fake(catch_up=catch_up)),
+        executor=Fake(health=Fake(can_run=lambda _: True)),
+        config=Fake(agent=Fake(enabled=False)),
+    )
+    part = kind(node) if kind is Collector else kind(node, Fake(exact={b"a": "item"}, loans={}))
+    part._collect = part._decide = part._run = work
+    part._list_due, part._unsampled = lambda: {(b"a", b"b")}, {b"a": "sample"}
+    part._publish = part._compare = lambda _: None
+    with trio.move_on_after(120):
+        await Troubles().contain(part.run)
+    assert len(begun) == 2
