@@ -139,7 +139,7 @@ class Funder:
         try:
             with trio.CancelScope(shield=True):
                 yield
-        except Exception as error:
+        except Exception as error:  # raised again; it only decides whether to send
             is_ending = is_fatal(error)
             raise
         finally:
