@@ -16,7 +16,6 @@ import select
 import signal
 import socket
 import struct
-import subprocess
 import sys
 import time
 from contextlib import suppress
@@ -35,6 +34,7 @@ PASSED_ON = (
 )
 """The starter blocks these while it starts the guard."""
 _STOPPING = (signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU)
+_IGNORED_BY_PYTHON = (signal.SIGPIPE, signal.SIGXFSZ)
 SAME_SIGNAL_S = 1.0
 """A signal that witness and starter get within this time was sent to their whole group."""
 
@@ -86,20 +86,13 @@ class _Guard:
         witness = _Witness()
         self._note_signals()
         self._heard.clear()  # the program was not there to get them
-        try:
-            program = subprocess.Popen(command, close_fds=False)
-        except OSError as error:
-            sys.stderr.write(f"error: {command[0]!r} cannot be run: {error.strerror}\n")
-            return CANNOT_RUN
-        with suppress(PermissionError):  # it leads a group, so it is not in the starter's
-            os.setsid()
-        while (code := _reap(program.pid)) is None:
+        program = _start(command)
+        while (code := _reap(program)) is None:
             left_s = max(0.0, self._until - time.monotonic())
             ready, _, _ = select.select([self._starter, self._woken], [], [], left_s)
             self._note_signals()
             if (self._starter in ready or not left_s) and (number := self._listen()):
-                self._pass_on(number, program.pid, witness)
-        program.returncode = code
+                self._pass_on(number, program, witness)
         kill_descendants(lambda pid: os.getsid(pid) == self._session)  # daemons go on
         with suppress(ChildProcessError):
             os.waitpid(witness.pid, 0)
@@ -138,6 +131,33 @@ class _Guard:
 
 def list_unignored(numbers: tuple[signal.Signals, ...]) -> list[signal.Signals]:
     return [number for number in numbers if signal.getsignal(number) != signal.SIG_IGN]
+
+
+def _start(command: list[str]) -> int:
+    """Fork the program, and leave the session before it runs. Returns its id."""
+    gate, opening = os.pipe()
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, PASSED_ON)  # until the fork has no handlers
+    if not (program := os.fork()):
+        try:
+            for number in (*list_unignored((*PASSED_ON, *_STOPPING)), *_IGNORED_BY_PYTHON):
+                signal.signal(number, signal.SIG_DFL)
+            signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+            os.close(opening)
+            if os.read(gate, 1):
+                os.execvp(command[0], command)
+        except (OSError, ValueError) as error:
+            reason = error.strerror if isinstance(error, OSError) else error
+            sys.stderr.write(f"error: {command[0]!r} cannot be run: {reason}\n")
+            sys.stderr.flush()
+        finally:
+            os._exit(CANNOT_RUN)
+    signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+    with suppress(PermissionError):  # it leads a group, so it is not in the starter's
+        os.setsid()
+    os.write(opening, b"!")
+    os.close(opening)
+    os.close(gate)
+    return program
 
 
 def _reap(program: int) -> int | None:

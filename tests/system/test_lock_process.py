@@ -94,7 +94,6 @@ def test_orphans_of_the_command_do_not_outlive_the_lock(node, fate):
         if fate == "ends":
             process.stdin.close()
         elif fate == "group killed":
-            wait_until(lambda: os.getpgid(guard) != process.pid, "the guard has left the group")
             wait_until(lambda: os.getpgid(orphan) != process.pid, "the orphan has left it")
             os.killpg(process.pid, signal.SIGKILL)
         elif fate == "stopped":
