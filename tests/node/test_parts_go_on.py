@@ -110,7 +110,7 @@ async def test_work_that_a_failure_ended_is_begun_again(autojump_clock, kind):
     catch_up = Fake(has_heard=lambda: True, is_behind=lambda: False)
     node = Fake(
         main=Fake(seat=Fake(catch_up=catch_up)),
-        executor=Fake(health=Fake(can_run=lambda _: True)),
+        executor=Fake(health=Fake(can_run=lambda _: True, on_change=[])),
         config=Fake(agent=Fake(enabled=False)),
     )
     part = kind(node) if kind is Collector else kind(node, Fake(exact={b"a": "item"}, loans={}))
