@@ -74,8 +74,8 @@ DeadlineOption = Annotated[
     str | None,
     typer.Option(
         metavar="TIME",
-        help="Time for each task, queue and run together: 60s, 5m, 1h. [24h; 1h before version 5 "
-        "of the rules]",
+        help="Time for each task, queue and run together: 60s, 5m, 1h. [a week; 1h before "
+        "version 5 of the rules]",
     ),
 ]
 WaitOption = Annotated[bool, typer.Option("--wait", help="Wait until every result is there.")]

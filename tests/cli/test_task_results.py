@@ -11,6 +11,7 @@ from node.commands.task_ends import render_text
 from node.commands.task_phases import Phases
 from node.problem import Problem
 from node.text.outputs import OutputFolder
+from protocols.agents.leases import DURATION_MS
 
 SUBMIT = ("task", "submit", "--capability", "upper", "--budget", "3")
 
@@ -109,3 +110,9 @@ def test_what_is_text():
     assert render_text("aü".encode()[:-1], is_cut=True) == ["a"]
     assert render_text("aü".encode()[:-1]) is None
     assert render_text(cbor.encode({"a": b"\xff"})) is None
+
+
+@pytest.mark.parametrize("verb", ["submit", "plan"])
+def test_the_help_names_the_default_deadline(person, verb):
+    assert DURATION_MS == 7 * 24 * 3_600_000
+    assert "[a week;" in " ".join(person.run("task", verb, "--help").out.split())
