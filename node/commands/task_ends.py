@@ -3,6 +3,7 @@
 Standard output gets the table, or the JSON document, alone: programs read it.
 """
 
+import re
 from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
@@ -11,6 +12,7 @@ from typing import TYPE_CHECKING
 import typer
 
 from node.commands.common import hint, make_printable, render_table, shorten, show
+from node.commands.task_inputs import name_first
 
 if TYPE_CHECKING:
     from node.answers.service import Task
@@ -20,6 +22,8 @@ SHOWN_BYTES_MAX = 8 << 10
 DONE = ("settled", "delivered")
 """States of tasks that have a result."""
 _NAMED_MAX = 10
+_AGENT = re.compile(r" \(agent 12D3\w+(\)|; )")
+"""How `node.agents.failures` names the agent in a task's reason."""
 
 
 class Saved:
@@ -102,7 +106,8 @@ def show_ended(
     head = ("task", "input", "state", "grade", "price", "executor")
     show({"tasks": document}, as_json, lambda: render_table(head, rows))
     if not as_json:
-        _tell_reasons(tasks)
+        for line in list_reasons(tasks, files):
+            hint(line, False)
         done = [task for task in tasks if task.state in DONE]
         if saved is not None:
             _tell_places(places)
@@ -116,11 +121,19 @@ def show_ended(
     )
 
 
-def _tell_reasons(tasks: "Sequence[Task]") -> None:
-    """Why tasks failed, once for each reason."""
-    reasons = Counter(task.reason for task in tasks if task.state not in DONE and task.reason)
-    for reason, count in reasons.items():
-        hint(f"{count} of {len(tasks)} failed: {reason}" if len(tasks) > 1 else reason, False)
+def list_reasons(tasks: "Sequence[Task]", files: Sequence[Path]) -> list[str]:
+    """Why tasks failed: one line for each cause, whichever agents met it, with its first files."""
+    failed: dict[str, list[Path]] = {}
+    for task, file in zip(tasks, files, strict=True):
+        if task.state not in DONE and task.reason:
+            if len(tasks) == 1:
+                return [task.reason]
+            cause = _AGENT.sub(lambda found: " (" if found[1] == "; " else "", task.reason)
+            failed.setdefault(cause, []).append(file)
+    return [
+        f"{len(named)} of {len(tasks)} failed ({name_first(named)}): {cause}"
+        for cause, named in failed.items()
+    ]
 
 
 def _tell_places(places: Sequence[dict[str, str]]) -> None:

@@ -91,9 +91,13 @@ def _walk(folder: Path) -> Iterator[tuple[Path, bool]]:
 def _tell_left_out(others: list[Path], json: bool) -> None:
     """Links to folders and to nowhere, pipes and the like are no inputs."""
     if others:
-        named = ", ".join(map(str, others[:_NAMED_MAX]))
-        more = f" and {len(others) - _NAMED_MAX} more" if len(others) > _NAMED_MAX else ""
-        hint(f"note: left out, for they are no files: {named}{more}", json)
+        hint(f"note: left out, for they are no files: {name_first(others)}", json)
+
+
+def name_first(paths: Sequence[Path]) -> str:
+    """The first few paths, and how many more there are."""
+    more = f" and {len(paths) - _NAMED_MAX} more" if len(paths) > _NAMED_MAX else ""
+    return ", ".join(map(str, paths[:_NAMED_MAX])) + more
 
 
 def _check(file: Path) -> None:

@@ -2,12 +2,13 @@
 
 import os
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from identity import cbor
 from node.client.client import NodeClient
-from node.commands.task_ends import render_text
+from node.commands.task_ends import list_reasons, render_text
 from node.commands.task_phases import Phases
 from node.problem import Problem
 from node.text.outputs import OutputFolder
@@ -116,3 +117,16 @@ def test_what_is_text():
 def test_the_help_names_the_default_deadline(person, verb):
     assert DURATION_MS == 7 * 24 * 3_600_000
     assert "[a week;" in " ".join(person.run("task", verb, "--help").out.split())
+
+
+def test_failures_are_grouped_by_cause_and_name_their_files():
+    reasons = [f"KeyError (a.py:8) (agent 12D3Koo{n}); correct it" for n in range(5)]
+    reasons += [f"timeout (agent 12D3Koo{n}; no details); split it" for n in range(2)]
+    tasks = [SimpleNamespace(state="failed", reason=reason) for reason in reasons]
+    tasks.append(SimpleNamespace(state="settled", reason=""))
+    files = list(map(Path, "abcdefgh"))
+    assert list_reasons(tasks, files) == [
+        "5 of 8 failed (a, b, c and 2 more): KeyError (a.py:8); correct it",
+        "2 of 8 failed (f, g): timeout (no details); split it",
+    ]
+    assert list_reasons(tasks[:1], files[:1]) == reasons[:1]
