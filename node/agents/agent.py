@@ -212,12 +212,14 @@ class Agent(Woken):
                 run = (duty.capability, data, duty.task, duty.lease_ms)
                 outcome = await node.executor.execute(*run)
             if not isinstance(outcome, Completed):
+                is_rejected = outcome.rejection is not None
+                reason = "rejected" if is_rejected else outcome.reason.value
                 logger.warning(
                     "task %s: %s: %s",
                     duty.task.hex()[:8],
-                    outcome.reason,
+                    "the input was rejected" if is_rejected else reason,
                     outcome.detail,
-                    extra=about("capability_failed", task=duty.task, reason=outcome.reason.value),
+                    extra=about("capability_failed", task=duty.task, reason=reason),
                 )
                 if outcome.rejection is not None:
                     return Rejection(outcome.rejection), False

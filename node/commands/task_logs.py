@@ -49,22 +49,29 @@ def logs(
     """
     import msgspec
 
+    from crdt.tasks import REJECTED
+
     text, last = "", None
     with open_client(home, committee) as client:
         for piece in _read(client, task, follow, json):
             if not json:
                 _show(piece, last)
             text, last = (text + piece.text)[-JSON_CHARS_MAX:], piece
-    assert last is not None
+        assert last is not None
+        is_rejected = bool(last.failure) and client.task(task).reason.startswith(REJECTED)
     if text and not text.endswith("\n") and not json:
         typer.echo()
     show(msgspec.structs.replace(last, text=text), json, list)
     if last.failure:
-        hint(f"the run failed: {last.failure}", json)
+        hint((REJECTED if is_rejected else "the run failed: ") + last.failure, json)
     elif last.agent is None:
         hint(f"no agent has run it: it is {last.state}", json)
     elif not text:
-        hint("the executor has no standard error of this task", json)
+        hint(
+            "the run wrote no standard error, or the executor no longer has it: it keeps that of "
+            "recent runs only, and none over a restart",
+            json,
+        )
 
 
 def _read(client: "NodeClient", task: str, follow: bool, as_json: bool) -> "Iterator[TaskLog]":

@@ -89,8 +89,13 @@ def test_only_the_buyer_reads_the_exception_and_keeps_it(town, tmp_path):
     wait_until(lambda: member.client.task(task.id).state == "failed", "the member's log")
     assert "only the requester gets them" in member.client.task(task.id).reason
     assert "bad secret" not in member.client.task(task.id).reason + member.read_log()
+    assert told in buyer.econode("task", "logs", task.id).err
+    assert f"task {task.id[:8]}: the input was rejected: KeyError" in seller.read_log()
+    assert "crashed" not in seller.read_log()
     seller.kill()
     assert buyer.client.task(task.id).reason == task.reason
     wait_until(lambda: member.count_connected() == 2, "a broken link")
     away = buyer.econode("task", "logs", task.id)
     assert (away.code, "it is not connected" in " ".join(away.err.split())) == (1, True)
+    seller.start()
+    wait_until(lambda: "none over a restart" in buyer.econode("task", "logs", task.id).err, "logs")
