@@ -35,7 +35,7 @@ from node.owner.pacing import count_escrow, take_affordable
 from node.owner.proofs import ProofService
 from node.owner.task_logs import read_task_log
 from node.owner.task_specs import list_cuts, list_notes, make_specs
-from node.owner.task_words import describe_task
+from node.owner.task_words import describe_task, explain_no_result
 from node.owner.upgrades import UpgradeService
 from node.owner.variables import VariableService
 from node.owner.views import ViewsService
@@ -229,12 +229,7 @@ class CommitteeService:
         not-found, ambiguous, no-result (not yet, or failed)."""
         node, row = self._node, await self._find_task(prefix)
         if row.output is None:
-            raise Problem(
-                "no-result",
-                f"task {row.task.hex()[:16]} has no result: it is {row.state}",
-                remedy="`econode task show` tells how far it is",
-                status=409,
-            )
+            raise explain_no_result(await self.task(row.task.hex()))
         keys = [row.holders[i : i + 32] for i in range(0, len(row.holders), 32)]
         holders = [key for key in keys if key != node.key.public]
         reason = "none delivered it in time"

@@ -6,6 +6,7 @@ from identity.keys import compute_peer_id
 from node.answers.service import Task
 from node.answers.task_options import TaskScore
 from node.owner.waits import NO_BID, Waits, explain_unsold
+from node.problem import Problem
 
 
 def describe_task(row: TaskRow, waits: Waits) -> Task:
@@ -42,4 +43,20 @@ def describe_task(row: TaskRow, waits: Waits) -> Task:
         waiting=waiting,
         waiting_until_ms=until_ms,
         checked=None if row.output is None else bool(row.verifiers) or row.verification == "votes",
+    )
+
+
+def explain_no_result(task: Task) -> Problem:
+    """Why a task has no result: its reason if it failed, else its state."""
+    name = task.id[:16]
+    why, shown = f"it is {task.state}", "how far it is"
+    if task.state in ("failed", "cancelled"):
+        shown = "what is known of it"
+    if task.state == "failed":
+        why = f"it failed: {task.reason}" if task.reason else "it failed"
+    return Problem(
+        "no-result",
+        f"task {name} has no result: {why}",
+        remedy=f"`econode task show {name}` tells {shown}",
+        status=409,
     )

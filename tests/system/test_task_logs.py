@@ -92,6 +92,9 @@ def test_only_the_buyer_reads_the_exception_and_keeps_it(town, tmp_path):
     assert told in buyer.econode("task", "logs", task.id).err
     assert f"task {task.id[:8]}: the input was rejected: KeyError" in seller.read_log()
     assert "crashed" not in seller.read_log()
+    refused = " ".join(buyer.econode("task", "result", task.id).err.split())
+    assert f"has no result: it failed: {told}" in refused
+    assert f"{task.id[:16]}` tells" in refused
     seller.kill()
     assert buyer.client.task(task.id).reason == task.reason
     wait_until(lambda: member.count_connected() == 2, "a broken link")
