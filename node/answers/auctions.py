@@ -231,3 +231,7 @@ class TaskPlan(Answer, frozen=True):
     """The prices of the capability's last awards, the newest first."""
     check_fee: int | None = None
     """What each verifier or judge is paid; None where there are none."""
+    verifiers_min: int | None = None
+    """How many of them are paid for each result if all agree and the executor is a member."""
+    verifiers_max: int | None = None
+    """The same if the executor may be any of the bidders."""

@@ -87,12 +87,13 @@ def _render(plan: "TaskPlan") -> list[str]:
         ("auction", f"{plan.direction} {plan.kind}, one for each task and round"),
         *(("why" if number == 0 else "", line) for number, line in enumerate(plan.why)),
         ("bidders", len(plan.bidders)),
-        ("verifiers", f"{plan.verifiers} of {plan.verifiers_eligible} members, for each result"),
+        ("verifiers", _tell_verifiers(plan)),
         ("asks", tell_range(plan.asks) or "unknown"),
         ("recent awards", tell_range(plan.recent) or "none"),
         ("budget", f"{plan.budget} each"),
         ("expected price", expected),
         ("check fee", "none" if plan.check_fee is None else f"{plan.check_fee} for each check"),
+        ("expected total", _tell_total(plan)),
         ("escrow", f"{plan.escrow} credits, {plan.fees} more as fees; the rest comes back"),
         ("bids lock", f"{plan.deposit} credits each"),
         ("operations", f"{operations}, by all together"),
@@ -104,6 +105,29 @@ def _render(plan: "TaskPlan") -> list[str]:
     return render_pairs([*pairs, *_list_obstacles(plan)])
 
 
+def _count_paid(plan: "TaskPlan") -> tuple[int, int]:
+    """The least and the most verifiers or judges that are paid for a result."""
+    if plan.verifiers_min is None or plan.verifiers_max is None:
+        return plan.verifiers, plan.verifiers
+    return plan.verifiers_min, plan.verifiers_max
+
+
+def _tell_verifiers(plan: "TaskPlan") -> str:
+    least, most = _count_paid(plan)
+    other = f"; {most} if the executor is no member" if most != least else ""
+    return f"{least} paid for each result, of {plan.verifiers_eligible} eligible{other}"
+
+
+def _tell_total(plan: "TaskPlan") -> str:
+    if plan.price is None:
+        return "unknown"
+    each = [plan.price + paid * (plan.check_fee or 0) for paid in _count_paid(plan)]
+    total = " to ".join(str(plan.count * cost + plan.fees) for cost in sorted(set(each)))
+    if plan.kind == "draw":
+        return f"{total} credits with fees"
+    return f"{total} credits with checks and fees; excellent results get a bonus beyond that"
+
+
 def _describe_votes(plan: "TaskPlan") -> list[tuple[str, Any]]:
     """There is no auction: what each agent is paid follows from the budget."""
     return [
@@ -111,6 +135,7 @@ def _describe_votes(plan: "TaskPlan") -> list[tuple[str, Any]]:
         ("results", f"{plan.verification}: {HOW_CHECKED[plan.verification]}"),
         *(("why" if number == 0 else "", line) for number, line in enumerate(plan.why)),
         ("expected price", f"{plan.price} each"),
+        ("expected total", _tell_total(plan)),
         ("escrow", f"{plan.escrow} credits, {plan.fees} more as fees; the rest comes back"),
         ("deadline", f"{plan.duration_ms // 1000} s; {plan.shortest_ms / 1000:g} s at least"),
     ]

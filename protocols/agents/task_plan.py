@@ -56,6 +56,8 @@ class TaskPlan:
 
     - `bidders`: agents that would be invited; `verifiers`: how many of the `verifiers_eligible`
       are drawn for each result: members that run it again, or judges; nobody for `accepted`.
+    - `verifiers_min`, `verifiers_max`: how many are paid for each result if all agree. An executor
+      that is a member needs one verifier fewer than another. None where agents vote.
     - `escrow`: put aside for all tasks at their opening; what is not spent is returned. `deposit`:
       what each bid locks.
     - `operations_min`, `operations_max`: signed statements, with as much as possible in each, and
@@ -89,6 +91,8 @@ class TaskPlan:
     round_ms_max: int
     obstacles: tuple[str, ...]
     check_fee: int | None = None
+    verifiers_min: int | None = None
+    verifiers_max: int | None = None
 
 
 def make_demand(capability: bytes, count: int, quote: Quote) -> Demand:
@@ -116,6 +120,10 @@ def plan_tasks(
     ]
     needed = _count_needed(demand.verification, terms, committee.f)
     verifiers = min(needed, max(0, len(eligible) - 1))
+    least = most = verifiers
+    if demand.verification == "exact":
+        least = min(needed - 1, verifiers)
+        most = min(needed, len(eligible)) if len(bidders) > len(eligible) else least
     packs = -(-demand.count // ITEMS_MAX)
     speakers = 1 + 2 * len(bidders) + 1 + verifiers + (verifiers + 1)
     n = committee.n
@@ -145,6 +153,8 @@ def plan_tasks(
         round_ms_max=2 * rules.bid_phase_ms + 2 * rules.work_phase_ms + rules.reveal_phase_ms,
         obstacles=tuple(_list_obstacles(state, requester, demand, escrow, len(eligible), needed)),
         check_fee=find_check_fee(rules, terms, demand.budget),
+        verifiers_min=least,
+        verifiers_max=most,
     )
 
 
@@ -241,8 +251,7 @@ def _explain(
     terms: TaskTerms, bidders: int, verifiers: int, needed: int, market: Market | None
 ) -> tuple[str, ...]:
     checked = {
-        "exact": f"{verifiers} members run it again beside the executor; {needed} equal results "
-        "count",
+        "exact": f"{needed} equal results of members count, the executor's too if it is a member",
         "judged": f"{verifiers} judges score the result under seal; the median decides",
         "accepted": "the requester says what the result is worth; its silence pays in full",
         "votes": "agents vote",

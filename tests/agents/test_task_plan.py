@@ -35,6 +35,7 @@ def test_a_plan_is_what_happens_then():
     assert invited == {plan.bidders}
     drawn = [fact for fact in facts if isinstance(fact, VerifiersDrawn)]
     assert {len(fact.verifiers) for fact in drawn} <= {plan.verifiers, plan.verifiers - 1}
+    assert {len(fact.verifiers) for fact in drawn} == {plan.verifiers_min, plan.verifiers_max}
     assert plan.waves == 1
     assert plan.deposit == 500
 

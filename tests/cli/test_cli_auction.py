@@ -119,6 +119,8 @@ def test_a_plan_says_what_tasks_would_come_to(running):
     assert (plan["escrow"], plan["count"], plan["obstacles"]) == (60, 3, [])
     out = running.run("task", "plan", "--capability", "upper").out
     assert "7 each (median of recent awards)" in out
+    many = running.run("task", "plan", "--capability", "upper", "--count", 300).out
+    assert "2101 credits with checks and fees" in many
     refused = running.run("task", "plan", "--capability", "upper", "--budget", 13)
     assert refused.code == 1
     assert "too few verifiers" in refused.out

@@ -10,6 +10,7 @@ from identity import cbor
 from node.client.client import NodeClient
 from node.commands.task_ends import list_reasons, render_text
 from node.commands.task_phases import Phases
+from node.commands.task_plan import _tell_total, _tell_verifiers
 from node.problem import Problem
 from node.text.outputs import OutputFolder
 from protocols.agents.leases import DURATION_MS
@@ -130,3 +131,13 @@ def test_failures_are_grouped_by_cause_and_name_their_files():
         "2 of 8 failed (f, g): timeout (no details); split it",
     ]
     assert list_reasons(tasks[:1], files[:1]) == reasons[:1]
+
+
+def test_a_plan_counts_the_verifiers_that_are_paid():
+    plan = SimpleNamespace(kind="vickrey", count=300, price=10, check_fee=11, fees=5)
+    plan.verifiers_min, plan.verifiers_max, plan.verifiers_eligible = 1, 1, 3
+    assert _tell_total(plan).startswith("6305 credits")
+    assert _tell_verifiers(plan) == "1 paid for each result, of 3 eligible"
+    plan.verifiers_max = 2
+    assert _tell_total(plan).startswith("6305 to 9605 credits")
+    assert _tell_verifiers(plan).endswith("; 2 if the executor is no member")
