@@ -1,6 +1,7 @@
 """Waits for tasks that were submitted, and shows how far they are."""
 
 import sys
+import time
 from typing import TYPE_CHECKING, Any
 
 from node.commands.common import hint, shorten
@@ -9,6 +10,9 @@ from node.commands.waits import tell_delivery, tell_halt, tell_halt_fact
 
 if TYPE_CHECKING:
     from node.client.client import NodeClient
+
+LINE_S = 15.0
+"""The least time between two lines of progress where there is no terminal."""
 
 
 def wait(client: "NodeClient", waiting: set[str], start: int) -> None:
@@ -19,14 +23,14 @@ def wait(client: "NodeClient", waiting: set[str], start: int) -> None:
     with Progress("opened", len(waiting)) as progress:
         events = client.events(start)
         while phases.count_left():
+            before = phases.count_left()
             for fact in next(events).facts:
                 if fact["kind"] == "market_halted":
                     hint(tell_halt_fact(fact), False)
-                before, state = phases.count_left(), phases.apply(fact)
+                state = phases.apply(fact)
                 if state == "delivered":
                     hint(tell_delivery(fact), False)
-                progress.advance(before - phases.count_left())
-            progress.tell(phases.describe())
+            progress.tell(phases.describe(), before - phases.count_left())
 
 
 def tell_goes_on(ids: list[str], json: bool) -> None:
@@ -44,10 +48,13 @@ def tell_unsure() -> None:
 
 
 class Progress:
-    """A bar on standard error when that is a terminal, else nothing."""
+    """A bar on standard error when that is a terminal; else, for a total above one, a line now and
+    then."""
 
     def __init__(self, text: str, total: int) -> None:
         self._bar: Any = None
+        self._text, self._total, self._done = text, total, 0
+        self._told_s = time.monotonic()
         if sys.stderr.isatty():
             import rich.progress
             from rich.console import Console
@@ -73,8 +80,21 @@ class Progress:
     def advance(self, count: int) -> None:
         if self._bar is not None:
             self._bar.advance(self._task, count)
+        self._done += count
+        if count:
+            self._print()
 
-    def tell(self, text: str) -> None:
-        """What happens now."""
+    def tell(self, text: str, count: int = 0) -> None:
+        """What happens now that `count` more are done."""
         if self._bar is not None:
             self._bar.update(self._task, description=text)
+        is_new, self._text = text != self._text, text
+        self.advance(count)
+        if is_new:
+            self._print()
+
+    def _print(self) -> None:
+        now_s = time.monotonic()
+        if self._bar is None and self._total > 1 and now_s - self._told_s >= LINE_S:
+            self._told_s = now_s
+            hint(f"progress: {self._done} of {self._total}; {self._text}".rstrip("; "), False)

@@ -141,3 +141,12 @@ def test_a_plan_counts_the_verifiers_that_are_paid():
     plan.verifiers_max = 2
     assert _tell_total(plan).startswith("6305 to 9605 credits")
     assert _tell_verifiers(plan).endswith("; 2 if the executor is no member")
+
+
+def test_progress_is_printed_now_and_then_without_a_terminal(running, job, monkeypatch):
+    assert "progress" not in running.run(*SUBMIT, "--dir", job, "--wait").err
+    monkeypatch.setattr("node.commands.task_wait.LINE_S", 0)
+    done = running.run(*SUBMIT, "--dir", job, "--wait")
+    assert "progress: 1 of 2; submitting\n" in done.err
+    assert done.err.count("progress: 2 of 2\n") >= 1
+    assert "progress" not in done.out
