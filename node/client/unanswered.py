@@ -38,6 +38,8 @@ class Note:
     is_kept: bool = True
     """Whether the next one who asks finds it; false where the home cannot be written."""
     is_answered: bool = False
+    path: Path | None = None
+    """Its file, in which its holder may write."""
 
 
 def make_note() -> Note:
@@ -60,10 +62,10 @@ class _Group:
 
 
 class Unanswered:
-    """The notes in the home at `home`."""
+    """The notes in the home at `home`: in its `folder`, each for `kept_s`."""
 
-    def __init__(self, home: Path) -> None:
-        self._folder = home / FOLDER
+    def __init__(self, home: Path, folder: str = FOLDER, kept_s: float = NOTED_S_MAX) -> None:
+        self._folder, self._kept_s = home / folder, kept_s
         self._group: _Group | None = None
 
     @contextlib.contextmanager
@@ -75,6 +77,7 @@ class Unanswered:
             yield make_note()
             return
         descriptor, path, note = found
+        note.path = path
         group = self._group or _Group()
         try:
             yield note
@@ -117,7 +120,7 @@ class Unanswered:
                 asked_at = _read_time(path)
                 if asked_at is None:
                     continue
-                if time.time() - asked_at > NOTED_S_MAX:
+                if time.time() - asked_at > self._kept_s:
                     path.unlink(missing_ok=True)
                 elif path.name.startswith(f"{request}."):
                     descriptor = _lock(path, os.O_RDWR)

@@ -1,5 +1,7 @@
 """econode task plan, submit, list, show, result: give work and take its results."""
 
+from collections import deque
+from contextlib import ExitStack, nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -20,6 +22,7 @@ from node.commands.common import (
     hint_unlisted,
     make_app,
     open_client,
+    open_home,
     read_newest,
     render_pairs,
     render_table,
@@ -28,10 +31,19 @@ from node.commands.common import (
     show_bytes,
 )
 from node.commands.graph import submit_graph
-from node.commands.task_ends import Saved, plan_saving, show_ended
+from node.commands.task_batch import Batch, open_batch
+from node.commands.task_ends import DONE, Saved, plan_saving, show_ended
 from node.commands.task_funding import describe, find, follow, has_ended
+from node.commands.task_inputs import (
+    AGAIN,
+    Sent,
+    find_files,
+    open_paced,
+    read_file,
+    take_part,
+    tell_part,
+)
 from node.commands.task_inputs import FILES_MAX as FILES_MAX
-from node.commands.task_inputs import Sent, find_files, open_paced, read_file, take_part, tell_part
 from node.commands.task_logs import logs
 from node.commands.task_prices import check_before_paying, tell_unwanted
 from node.commands.task_votes import describe_votes
@@ -126,6 +138,7 @@ def submit(
 
     With --wait it ends when all results are there, with 1 if a task failed, and shows that of a
     single one. With --funded-by, too, it waits until the rest of the credits is back.
+    Without it, the same command collects an interrupted batch and pays for no task twice.
 
     \b
     Example:
@@ -146,31 +159,39 @@ def submit(
     options = make_options(times, **checks, **parties, **pay)
     terms = Terms(capability, budget, read_deadline(deadline), options, funded_by, sealed)
     files = find_files(inputs or [], folder, skip, json)
-    saved = plan_saving(out, force, files, folder)
-    with open_client(home, committee) as client:
-        _order(client, terms, files, skip, saved, wait, json)
+    with open_client(home, committee) as client, ExitStack() as stack:
+        batch = Batch(files)
+        if (wait or out is not None) and funded_by in (None, client.committee):
+            named = [path and path.resolve() for path in (folder, *(inputs or ()))]
+            command = (client.committee, terms, named, skip)
+            batch = stack.enter_context(open_batch(open_home(home).path, command, files))
+        start = client.status().position + 1
+        batch.recall(client)
+        saved = plan_saving(out, force, files, folder, batch.ids)
+        sent = _order(client, terms, batch, skip, saved, json)
+        if not wait and saved is None:
+            _leave(client, sent, files, json)
+            return
+        is_well = _follow(client, sent, batch, start, saved, json)
+    if not is_well:
+        raise typer.Exit(1)
 
 
 def _order(
-    client: "NodeClient",
-    terms: Terms,
-    files: list[Path],
-    skip: int,
-    saved: Saved | None,
-    wait: bool,
-    json: bool,
-) -> None:
-    """Submit the files, and perhaps wait for their results."""
-    if terms.funded_by is None:
+    client: "NodeClient", terms: Terms, batch: Batch, skip: int, saved: Saved | None, json: bool
+) -> Sent:
+    """Submit the files that have no task yet."""
+    files = [file for number, file in enumerate(batch.files) if number not in batch.ids]
+    if batch.ids:
+        found = f"{len(batch.ids)} of {len(batch.files)} tasks"
+        hint(f"collecting {found} of the same, interrupted command; they are not paid again", False)
+    if files and terms.funded_by is None:
         check_before_paying(client, terms, len(files), json)
-    start = client.status().position + 1
-    sent = _submit(client, files, terms)
+    sent = _submit(client, batch, terms, saved)
     if sent.stopped is not None:
-        tell_part(sent, files, skip, json)
-    if wait or saved is not None:
-        _follow(client, sent, files, start, saved, json)
-    else:
-        _leave(client, sent, files, json)
+        tell_part(sent, files, skip, json, batch.is_kept)
+    sent.ids = [task for _, task in sorted(batch.ids.items())]
+    return sent
 
 
 def _list_tasks(fundings: "list[Funding]") -> list[str]:
@@ -185,28 +206,34 @@ def _leave(client: "NodeClient", sent: Sent, files: list[Path], json: bool) -> N
 
 
 def _follow(
-    client: "NodeClient",
-    sent: Sent,
-    files: list[Path],
-    start: int,
-    saved: Saved | None,
-    json: bool,
-) -> None:
-    """Show how the tasks ended: exits with 1 if one failed."""
+    client: "NodeClient", sent: Sent, batch: Batch, start: int, saved: Saved | None, json: bool
+) -> bool:
+    """Save results as they come, and show how the tasks ended. Whether all went well."""
+    numbers = {task: number for number, task in batch.ids.items()}
+
+    def save(task: str) -> None:
+        if saved is not None:
+            saved.save_one(client, numbers[task], task)  # `show_ended` tries again, and tells
+
     try:
         if sent.fundings:
             sent.ids = _list_tasks(follow(client, sent.fundings, json, to_end=True))
         else:
-            _wait(client, set(sent.ids), start)
+            for task in filter(batch.ended.get, batch.ended):
+                save(task)
+            _wait(client, set(sent.ids) - batch.ended.keys(), start, save)
+        tasks = [client.task(task) for task in sent.ids]
+        is_well = show_ended(client, tasks, batch.files, saved, json)
     except KeyboardInterrupt:
         if sent.ids:
-            _show_sent(list(zip(sent.ids, files, strict=True)), json)
+            _show_sent(list(zip(sent.ids, batch.files, strict=True)), json)
         tell_goes_on(sent.ids or [funding.id for funding in sent.fundings], json)
+        if batch.is_kept:
+            hint(AGAIN, json)
         raise
-    tasks = [client.task(task) for task in sent.ids]
-    if not show_ended(client, tasks, files, saved, json):
+    if not is_well:
         tell_unwanted(client, tasks, json)
-        raise typer.Exit(1)
+    return is_well
 
 
 def _show_sent(pairs: list[tuple[str, Path]], json: bool) -> None:
@@ -215,38 +242,61 @@ def _show_sent(pairs: list[tuple[str, Path]], json: bool) -> None:
     show({"tasks": document}, json, lambda: render_table(("task", "input"), rows))
 
 
-def _submit(client: "NodeClient", files: list[Path], terms: Terms) -> Sent:
-    """Open the tasks, as many at once as an operation takes. Raises what ends the first one."""
+def _submit(client: "NodeClient", batch: Batch, terms: Terms, saved: Saved | None) -> Sent:
+    """Open the missing tasks, as many at once as an operation takes. Raises what ends the first
+    one."""
     from node.answers.service import TASKS_PER_REQUEST_MAX, TaskRequest
     from node.problem import Problem
 
+    files = batch.files
     if terms.options.pool and len(files) > TASKS_PER_REQUEST_MAX:
         raise Problem(
             "too-many-files",
             f"a bonus pool is for at most {TASKS_PER_REQUEST_MAX} tasks",
             remedy="submit parts, each with a pool of its own; nothing was submitted",
         )
-    sent = Sent()
-    with client.together(), Progress("submitting", len(files)) as progress:
+    sent, end = Sent(), 0
+    missing = [number for number in range(len(files)) if number not in batch.ids]
+    unsaved = deque(range(len(files)))
+
+    def note() -> None:
+        """Note the new tasks. While credits hold up the rest, save the oldest ones' results."""
+        batch.add(missing, sent.ids)
+        while saved is not None and sent.has_waited and unsaved and unsaved[0] in batch.ids:
+            task = client.task(batch.ids[unsaved[0]])
+            if task.state not in (*DONE, "failed", "cancelled"):
+                return
+            number = unsaved.popleft()
+            if task.state in DONE:
+                saved.save_one(client, number, task.id)
+
+    together = nullcontext() if batch.is_kept else client.together()
+    with together, Progress("submitting", len(missing)) as progress:
 
         def read(file: Path) -> bytes:
             progress.advance(1)
             return read_file(file, terms.options.questions)
 
-        while sent.count < len(files):
-            part = files[sent.count :] if terms.options.pool else take_part(files, sent.count)
+        while end < len(files):
+            # Parts are cut from all files, so a request that had no answer is repeated as it was.
+            begin = end
+            end = len(files) if terms.options.pool else end + len(take_part(files, end))
+            part = [files[number] for number in range(begin, end) if number not in batch.ids]
+            if not part:
+                continue
             try:
                 digests = client.put_blobs(map(read, part), terms.sealed)
                 requests = [TaskRequest(capability=terms.capability, input=x) for x in digests]
                 _, budget, duration_ms, options, payer, _ = terms
                 if payer in (None, client.committee):
-                    open_paced(client, requests, terms, sent)
+                    open_paced(client, requests, terms, sent, note)
                 else:
                     sent.fundings.append(
                         client.fund_tasks(requests, budget, duration_ms, payer, options)
                     )
                     sent.count += len(part)
             except (Problem, KeyboardInterrupt) as error:
+                batch.add(missing, sent.ids)
                 if not sent.count:
                     if isinstance(error, KeyboardInterrupt):
                         tell_unsure()

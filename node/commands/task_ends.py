@@ -5,7 +5,7 @@ Standard output gets the table, or the JSON document, alone: programs read it.
 
 import re
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -30,14 +30,22 @@ class Saved:
     """Where the results of a submission go: one file for each input, below the folder of --out."""
 
     def __init__(
-        self, folder: Path, replaces: bool, files: Sequence[Path], above: Path | None
+        self,
+        folder: Path,
+        replaces: bool,
+        files: Sequence[Path],
+        above: Path | None,
+        paid: Collection[int] = (),
     ) -> None:
-        """`above`: the folder whose files are submitted. Raises Problem for results that could not
-        be saved, before anything is paid."""
+        """`above`: the folder whose files are submitted. `paid`: the numbers of the files whose
+        tasks an earlier command opened; their results may be there. Raises Problem for results that
+        could not be saved, before anything is paid."""
         from node.problem import Problem
         from node.text.outputs import OutputFolder
 
         self._folder = OutputFolder(folder, replaces=replaces)
+        self._path, self._paid = folder, frozenset(paid)
+        self._saved: dict[int, str] = {}
         self._names = [
             file.relative_to(above)
             if above is not None and file.is_relative_to(above)
@@ -48,8 +56,8 @@ class Saved:
         try:
             if count > 1:
                 raise Problem("same-name", "inputs have the same name", where=str(name))
-            for each in self._names:
-                self._folder.check(each)
+            for number, each in enumerate(self._names):
+                OutputFolder(folder, replaces=replaces or number in paid).check(each)
         except Problem as problem:
             remedy = problem.remedy or "submit them apart, each with a folder of its own"
             problem.remedy = f"{remedy}; nothing was submitted"
@@ -57,29 +65,47 @@ class Saved:
 
     def save(self, client: "NodeClient", tasks: "Sequence[Task]") -> list[dict[str, str]]:
         """By task `saved`, the file, or `not_saved`, why; neither for one without a result."""
+        return [
+            self.save_one(client, number, task.id) if task.state in DONE else {}
+            for number, task in enumerate(tasks)
+        ]
+
+    def save_one(self, client: "NodeClient", number: int, task: str) -> dict[str, str]:
+        """Save the result of the file with this number, unless that is done. Answers as `save`."""
         from node.problem import Problem
 
-        told = []
-        for task, name in zip(tasks, self._names, strict=True):
-            entry = {}
-            if task.state in DONE:
-                try:
-                    entry["saved"] = str(self._folder.write(name, client.result(task.id)))
-                except Problem as problem:
-                    entry["not_saved"] = f"{problem.where or name}: {problem.detail}"
-            told.append(entry)
-        return told
+        name = self._names[number]
+        if number not in self._saved:
+            try:
+                data = client.result(task)
+                if not (number in self._paid and _holds(self._path / name, data)):
+                    self._folder.write(name, data)
+            except Problem as problem:
+                return {"not_saved": f"{problem.where or name}: {problem.detail}"}
+            self._saved[number] = str(self._path / name)
+        return {"saved": self._saved[number]}
+
+
+def _holds(file: Path, data: bytes) -> bool:
+    try:
+        return file.stat().st_size == len(data) and file.read_bytes() == data
+    except OSError:
+        return False
 
 
 def plan_saving(
-    out: Path | None, force: bool, files: Sequence[Path], above: Path | None
+    out: Path | None,
+    force: bool,
+    files: Sequence[Path],
+    above: Path | None,
+    paid: Collection[int] = (),
 ) -> Saved | None:
     """What --out and --force ask for. Raises Problem as `Saved` does."""
     if out is None:
         if force:
             raise typer.BadParameter("--force is for --out FOLDER")
         return None
-    return Saved(out, force, files, above)
+    return Saved(out, force, files, above, paid)
 
 
 def show_ended(

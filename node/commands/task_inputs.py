@@ -3,7 +3,7 @@
 import os
 import stat
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 FILES_MAX = 10_000
 WAIT_S = 0.5
 """Between two attempts to open tasks while others hold the credits."""
+AGAIN = "give the same command again: it collects the results, and pays for no task twice"
 _NAMED_MAX = 3
 
 
@@ -148,9 +149,14 @@ def take_part(files: Sequence[Path], start: int) -> list[Path]:
 
 
 def open_paced(
-    client: "NodeClient", requests: "Sequence[TaskRequest]", terms: "Terms", sent: Sent
+    client: "NodeClient",
+    requests: "Sequence[TaskRequest]",
+    terms: "Terms",
+    sent: Sent,
+    on_turn: Callable[[], None] = lambda: None,
 ) -> None:
-    """Open the tasks as credits become free, and add them to `sent`. Raises Problem."""
+    """Open the tasks as credits become free, and add them to `sent`. `on_turn` is called after each
+    attempt. Raises Problem."""
     from econode.batches import MUST_WAIT
     from node.problem import Problem
 
@@ -170,11 +176,15 @@ def open_paced(
             sent.ids += done.tasks
             sent.count += len(done.tasks)
             requests = requests[len(done.tasks) :]
+        on_turn()
 
 
-def tell_part(sent: Sent, files: Sequence[Path], skipped: int, json: bool) -> NoReturn:
-    """Show what went through, why the others did not, and the command for them. Ends the verb."""
-    rest = repeat_command("--skip", skipped + sent.count)
+def tell_part(
+    sent: Sent, files: Sequence[Path], skipped: int, json: bool, is_noted: bool = False
+) -> NoReturn:
+    """Show what went through, why the others did not, and the command for them. Ends the verb.
+    `is_noted`: the same command goes on with them."""
+    rest = AGAIN if is_noted else repeat_command("--skip", skipped + sent.count)
     said = f"{sent.count} of {len(files)} tasks were submitted"
     pairs = list(zip(sent.ids, map(str, files), strict=False))
     rows = [(shorten(task), file) for task, file in pairs]

@@ -2,6 +2,7 @@
 
 import sys
 import time
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from node.commands.common import hint, shorten
@@ -15,8 +16,14 @@ LINE_S = 15.0
 """The least time between two lines of progress where there is no terminal."""
 
 
-def wait(client: "NodeClient", waiting: set[str], start: int) -> None:
-    """Read the log from `start` on until every task has ended in it, or was delivered."""
+def wait(
+    client: "NodeClient",
+    waiting: set[str],
+    start: int,
+    on_result: Callable[[str], object] = lambda _: None,
+) -> None:
+    """Read the log from `start` on until every task has ended in it, or was delivered.
+    `on_result` gets each task that then has a result."""
     for halt in client.status().halts:
         hint(f"halted: {tell_halt(halt)}", False)
     phases = Phases(waiting)
@@ -30,6 +37,8 @@ def wait(client: "NodeClient", waiting: set[str], start: int) -> None:
                 state = phases.apply(fact)
                 if state == "delivered":
                     hint(tell_delivery(fact), False)
+                if state in ("settled", "delivered"):
+                    on_result(fact["task"])
             progress.tell(phases.describe(), before - phases.count_left())
 
 

@@ -144,9 +144,9 @@ def test_a_plan_counts_the_verifiers_that_are_paid():
 
 
 def test_progress_is_printed_now_and_then_without_a_terminal(running, job, monkeypatch):
-    assert "progress" not in running.run(*SUBMIT, "--dir", job, "--wait").err
+    assert "progress:" not in running.run(*SUBMIT, "--dir", job, "--wait").err
     monkeypatch.setattr("node.commands.task_wait.LINE_S", 0)
     done = running.run(*SUBMIT, "--dir", job, "--wait")
     assert "progress: 1 of 2; submitting\n" in done.err
     assert done.err.count("progress: 2 of 2\n") >= 1
-    assert "progress" not in done.out
+    assert "progress:" not in done.out

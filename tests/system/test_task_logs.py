@@ -1,6 +1,10 @@
 """A buyer learns why its task failed, and follows its run, although neither it nor the seller is a
 member."""
 
+import signal
+import subprocess
+import sys
+
 import pytest
 
 import econode
@@ -76,6 +80,28 @@ def test_a_run_is_followed_through_a_member(town, tmp_path):
     followed = buyer.econode("task", "logs", task, "--follow")
     assert (followed.code, followed.out) == (0, first["text"] + "força" * 5000 + "\n")
     assert [node.client.status().faults for node in town] == [0, 0, 0]
+
+
+def test_a_batch_is_collected_after_ctrl_c(town, tmp_path):
+    _, buyer, _ = town
+    (tmp_path / "in").mkdir()
+    (tmp_path / "in" / "quick").write_bytes(bytes(tmp_path))
+    (tmp_path / "in" / "slow").write_bytes(bytes(tmp_path / "go"))
+    verb = ["task", "submit", "--capability", "narrate"]
+    verb += ["--dir", str(tmp_path / "in"), "--out", str(tmp_path / "out")]
+    command = [sys.executable, "-m", "node.cli", *verb, "--home", str(buyer.home.path)]
+    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as first:
+        try:
+            wait_until((tmp_path / "out" / "quick").exists, "the first result")
+            first.send_signal(signal.SIGINT)
+            assert "same command again" in first.communicate(timeout=30)[1]
+        finally:
+            first.kill()
+    count = len(buyer.client.tasks().tasks)
+    (tmp_path / "go").touch()
+    assert buyer.econode(*verb).code == 0
+    assert (tmp_path / "out" / "slow").read_text() == "fine"
+    assert len(buyer.client.tasks().tasks) == count
 
 
 def test_only_the_buyer_reads_the_exception_and_keeps_it(town, tmp_path):
