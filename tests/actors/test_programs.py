@@ -4,10 +4,12 @@ import asyncio
 import json
 import re
 import textwrap
+import uuid
 
 import msgspec
 import pytest
 
+from econode.actor_values import find_dropped
 from node.actors.programs import ClassProgram, Mistake, Turn, run_message
 from protocols.actors.deployment import ActorAddress, compute_id
 from protocols.actors.records import Arguments, Message, Program, Run
@@ -22,8 +24,8 @@ class A(econode.Actor):
 """
 
 
-def run(body, *words, state=b"{}", method="m", caller=OWNER, **keywords):
-    text = msgspec.json.encode(Program(HEAD + textwrap.indent(body, " "), "a.py", "", ""))
+def run(body, *words, state=b"{}", method="m", caller=OWNER, is_exact=True, **keywords):
+    text = msgspec.json.encode(Program(HEAD + textwrap.indent(body, " "), "a.py", "", "", is_exact))
     arguments = msgspec.json.encode(Arguments(list(words), keywords, True))
     message, id_ = Message(b"1", caller, method, arguments), compute_id(text)
     job = Run(b"", 1, ActorAddress(OWNER, "a", ""), id_, b"", state, message)
@@ -134,7 +136,7 @@ def test_a_typed_state_comes_back_as_it_was(kind, value):
 def test_a_new_program_drops_nothing_unasked(field, state, place):
     def load(body):
         source = HEAD + textwrap.indent(f"{field}\nasync def m(self): pass\n{body}", " ")
-        return ClassProgram(Program(source, "a.py", "", ""), compute_id(source.encode()))
+        return ClassProgram(Program(source, "a.py", "", "", True), compute_id(source.encode()))
 
     with pytest.raises(Mistake, match=re.escape(place)):
         load("").migrate(json.dumps(state).encode())
@@ -145,3 +147,48 @@ def test_arguments_and_replies_lose_nothing():
     effect = run("async def m(self, item: Item): pass", '{"day": "2030-01-01", "dya": 1}')
     assert b"item: its type has no place for `dya`" in effect.value
     assert b"no NaN" in run("async def m(self): return [float('nan')]").value
+
+
+@pytest.mark.parametrize(
+    ("body", "words"),
+    [
+        ("n: dict[str, int] = collections.Counter()\nasync def m(self): pass", ()),
+        ("n: list[int] = (0, 0)\nasync def m(self): pass", ()),
+        ("n: list = []\nasync def m(self): self.n.append(('a', 1))", ()),
+        ("async def m(self, item: Item): pass", ('{"day": "2030-01-01", "more": 1}',)),
+        ("async def m(self): return float('nan')", ()),
+        ("async def m(self): self.actor('b').m.send(float('inf'))", ()),
+    ],
+)
+def test_a_program_that_an_earlier_release_deployed_runs_as_it_did(body, words):
+    assert run(body, *words, is_exact=False).outcome == "done"
+    assert run(body, *words).outcome != "done"
+
+
+class Sparse(msgspec.Struct, omit_defaults=True, frozen=True, rename="camel", tag=True):
+    a_b: int = 0
+
+
+class Row(msgspec.Struct, array_like=True, omit_defaults=True):
+    a: int = 0
+
+
+@pytest.mark.parametrize("counting", [False, True])
+@pytest.mark.parametrize(
+    ("kind", "given", "dropped"),
+    [
+        (Sparse, {"type": "Sparse", "aB": 0}, None),
+        (Sparse, {"a_b": 0}, ".a_b"),
+        (set[Sparse], [{"aB": 0}, {"aB": 1}], None),
+        (set[Sparse], [{"aB": 0}, {"aB": 1, "c": 1}], "[].c"),
+        (Row, [0], None),
+        (Row, [0, 1], "[]"),
+        (dict[float, int], {"1": 0}, None),
+        (dict[float, int], {"1": 0, "1.0": 1}, ".1"),
+        (dict[float, Sparse], {"1": {}, "2": {"c": 0}}, ".2.c"),
+        (dict[uuid.UUID, int], {"A" * 32: 0}, None),
+    ],
+)
+def test_only_what_a_conversion_loses_counts_as_dropped(kind, given, dropped, counting):
+    typed = msgspec.convert(given, kind, str_keys=True)
+    assert find_dropped(given, typed, counting=counting) == dropped
