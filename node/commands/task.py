@@ -3,7 +3,7 @@
 from collections import deque
 from contextlib import ExitStack, nullcontext
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, NamedTuple
 
 import typer
 
@@ -158,11 +158,30 @@ def submit(
     pay = {"mechanism": mechanism, "pool": bonus_pool, "check_fee": check_fee}
     options = make_options(times, **checks, **parties, **pay)
     terms = Terms(capability, budget, read_deadline(deadline), options, funded_by, sealed)
-    files = find_files(inputs or [], folder, skip, json)
+    place = _Files(inputs or [], folder, skip, out, force)
+    _run(terms, place, wait, committee, home, json)
+
+
+class _Files(NamedTuple):
+    """The options that say which files are submitted, and where their results go."""
+
+    inputs: list[Path]
+    folder: Path | None
+    skip: int
+    out: Path | None
+    force: bool
+
+
+def _run(
+    terms: Terms, place: _Files, wait: bool, committee: str, home: Path | None, json: bool
+) -> None:
+    """Submit the files, and perhaps wait for their results: exits with 1 if a task failed."""
+    inputs, folder, skip, out, force = place
+    files = find_files(inputs, folder, skip, json)
     with open_client(home, committee) as client, ExitStack() as stack:
         batch = Batch(files)
-        if (wait or out is not None) and funded_by in (None, client.committee):
-            named = [path and path.resolve() for path in (folder, *(inputs or ()))]
+        if (wait or out is not None) and terms.funded_by in (None, client.committee):
+            named = [path and path.resolve() for path in (folder, *inputs)]
             command = (client.committee, terms, named, skip)
             batch = stack.enter_context(open_batch(open_home(home).path, command, files))
         start = client.status().position + 1
@@ -262,13 +281,8 @@ def _submit(client: "NodeClient", batch: Batch, terms: Terms, saved: Saved | Non
     def note() -> None:
         """Note the new tasks. While credits hold up the rest, save the oldest ones' results."""
         batch.add(missing, sent.ids)
-        while saved is not None and sent.has_waited and unsaved and unsaved[0] in batch.ids:
-            task = client.task(batch.ids[unsaved[0]])
-            if task.state not in (*DONE, "failed", "cancelled"):
-                return
-            number = unsaved.popleft()
-            if task.state in DONE:
-                saved.save_one(client, number, task.id)
+        if saved is not None and sent.has_waited:
+            _save_oldest(client, batch, saved, unsaved)
 
     together = nullcontext() if batch.is_kept else client.together()
     with together, Progress("submitting", len(missing)) as progress:
@@ -304,6 +318,17 @@ def _submit(client: "NodeClient", batch: Batch, terms: Terms, saved: Saved | Non
                 sent.stopped = error
                 break
     return sent
+
+
+def _save_oldest(client: "NodeClient", batch: Batch, saved: Saved, unsaved: deque[int]) -> None:
+    """Save the results of the files with these numbers, up to the first task that has not ended."""
+    while unsaved and unsaved[0] in batch.ids:
+        task = client.task(batch.ids[unsaved[0]])
+        if task.state not in (*DONE, "failed", "cancelled"):
+            return
+        number = unsaved.popleft()
+        if task.state in DONE:
+            saved.save_one(client, number, task.id)
 
 
 @app.command("list")
