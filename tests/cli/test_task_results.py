@@ -2,15 +2,18 @@
 
 import os
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from identity import cbor
 from node.client.client import NodeClient
-from node.commands.task_ends import render_text
+from node.commands.task_ends import list_reasons, render_text
 from node.commands.task_phases import Phases
+from node.commands.task_plan import _tell_total, _tell_verifiers
 from node.problem import Problem
 from node.text.outputs import OutputFolder
+from protocols.agents.leases import DURATION_MS
 
 SUBMIT = ("task", "submit", "--capability", "upper", "--budget", "3")
 
@@ -109,3 +112,41 @@ def test_what_is_text():
     assert render_text("aü".encode()[:-1], is_cut=True) == ["a"]
     assert render_text("aü".encode()[:-1]) is None
     assert render_text(cbor.encode({"a": b"\xff"})) is None
+
+
+@pytest.mark.parametrize("verb", ["submit", "plan"])
+def test_the_help_names_the_default_deadline(person, verb):
+    assert DURATION_MS == 7 * 24 * 3_600_000
+    assert "[a week;" in " ".join(person.run("task", verb, "--help").out.split())
+
+
+def test_failures_are_grouped_by_cause_and_name_their_files():
+    reasons = [f"KeyError (a.py:8) (agent 12D3Koo{n}); correct it" for n in range(5)]
+    reasons += [f"timeout (agent 12D3Koo{n}; no details); split it" for n in range(2)]
+    tasks = [SimpleNamespace(state="failed", reason=reason) for reason in reasons]
+    tasks.append(SimpleNamespace(state="settled", reason=""))
+    files = list(map(Path, "abcdefgh"))
+    assert list_reasons(tasks, files) == [
+        "5 of 8 failed (a, b, c and 2 more): KeyError (a.py:8); correct it",
+        "2 of 8 failed (f, g): timeout (no details); split it",
+    ]
+    assert list_reasons(tasks[:1], files[:1]) == reasons[:1]
+
+
+def test_a_plan_counts_the_verifiers_that_are_paid():
+    plan = SimpleNamespace(kind="vickrey", count=300, price=10, check_fee=11, fees=5)
+    plan.verifiers_min, plan.verifiers_max, plan.verifiers_eligible = 1, 1, 3
+    assert _tell_total(plan).startswith("6305 credits")
+    assert _tell_verifiers(plan) == "1 paid for each result, of 3 eligible"
+    plan.verifiers_max = 2
+    assert _tell_total(plan).startswith("6305 to 9605 credits")
+    assert _tell_verifiers(plan).endswith("; 2 if the executor is no member")
+
+
+def test_progress_is_printed_now_and_then_without_a_terminal(running, job, monkeypatch):
+    assert "progress:" not in running.run(*SUBMIT, "--dir", job, "--wait").err
+    monkeypatch.setattr("node.commands.task_wait.LINE_S", 0)
+    done = running.run(*SUBMIT, "--dir", job, "--wait")
+    assert "progress: 1 of 2; submitting\n" in done.err
+    assert done.err.count("progress: 2 of 2\n") >= 1
+    assert "progress:" not in done.out
