@@ -384,7 +384,7 @@ def test_a_verifier_that_only_sends_heartbeats_holds_up_no_second_draw():
     town = Stalled(("m1", "m2", "m3", "m4"), run_ms=100)
     town.ask("m3", 100)
     town.submit(12)
-    assert town.until(wait_ms=200) < 180_000
+    assert town.until(wait_ms=1_000) < 20 * 60_000
     assert any(fact.escalated for fact in town.of(facts.VerifiersDrawn))
     assert town.outcomes() == ["settled"] * 12
 
@@ -416,3 +416,16 @@ def test_a_sealed_bid_holds_the_least_bond():
     (task,) = town.state.tasks()
     town.run(town.sign("bob", CommitBids((BidCommitment(task.task, 1, digest("seal")),))))
     assert [fact.reason for fact in town.run(town.sign("bob", Unbond(1_000)))] == ["bond_needed"]
+
+
+def test_a_quick_liar_in_the_second_draw_crowds_out_no_slow_honest_verifier():
+    town = Town(("m1", "m2", "m3", "m4"), run_ms=100)
+    town.submit()
+    town.until(facts.VerifiersDrawn)
+    executor, (first,) = town.row().winner, town.of(facts.VerifiersDrawn)[0].verifiers
+    liar, slow = (name for name in town.members if town.keys[name] not in (executor, first))
+    town.finds = {town.names[first]: Failure("crashed"), liar: Output(digest("lie"), 7)}
+    town.until(facts.VerifiersDrawn)
+    town.queues[slow].append([town.row().task, town.time_ms + 300_000])
+    town.until(wait_ms=1_000)
+    assert (town.outcomes(), town.of(facts.Undecided)) == (["settled"], [])

@@ -4,15 +4,21 @@ import random
 import shutil
 import sqlite3
 from pathlib import Path
+from types import SimpleNamespace
 
+import msgspec
 import pytest
 import trio
 import trio_asyncio
 
+from crdt.facts import TaskOpened
 from crdt.heads import ForkProof, sign_head
 from crdt.log import append
+from crdt.tasks import fold_task
 from node.audit.verify import Report, verify_ledger
+from node.audit.verify_committee import CommitteeCheck, _make_row
 from node.ledger.ledger import Ledger, LedgerError
+from tests.crdt.samples import make_facts
 from tests.ledger.network import MEMBERS, Network, make_genesis
 
 NETWORK = Network()
@@ -198,3 +204,18 @@ def test_another_genesis_and_absent_files(path: Path, tmp_path: Path) -> None:
     (tmp_path / "text").write_text("no ledger" * 1_000)
     with pytest.raises(LedgerError, match="cannot be read"):
         verify(tmp_path / "text")
+
+
+def test_a_judge_that_an_earlier_release_listed_twice_is_no_finding():
+    opened = msgspec.structs.replace(make_facts(TaskOpened)[1], verification="judged")
+    first, second = b"a" * 32 + b"\x50", b"b" * 32 + b"\x51"
+
+    def is_told(stored):
+        row = fold_task(None, opened, 0)
+        rows = (msgspec.structs.replace(row, scores=each) for each in (stored, first + second))
+        check = SimpleNamespace(_older={})
+        return CommitteeCheck._is_told(check, *(_make_row(bytes(16), each) for each in rows))
+
+    assert is_told(first + second + first)
+    assert not is_told(first + first)
+    assert not is_told(first + second + b"a" * 32 + b"\x00")

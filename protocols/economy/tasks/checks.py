@@ -22,6 +22,8 @@ WAIT_MS_MAX = 24 * 3_600_000
 """The longest wait for a check, unless the run or its named lease was longer."""
 PATIENCE_RUNS = 4
 """An agent that the task can do without has so many times the run, or `work_phase_ms`."""
+UNSURE_FACTOR = 15
+"""It has so many times that long where its result may still be needed against a liar's."""
 
 
 def begin_checks(
@@ -46,10 +48,12 @@ def begin_checks(
     _await(books, task, stage, drawn)
 
 
-def hurry(books: Books, task: Task) -> None:
-    """Enough results are sealed to decide: those who are still running have little time left."""
+def hurry(books: Books, task: Task, *, is_sure: bool = False) -> None:
+    """Enough results are sealed to decide, so the wait for the others is bounded. `is_sure`: they
+    are enough even if f of them are lies, which are quick to make."""
     if task.under_v5 and task.waiting:
-        task.checks_ms = min(task.checks_ms, books.time_ms + _compute_patience_ms(books, task))
+        left_ms = _compute_patience_ms(books, task) * (1 if is_sure else UNSURE_FACTOR)
+        task.checks_ms = min(task.checks_ms, books.time_ms + left_ms)
         reschedule(books, task)
 
 

@@ -67,7 +67,9 @@ def commit_work(books: Books, signer: bytes, item: WorkCommitment) -> None:
         task.committed_ms = books.time_ms
     books.hear(task, signer)
     if _can_decide(books, task):
-        hurry(books, task)
+        sealed = sum(books.committee.is_member(k) for k, w in task.works.items() if w.commitment)
+        is_sure = task.verification == "exact" and sealed >= books.agreeing_min + books.committee.f
+        hurry(books, task, is_sure=is_sure)
 
 
 def _can_decide(books: Books, task: Task) -> bool:
