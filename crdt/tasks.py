@@ -57,6 +57,7 @@ REJECTED = "the input was rejected: "
 
 _DESERTED = "every agent that could do it has stopped or withdrawn its offer"
 _PERCENT_PPM = 10_000
+_SCORE_BYTES = 33
 
 
 def get_task(fact: Fact) -> bytes | None:
@@ -186,3 +187,11 @@ def _open_row(fact: facts.TaskOpened, time_ms: int) -> TaskRow:
         scores=b"",
         score=None,
     )
+
+
+def drop_repeated_scores(row: TaskRow) -> TaskRow:
+    """Earlier releases listed a judge again when it opened its score again, after a second draw."""
+    scores = row.scores if isinstance(row.scores, bytes) else b""  # a damaged file holds anything
+    entries = (scores[at : at + _SCORE_BYTES] for at in range(0, len(scores), _SCORE_BYTES))
+    kept = b"".join(dict.fromkeys(entries))
+    return row if kept == scores else msgspec.structs.replace(row, scores=kept)

@@ -36,9 +36,6 @@ Row = tuple[Any, ...]
 Found = tuple[Row | None, Row | None, list[Row] | None]
 """A batch, an entry and the records of one position."""
 
-SCORE_BYTES = 33
-"""An entry of `TaskRow.scores`: a key and its score."""
-
 
 class Reporter(Protocol):
     """The report as this part sees it."""
@@ -405,7 +402,7 @@ class CommitteeCheck:
         if stored is None or told is None:
             return False
         if len(stored) == 1 + len(TaskRow.__struct_fields__) and stored[1] not in self._older:
-            return _drop_repeated_scores(TaskRow(*stored[1:])) == TaskRow(*told[1:])
+            return tasks.drop_repeated_scores(TaskRow(*stored[1:])) == TaskRow(*told[1:])
         if stored[1] not in self._older:
             return False
         row, least = AuctionRow(*stored[1:]), AuctionRow(*told[1:])
@@ -493,11 +490,3 @@ def _join(
         batch = next(batches, None) if has[0] else batch
         entry = next(entries, None) if has[1] else entry
         record = next(records, None) if has[2] else record
-
-
-def _drop_repeated_scores(row: TaskRow) -> TaskRow:
-    """Earlier releases listed a judge again when it opened its score again, after a second draw."""
-    if not isinstance(row.scores, bytes):
-        return row
-    entries = (row.scores[at : at + SCORE_BYTES] for at in range(0, len(row.scores), SCORE_BYTES))
-    return replace(row, scores=b"".join(dict.fromkeys(entries)))
