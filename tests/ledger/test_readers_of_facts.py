@@ -15,12 +15,14 @@ from msgspec import UNSET
 
 from crdt import log
 from crdt.facts import AuctionBegan, Awarded, BiddingOpened, TaskOpened
+from crdt.moves import COMMON, Move
 from devnet.history import History, HistoryEntry
 from devnet.invariants import check_all
 from devnet.phases import measure_phases
 from devnet.sim.aftermath import Aftermath, make_entry
 from devnet.sim.market.parties.party import check_receipt
 from devnet.sim.market.parties.plan import make_genesis
+from node.watch.penalties import Penalties
 from protocols.economy.semantics import SUPPORTED
 from protocols.economy.state import EconomyState
 from protocols.genesis import Parameters
@@ -77,6 +79,21 @@ def test_a_node_lives_with_fields_that_are_left_out():
     assert live(samples) == []
 
 
+@pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.__name__)
+def test_an_owner_is_told_of_fines_in_words_whatever_the_fact(kind):
+    _, committee = make_genesis(4, 4, 1, 1, Parameters(), SUPPORTED)
+    place = MagicMock()
+    place.node.key.public, place.name = ME, "main"
+    penalties, burn = Penalties(place, lambda _: "work"), Move(ME, "locked", COMMON, "burned", 7)
+    named = {name: ME for name in ("party", "agent", "offender") if name in kind.__struct_fields__}
+    fact = msgspec.structs.replace(make_facts(kind)[1], moves=(burn,), **named)
+    penalties.on_executed(make_executed(committee, 1, (fact,)))
+    is_penalty = kind.__struct_config__.tag in PENALTIES
+    assert [event.burned for event in penalties._events] == [7] * is_penalty
+
+
+PENALTIES = {"awarded", "unsold", "settled", "auction_ended", "term_ended"}
+PENALTIES |= {"outvoted", "slashed", "paused"}
 TRIED_ELSEWHERE = {
     "crdt/explain.py:_get_amount": "of an agent with receipts: the simulators' worlds",
     "node/consensus/account.py:find_rejected": "an operation of this node's own",
@@ -88,6 +105,8 @@ TRIED_ELSEWHERE = {
     "node/consensus/driver.py:on_executed": "a protocol",
     "node/audit/proven.py:is_about_cell": "a proof of a cell: tests/system/test_recipes.py",
     "node/audit/verify_committee.py:_check_accounts": "a ledger with proofs",
+    "node/watch/penalties.py:_read": "this node's own account: the test above",
+    "node/watch/penalties.py:_describe": "this node's own account: the test above",
     "node/owner/cells.py:_find_revision": "an operation of this node's own",
     "node/owner/committee.py:_describe_entry": "it only calls `describe_fact`",
     "node/owner/orders.py:order_fact": "an operation of this node's own",
