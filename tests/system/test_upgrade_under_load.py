@@ -15,6 +15,8 @@ from tests.system.network import wait_until
 
 pytestmark = [pytest.mark.full, pytest.mark.timeout(600)]
 OLD_COMMIT = "6d703e8"
+OLD_ASK = 11
+"""The config.toml of these homes asks 10 credits, and one for each KiB begun."""
 
 
 @pytest.fixture
@@ -39,7 +41,7 @@ def lab(tmp_path):
 
 def test_old_homes_finish_a_batch_and_switch_with_tasks_under_way(lab):
     batch = [Item(5)] * 24
-    before = map_items(lab, "version 4", batch, None)
+    before = map_items(lab, "version 4", batch, None, OLD_ASK)
     print(before)
     assert (before.faults, lab.type("buyer", "upgrade", "status")["semantics"]) == ((), 4)
 
@@ -48,7 +50,7 @@ def test_old_homes_finish_a_batch_and_switch_with_tasks_under_way(lab):
             return sum(task["state"] in states for task in node.ask("GET", "/v1/tasks")["tasks"])
 
     with ThreadPoolExecutor(1) as pool:
-        during = pool.submit(map_items, lab, "the switch", batch, None)
+        during = pool.submit(map_items, lab, "the switch", batch, None, OLD_ASK)
         wait_until(lambda: count("working") and count("verifying"), "tasks under way", 60)
         for name in NAMES[:3]:
             lab.type(name, "upgrade", "consent", "5")
@@ -56,6 +58,6 @@ def test_old_homes_finish_a_batch_and_switch_with_tasks_under_way(lab):
         assert count("working", "verifying")
         print(during.result())
         assert during.result().faults == ()
-    assert map_items(lab, "version 5", [Item(1), Item(None)], None).faults == ()
+    assert map_items(lab, "version 5", [Item(1), Item(None)], None, OLD_ASK).faults == ()
     assert stop_all([*lab.sellers.values()]) == stop_all([*lab.nodes.values()]) == []
     assert all(lab.type(name, "ledger", "verify")["valid"] for name in NAMES)

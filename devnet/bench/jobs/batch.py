@@ -108,15 +108,18 @@ def sell_naps(lab: Lab) -> None:
     lab.sell(SELLERS, *offer, "--sample", str(sample))
 
 
-def map_items(lab: Lab, name: str, items: Sequence[Item], ratio_max: float | None) -> Part:
-    """Map the items with defaults alone, and judge how each ends."""
+def map_items(
+    lab: Lab, name: str, items: Sequence[Item], ratio_max: float | None, ask: int = ASK
+) -> Part:
+    """Map the items with defaults alone, and judge how each ends. `ask` is the sellers' price for a
+    small input."""
     burned, faults, prices, rejected = lab.count_burned(), [], [0], 0
     with lab.connect() as node:
         free, began_s = _read_free(lab, node), time.monotonic()
         inputs = (item.make_input(number) for number, item in enumerate(items))
         for done in node.map("nap", inputs):
             item = items[done.number]
-            if fault := _find_fault(item, done):
+            if fault := _find_fault(item, done, ask):
                 faults.append(f"item {done.number}: {fault}")
             elif isinstance(done.outcome, econode.TaskFailed):
                 rejected += 1
@@ -163,14 +166,14 @@ def _spoil(items: Sequence[Item]) -> list[Item]:
     return [Item(None, it.padding_bytes) if at % 10 == 1 else it for at, it in enumerate(items)]
 
 
-def _find_fault(item: Item, done: Done) -> str | None:
+def _find_fault(item: Item, done: Done, ask: int) -> str | None:
     outcome = done.outcome
     if isinstance(outcome, econode.TaskFailed):
         is_told = f"{REJECTED}exit {BAD_EXIT}" in str(outcome) and "has no duration" in str(outcome)
         return None if item.seconds is None and is_told else str(outcome)
     if item.seconds is None or outcome != done.input:
         return "the result is wrong"
-    ask = ASK + ASK_PER_MIB * (len(outcome) >> 20)
+    ask += ASK_PER_MIB * (len(outcome) >> 20)
     is_dear = outcome.price > PRICE_RATIO_MAX * ask
     return f"it cost {outcome.price} credits, where sellers ask {ask}" if is_dear else None
 
