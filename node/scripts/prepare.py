@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from node.logger.lines import about
 from node.machine.installation import check_extra, make_command
 from node.problem import Problem
 from node.scripts import python, wasm
@@ -100,7 +101,8 @@ def keep_ready(config: "Config") -> "Config":
                 prepare()
         except Problem as problem:
             told = f"{problem.detail}; {problem.remedy}"
-            logger.error("capability %s is not offered until the next start: %s", name, told)
+            said = "capability %s is not offered until the next start: %s"
+            logger.error(said, name, told, extra=about("capability_away"))
             config = msgspec.structs.replace(config, capability=others)
     return config
 

@@ -25,6 +25,8 @@ from protocols.economy.task_terms import DURATION_MS_MAX, compute_escrow, comput
 
 UNKNOWN_ASK = 100
 """The ask that is assumed where no seller's prices are known."""
+SPARE_FACTOR_MAX = 3
+"""A spare verifier's ask raises the check fee at most so many times."""
 CEILING_MIN = 1_000
 CEILING_SHARE = 100
 """Unless the buyer names a budget, a run costs at most CEILING_MIN credits, or this part of the
@@ -105,7 +107,7 @@ def make_quote(state: EconomyState, supply: Supply, wanted: Wanted) -> Quote:
     budget = wanted.budget or choose_budget(supply, wanted.input_bytes, terms)
     duration_ms = wanted.duration_ms or choose_duration_ms(state, terms)
     terms = replace(terms, mechanism=wanted.mechanism or choose_mechanism(state, supply))
-    terms = add_check_fee(state, supply, wanted.input_bytes, terms)
+    terms = add_check_fee(state, supply, wanted.input_bytes, terms, state.committee.f)
     if not supply.is_fuelled:
         terms = leases.choose_terms(rules, semantics, terms, duration_ms)
     return Quote(budget, duration_ms, terms, tuple(asks))
@@ -160,9 +162,10 @@ def choose_budget(supply: Supply, input_bytes: int, terms: TaskTerms) -> int:
 
 
 def add_check_fee(
-    state: EconomyState, supply: Supply, input_bytes: int, terms: TaskTerms
+    state: EconomyState, supply: Supply, input_bytes: int, terms: TaskTerms, spares: int = 0
 ) -> TaskTerms:
-    """`terms` with a fee that enough verifiers or judges take, where the rules know one."""
+    """`terms` with a fee that enough verifiers or judges take, where the rules know one. So do
+    `spares` more members, who check when others are away, unless they ask far more."""
     is_checked = terms.verification in ("exact", "judged")
     if state.committee.semantics < WORK_SINCE or not is_checked or terms.check_fee is not UNSET:
         return terms
@@ -172,6 +175,8 @@ def add_check_fee(
     checkers = [each for each in supply.sellers if each.is_member or not only_members]
     asks = supply.list_asks(input_bytes, terms.lease_ms, only_members=only_members)
     fee = _cover(Supply(checkers, supply.recent), asks, needed, input_bytes, terms)
+    spare = [_add_tenth(ask) for ask in asks[needed : needed + spares]] if only_members else []
+    fee = max([fee, *(each for each in spare if each <= SPARE_FACTOR_MAX * fee)])
     return replace(terms, check_fee=fee)
 
 

@@ -22,7 +22,7 @@ HOUR_MS = 3_600_000
 def make_state(semantics=WORK_SINCE, agreeing=2, free=10_000):
     return SimpleNamespace(
         parameters=Parameters(),
-        committee=SimpleNamespace(semantics=semantics),
+        committee=SimpleNamespace(semantics=semantics, f=1),
         books=SimpleNamespace(agreeing_min=agreeing),
         stake=SimpleNamespace(get=lambda _, bucket: free * (bucket == "free")),
     )
@@ -79,6 +79,7 @@ def test_recent_awards_and_old_cards_stand_in_for_missing_prices():
     [
         (sell(10, 10, 10), 2, 11),
         (sell(1, 20, 9_000), 2, 22),
+        (sell(8, 10, 16), 2, 18),  # the third checks while another is away
         (sell(1, 1, 50, 50, 50), 2, 55),
         (sell(10, 10, 40), 3, 44),
         (sell(30, 30, outsiders=(1, 1, 1)), 2, 33),

@@ -102,7 +102,7 @@ def test_a_tokens_limit_counts_the_chosen_budget_and_the_check_fees(market, buye
     with econode.connect(market.nodes[0].home.path, token=made.document["secret"]) as node:
         with pytest.raises(econode.Refused, match=f"may cost {18 + 4 * 14 + 1} credits"):
             node.run("echo", "hello")
-        assert [done.result for done in node.map("alone", "abcdef")].count(b"a") == 1
+        assert [done.result for done in node.map("alone", list("abcdef"))].count(b"a") == 1
 
 
 def test_map_keeps_to_the_free_credits_and_one_bad_input_spoils_no_other(poor, buyer, tmp_path):

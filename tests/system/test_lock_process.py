@@ -18,13 +18,13 @@ from tests.system.test_lock_kills import lives
 
 ENTRY = (sys.executable, "-c", "from node.entry import main; main()")
 COUNTING = """
-import os, signal, sys
+import os, signal, sys, time
 def say(number, _): os.write(1, b"%d\\n" % number)
 for number in (signal.SIGINT, signal.SIGTERM, signal.SIGQUIT, signal.SIGUSR1):
     signal.signal(number, say)
 signal.signal(signal.SIGUSR2, lambda *_: sys.exit(5))
 print("ready", flush=True)
-while True: signal.pause()
+while True: time.sleep(0.01)  # pause() would miss a signal that comes just before it
 """
 
 
@@ -34,10 +34,17 @@ def node(tmp_path_factory):
         yield node
 
 
+def heed_signals():
+    """A shell's background job ignores these, and `lock` would go on ignoring them."""
+    for number in (signal.SIGINT, signal.SIGQUIT):
+        signal.signal(number, signal.SIG_DFL)
+
+
 @contextmanager
 def lock(node, name, *command, before=(), lasts="30s", **options):
     words = [*before, *ENTRY, "lock", "--home", node.home.path, "--lasts", lasts, name, "--"]
     usual = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "start_new_session": True}
+    usual["preexec_fn"] = heed_signals
     with subprocess.Popen([*words, *command], env=make_environment(), **usual | options) as process:
         try:
             yield process
@@ -63,7 +70,7 @@ def test_descriptors_and_ignored_signals_are_inherited_and_nothing_else(node):
     # The last digits of a mask are signals 1 to 28; the C library keeps some others to itself.
     script = r"sed -nE 's/^Sig(Ign|Blk).*(.{7})$/\2/p' /proc/self/status; ls /proc/self/fd"
     command, options = ("sh", "-c", script), {"pass_fds": [writing], "stdin": subprocess.DEVNULL}
-    plain = subprocess.check_output([*ignoring, *command], **options)
+    plain = subprocess.check_output([*ignoring, *command], preexec_fn=heed_signals, **options)
     with lock(node, "inherits", *command, before=ignoring, **options) as process:
         assert process.stdout.read() == plain
     assert b"%d" % writing in plain.split()
