@@ -35,15 +35,14 @@ class RunCancelled(BaseException):
 
 
 def _call_until_cancelled(function: Callable[..., Any], data: bytes) -> bytes:
+    """A late RunCancelled arrives while the block is left, never after it. It must not be
+    withdrawn with NULL: Python 3.11 then hangs in any debugger or coverage tool."""
     thread, raise_in = (
         ctypes.c_ulong(threading.get_ident()),
         ctypes.pythonapi.PyThreadState_SetAsyncExc,
     )
-    try:
-        with get_control().stopped_by(lambda: raise_in(thread, ctypes.py_object(RunCancelled))):
-            return call(function, data)
-    finally:
-        raise_in(thread, None)  # one that came too late must not hit the code after the run
+    with get_control().stopped_by(lambda: raise_in(thread, ctypes.py_object(RunCancelled))):
+        return call(function, data)
 
 
 class _ErrorCopier:

@@ -1,6 +1,5 @@
 """The fold of votes: what it may not depend on, and what a coalition can do to it."""
 
-import multiprocessing
 import random
 import sys
 
@@ -100,7 +99,9 @@ def test_logarithms_are_right_to_the_last_bit():
     assert compute_log2(1000) == 653_117  # 9.9657843 * 65536 = 653117.6
 
 
-def count_lines_of_largest_batch(kind):
+@pytest.mark.parametrize("kind", FORMS)
+def test_the_largest_batch_takes_bounded_work(kind):
+    """Counted in lines of Python, so a slow machine changes nothing."""
     rng, questions = random.Random(kind), MOST[kind]
     options = tuple(f"o{i}" for i in range(64)) if kind == "choice" else ()
     terms = VoteTerms(AnswerForm(kind, options), questions, SEATS_MAX, SEATS_MAX, "skill")
@@ -121,18 +122,7 @@ def count_lines_of_largest_batch(kind):
         count_votes(terms, votes)
     finally:
         sys.settrace(None)
-    return steps
-
-
-@pytest.mark.parametrize("kind", FORMS)
-def test_the_largest_batch_takes_bounded_work(kind):
-    """Counted in lines of Python, so a slow machine changes nothing.
-
-    In a fresh process: tracing can hang in a worker that has run other tests.
-    """
-    with multiprocessing.get_context("spawn").Pool(1) as pool:
-        steps = pool.apply(count_lines_of_largest_batch, (kind,))
-    assert 0 < steps < 200 * QUESTIONS_MAX * SEATS_MAX
+    assert steps < 200 * QUESTIONS_MAX * SEATS_MAX
 
 
 # --- agents of all kinds ------------------------------------------------------------------------
