@@ -12,7 +12,7 @@ from econode.errors import Error, Refused
 INPUT_BYTES_MAX = 64 << 20
 """The largest input that a committee takes."""
 SEAL_BYTES = 76
-"""What sealing adds to an input."""
+"""The bytes that sealing adds to an input."""
 REQUEST_BYTES_MAX = 16 << 20
 """No more inputs join a request beyond this: members must hold them all before it is answered."""
 AHEAD_BYTES_MAX = 256 << 20

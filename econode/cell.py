@@ -18,7 +18,7 @@ TURN_S, TURN_S_MAX = 0.01, 1.0
 
 
 class _Queues:
-    """Who waits for which cell, in this process."""
+    """The callers in this process that wait for each cell."""
 
     def __init__(self) -> None:
         self.clear()

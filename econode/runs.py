@@ -25,7 +25,7 @@ class Tail:
             self.end += len(data)
 
     def read(self, offset: int, size_max: int = TAIL_BYTES_MAX) -> tuple[int, bytes]:
-        """What is kept from `offset` on, and the offset at which that begins."""
+        """The bytes kept from `offset` on, and the offset at which they begin."""
         with self._lock:
             first = self.end - len(self._kept)
             start = min(max(offset, first), self.end)

@@ -135,7 +135,7 @@ class Town:
         return {key: min(c.base for c in each.costs.values()) for key, each in self.agents.items()}
 
     def get_supply(self, capability: bytes) -> Supply:
-        """What agents' price lists say of a capability."""
+        """The sellers of a capability, with their prices."""
         return Supply([Seller(key, True, a.costs[capability]) for key, a in self.agents.items()])
 
     def run(self, job: Job, request: Request, terms: TaskTerms, budget: int) -> tuple[bool, int]:

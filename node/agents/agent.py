@@ -51,7 +51,7 @@ logger = logging.getLogger("econode.agent")
 PAYMENTS = frozenset({Paid, PaidAll, FeesShared})
 """Facts that give an agent nothing to do."""
 STOPPED = Failure("unreachable")
-"""What a node that stops reports. After this failure the rules may ask the agent again."""
+"""The failure that a stopping node reports. After it the rules may ask the agent again."""
 RUNS_MAX = 64
 """Runs that may wait for a worker or run at once; more wait in the committed state."""
 BLOBS_SEARCHED_MAX = 10_000

@@ -1,4 +1,4 @@
-"""What a node's agents do before it stops: withdraw their offers, and hand back their work."""
+"""Before a node stops, its agents withdraw their offers and hand back their work."""
 
 from collections.abc import Sequence
 

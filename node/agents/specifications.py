@@ -1,4 +1,4 @@
-"""What capabilities promise, in words. Sellers publish the texts as application data; a
+"""Capabilities' specifications. Sellers publish the texts as application data; a
 capability's id commits to its text, so a reader needs to trust no seller."""
 
 from collections.abc import Iterable, Mapping

@@ -65,7 +65,7 @@ def is_unwanted(task: "Task") -> bool:
 
 
 def find_price(client: "NodeClient", capability: str, input_bytes: int = 0) -> int | None:
-    """What a task with such an input is expected to cost, if anybody offers it."""
+    """The expected price of a task with such an input, if anybody offers it."""
     from node.problem import Problem
 
     try:

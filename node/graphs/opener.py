@@ -225,7 +225,7 @@ class TaskOpener:
 
 
 def make_wanted(step: Step, work: Work, input_bytes: int) -> Wanted:
-    """What a step names for a task with such an input."""
+    """The terms that a step names for a task with such an input."""
     duration_ms = None if step.seconds is None else step.seconds * 1_000
     return Wanted(input_bytes, make_terms(step, work.verification), step.budget, duration_ms)
 

@@ -94,7 +94,7 @@ class GraphService:
         return self._describe(run.order, run.state)
 
     async def _quote(self, name: str, step: Step) -> tuple[Work, Quote]:
-        """What does the step, and on what terms for a small input. Raises Problem where its tasks
+        """The step's work, and its quote for a small input. Raises Problem where its tasks
         would be refused."""
         place, where = self._place, f"step.{name}"
         state, me = place.chain.state, place.node.key.public

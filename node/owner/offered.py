@@ -1,4 +1,4 @@
-"""What agents offer now, by capability."""
+"""Agents' current offers, by capability."""
 
 from collections.abc import Iterable
 

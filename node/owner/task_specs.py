@@ -79,7 +79,7 @@ async def is_sealed_here(place: Place, digest: bytes) -> bool:
 
 
 def choose_for(place: Place, name: str, wanted: Verification | None) -> Chosen:
-    """What a name means for this node as the buyer. Raises Problem."""
+    """The capability that a name means for this node as the buyer. Raises Problem."""
     return choose_capability(place.chain.state, name, wanted, place.node.key.public)
 
 

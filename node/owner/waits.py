@@ -92,7 +92,7 @@ class Waits:
         return ("every agent that offers it is busy" if row.state == "opened" else ""), None
 
     def list_asks(self, row: TaskRow) -> list[int]:
-        """What agents ask now for the task's input, ascending."""
+        """The prices that agents ask now for the task's input, ascending."""
         state, way = self._chain.state, cast(Verification, row.verification)
         return read_supply(state, self._directory, row.requester, row.capability, way).list_asks(
             row.input_bytes

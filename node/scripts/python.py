@@ -22,7 +22,7 @@ OUT_OF_FUEL = 152
 ENDED_BY_SANDBOX = "the sandbox ended"
 """Begins the failure of a script or module that ran into a bound of the engine, as of its stack."""
 CALL_FUEL, PIECE_FUEL, BYTE_FUEL = 100_000, 2_000, 4
-"""What the system's work costs: a call; a buffer, a name or a part of a path in it; a byte."""
+"""Fuel for a system call; for each buffer, name or part of a path in it; for each byte."""
 SYSTEM_COSTS = (
     f"The system takes {CALL_FUEL} for a call, {PIECE_FUEL} for each piece and {BYTE_FUEL} for "
     "each byte."

@@ -67,7 +67,7 @@ class Run(abc.ABC):
         """Runs the code in `store`; its exit code. Raises Ended and wasmtime's Trap."""
 
     def name_file(self, path: str) -> str | None:
-        """What the answer calls a written file; None leaves it out."""
+        """A written file's name in the answer; None leaves it out."""
         return path
 
     def answer(self, engine: wasmtime.Engine) -> bytes:

@@ -430,7 +430,7 @@ class System(Host):
         return need_folder(self._find(handle)), self._read_path(at, size)
 
     def _find(self, handle: int, _flags: int = 0, *path: int) -> File | Folder:
-        """What is open, or what a path from there leads to."""
+        """The open file or folder, or the one that a path from there leads to."""
         if path:
             return self._disk.find(*self._name(handle, *path))
         return self._get(handle, Descriptor).entry

@@ -102,7 +102,7 @@ class Penalties(Woken):
             await self._news.wait()
 
     def list_alarms(self) -> list[str]:
-        """What keeps the account from selling until its owner acts."""
+        """The penalties that keep the account from selling until its owner acts."""
         state = self._place.chain.state
         if state.is_banned(self._me):
             return [self._explain_ban()]

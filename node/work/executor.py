@@ -61,7 +61,7 @@ DETAIL_CHARS_MAX = worker.DETAIL_BYTES_MAX
 WAITING_MAX = 1024
 HTTP_CONNECT_S_MAX = 10.0
 THREADS_PER_CORE = 4
-"""What the thread pools of one run are taken to have: BLAS, OpenMP and the like."""
+"""The threads per core allowed for in one run's pools: BLAS, OpenMP and the like."""
 
 
 class ExecutorClosed(EconodeError):
@@ -225,7 +225,7 @@ class Executor:
             self._pace.forget(capability_id)
 
     def get_load(self, capability_id: bytes) -> Load:
-        """What the workers of a capability hold, and how long its last runs took."""
+        """The runs that a capability's workers hold, and how long its last runs took."""
         pool = self._lent_slots.get(capability_id, self._slots)
         bytes_max = self.get_limits(capability_id).input_bytes_max
         return self._pace.get_load(capability_id, pool, bytes_max)

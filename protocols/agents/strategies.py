@@ -156,7 +156,7 @@ def compute_cost(cost: Cost, input_bytes: int, lease_ms: int = 0) -> int:
 
 
 def compute_ask(cost: Cost, input_bytes: int, lease_ms: int = 0) -> int:
-    """What `cost_plus` bids for such a run. No other strategy asks for more."""
+    """The price that `cost_plus` bids for such a run. No other strategy asks for more."""
     spent = compute_cost(cost, input_bytes, lease_ms)
     return min(max(1, spent + spent * cost.margin_ppm // PPM), U63_MAX)
 

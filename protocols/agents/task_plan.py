@@ -47,7 +47,7 @@ class Demand:
     terms: TaskTerms | None = None
     """All terms, where they are not the usual ones."""
     asks: tuple[int, ...] = ()
-    """What agents ask for such a task, ascending."""
+    """The prices that agents ask for such a task, ascending."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -213,7 +213,7 @@ def list_bidders(state: EconomyState, capability: bytes, requester: bytes) -> li
 
 
 def find_check_fee(rules: Parameters, terms: TaskTerms, budget: int) -> int | None:
-    """What each verifier or judge of such a task is paid; None where there are none."""
+    """The fee of each verifier or judge of such a task; None where there are none."""
     if terms.verification not in ("exact", "judged"):
         return None
     return compute_check_fee(rules, terms, budget)

@@ -55,7 +55,7 @@ def compute_work_commitment(
 
 
 def compute_rejection_digest(code: str) -> bytes:
-    """What is sealed, with a size of 0, instead of a result when the input was rejected."""
+    """The digest that is sealed, with size 0, instead of a result when the input was rejected."""
     return hashlib.sha256(cbor.encode(["econode/rejection", code])).digest()
 
 

@@ -365,7 +365,7 @@ class Books(Stages):
 
 
 def _list_kinds(task: Task, me: bytes) -> list[DutyKind]:
-    """What a party that the task waits for should do."""
+    """The duties of a party that the task waits for."""
     kind = _DUTIES[task.stage]
     if task.stage != "lease":
         kind = _DUTIES_BY_MODE.get(task.verification, {}).get(kind, kind)

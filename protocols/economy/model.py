@@ -387,7 +387,7 @@ class Duty:
     beat_interval_ms: int = 0
     """beat: the longest time between two heartbeats."""
     check_fee: int | None = None
-    """What running it again pays, where an agent may refuse that; None elsewhere."""
+    """The fee for running it again, where an agent may refuse that; None elsewhere."""
     is_check: bool = False
     """work: the agent is a verifier."""
     under_v5: bool = False

@@ -55,14 +55,14 @@ def extend_lease_ms(task: Task, lease_ms: int, time_ms: int) -> int:
 
 
 def compute_check_fee(rules: Parameters, terms: TaskTerms, budget: int) -> int:
-    """What each verifier or judge is paid."""
+    """The fee of each verifier or judge."""
     if terms.check_fee is msgspec.UNSET:
         return compute_share(budget, rules.verifier_fee_ppm)
     return terms.check_fee
 
 
 def compute_bid_deposit(rules: Parameters, task: Task) -> int:
-    """What a sealed bid locks."""
+    """The credits that a sealed bid locks."""
     if task.under_v5:
         return rules.bond_min // BID_DEPOSITS_PER_BOND
     return compute_share(task.budget, rules.deposit_ppm)

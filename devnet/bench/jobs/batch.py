@@ -19,7 +19,7 @@ SELLERS = NAMES[1:]
 RUNS = 2
 """Each task is run by its executor and by one verifier."""
 ASK, ASK_PER_MIB = 10, 1
-"""What a seller asks by default."""
+"""A seller's default price in credits: for a run, and for each MiB of input."""
 PRICE_RATIO_MAX = 1.5
 TIME_RATIO_MAX = 1.25
 """Of the full form; in the short one the last task's two runs weigh too much."""

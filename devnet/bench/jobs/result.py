@@ -1,5 +1,4 @@
-"""What a job reports: for each of its parts the time beside the least possible, the cost, and what
-went wrong."""
+"""A job's report: each part's time beside the least possible time, its cost and its failures."""
 
 import msgspec
 

@@ -1,4 +1,4 @@
-"""What an attack consists of: its cast, its honest twins, and the worlds that it is tried in."""
+"""The definition of an attack: its attackers, their honest twins, and the worlds it runs in."""
 
 from dataclasses import dataclass, field
 from typing import Literal

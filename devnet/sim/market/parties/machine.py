@@ -11,7 +11,7 @@ from protocols.agents.workload import Load
 RUNS_KEPT = 16
 """Newest run times that an agent remembers for each capability, as a node does."""
 OUT_OF_TIME = Failure("deadline")
-"""What an agent reports of a run that it gave up."""
+"""The failure that an agent reports for a run that would miss its deadline."""
 
 RunKey = tuple[str, bytes, int]
 """Kind of duty, task and round."""
@@ -78,7 +78,7 @@ class Machine:
         return min((run.end_ms for run in self.runs.values()), default=None)
 
     def get_load(self, capability: bytes, now_ms: int) -> Load:
-        """What a node would tell its planner. It knows only the times of past runs."""
+        """The load that a node would give its planner, estimated from the times of past runs."""
         backlog_ms = 0
         for run in self.runs.values():
             spent_ms = 0 if run.began_ms is None else now_ms - run.began_ms

@@ -1,4 +1,4 @@
-"""What parties do besides runs: heartbeats, deliveries, scores, and answers to deliveries."""
+"""Parties' duties besides runs: heartbeats, deliveries, scores, and answers to deliveries."""
 
 from collections.abc import Sequence
 from typing import TYPE_CHECKING

@@ -58,7 +58,7 @@ OUTPUT_BYTES = 64
 RETRY_MS = 2_000
 """An errand that could not be opened is retried after this time."""
 REJECTION = Rejection("KeyError")
-"""What every machine makes of bad input."""
+"""The rejection that every simulated machine reports for bad input."""
 REPORT_MS = 1_000
 """A node gives up a run this long before its result is due, or a quarter of its time if that is
 less."""

@@ -48,7 +48,7 @@ SPEED_MS = 10_000
 """An errand's run time is that of an agent whose `work_ms` is a quarter of this."""
 
 Flaw = Literal["rejected", "limit"]
-"""What a run makes of bad input: it rejects the input, or it hits a limit and fails."""
+"""The outcome of a run on bad input: it rejects the input, or it hits a limit and fails."""
 
 
 class Errand(msgspec.Struct, frozen=True):

@@ -34,7 +34,7 @@ Shown = dict[tuple[bytes, int], dict[bytes, Result]]
 
 
 def make_rejection(code: str) -> Result:
-    """What a party opens that rejects the input with this code."""
+    """The result that a party opens when it rejects the input with this code."""
     return hashlib.sha256(cbor.encode(["econode/rejection", code])).digest(), 0
 
 

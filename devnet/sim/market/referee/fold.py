@@ -193,7 +193,7 @@ class LogFold:
         return sum(self.balances[account, bucket] for bucket in buckets)
 
     def compute_fineable(self, account: bytes) -> int:
-        """What a fine can take: free credits, and the bond that is not being taken back."""
+        """The most a fine can take: free credits, and the bond that is not being taken back."""
         bond = self.balances[account, "bonded"] - self.leaving[account]
         return self.balances[account, "free"] + bond
 
