@@ -1,4 +1,4 @@
-"""Moves of credits between buckets, and the base of all facts (`crdt/facts.py`)."""
+"""Moves of credits between buckets, and the base of all facts (`crdt/facts/__init__.py`)."""
 
 from typing import Annotated, ClassVar, Final, Literal
 

@@ -6,11 +6,11 @@ import threading
 import time
 from dataclasses import dataclass, replace
 
-from node.answers import service
 from node.client import client
 from node.client.client import NodeClient
 from node.home.folder import Home
 from node.problem import Problem
+from node.schemas import service
 
 ENTRIES_PER_READ = 64
 FACTS_EVERY_S = 0.25

@@ -28,12 +28,12 @@ from devnet.view import NodeLine, Scene
 from devnet.workload import PlainRun, SourceFile
 from identity.keys import compute_peer_id
 from node import file_stats
-from node.answers.service import TASKS_PER_REQUEST_MAX, TaskRequest
 from node.client import client
 from node.client.client import NodeClient
 from node.home.folder import Home
 from node.machine.installation import make_command
 from node.problem import Problem
+from node.schemas.service import TASKS_PER_REQUEST_MAX, TaskRequest
 
 READY_S_MAX = 120.0
 STALL_S_MAX = 120.0

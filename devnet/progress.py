@@ -8,8 +8,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from node.answers.service import FINAL_STATES
-from node.commands.task_phases import read_state
+from node.features.tasks.commands.phases import read_state
+from node.schemas.service import FINAL_STATES
 
 RECENT_MAX = 8
 

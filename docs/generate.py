@@ -57,7 +57,7 @@ def render(name: str, command: Any, parent: Any, level: int) -> Iterator[str]:
 METRICS_HEAD = """\
 # Metrics
 
-Written by `docs/generate.py` from `node/watch/metrics.py`; do not edit.
+Written by `docs/generate.py` from `node/monitoring/metrics.py`; do not edit.
 
 `GET /metrics` of the local API gives them in the text format of Prometheus; it needs the bearer
 token (`authorization: credentials_file` in a scrape configuration). `GET /health` and `GET
@@ -73,7 +73,7 @@ process' own metrics (`process_*`) are the usual ones.
 
 def generate_metrics() -> str:
     """The page of the metrics."""
-    from node.watch.metrics import COMMIT_LATENCY, COMMIT_LATENCY_HELP, METRICS
+    from node.monitoring.metrics import COMMIT_LATENCY, COMMIT_LATENCY_HELP, METRICS
 
     rows = [(m.name, m.kind, ", ".join(m.labels), m.help) for m in METRICS]
     rows.append((COMMIT_LATENCY, "histogram", "", COMMIT_LATENCY_HELP))
@@ -219,7 +219,7 @@ def generate_logs() -> str:
 ANOMALIES_HEAD = """\
 # Anomalies
 
-Written by `docs/generate.py` from `node/watch/anomaly_rules.py`; do not edit.
+Written by `docs/generate.py` from `node/features/market/anomaly_rules.py`; do not edit.
 
 `econode anomalies` (`GET /v1/anomalies`) shows what is unlike the rest in a committee's log, with
 the numbers behind it: kind, subject, what is observed, what is usual, over how many observations,
@@ -239,7 +239,7 @@ with the same log say the same (votes differ: each node keeps the first quorum t
 
 def generate_anomalies() -> str:
     """The page of the anomalies."""
-    from node.watch.anomaly_rules import RULES
+    from node.features.market.anomaly_rules import RULES
 
     rows = [f"| `{kind}` | {rule} | {alike} |" for kind, (rule, alike) in RULES.items()]
     return ANOMALIES_HEAD + "\n".join(rows) + "\n"

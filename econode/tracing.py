@@ -64,7 +64,7 @@ async def _trace_each(
 
 def _link(api: Any, span: Any, task: str) -> None:
     """To the span of the whole task, which the node sends: its ids are parts of the task's
-    (`make_root_id` in `node/watch/spans.py`)."""
+    (`make_root_id` in `node/monitoring/spans.py`)."""
     span.set_attribute("econode.task", task)
     flags = api.TraceFlags(api.TraceFlags.SAMPLED)
     ids = int(task[:32], 16), int(task[32:48], 16)

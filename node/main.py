@@ -15,6 +15,7 @@ from identity.errors import EconodeError
 from identity.keys import PrivateKey, compute_peer_id
 from node.api import server as api
 from node.api.guard import Hosts, Limits
+from node.api.node_service import NodeService
 from node.api.server import Api
 from node.home.config import Config
 from node.home.folder import Home, NodeInfo
@@ -26,7 +27,6 @@ from node.machine import accepting, open_files
 from node.machine.clock import list_shifts
 from node.machine.interrupts import INTERRUPTED, end_at_once, has_terminal
 from node.node import Node, open_node
-from node.owner.service import NodeService
 from node.problem import Problem
 from node.scripts.prepare import keep_ready
 from protocols.genesis import Genesis

@@ -13,29 +13,29 @@ import trio
 from crdt.exchange import AntiEntropyMessage
 from identity import schema
 from identity.keys import PrivateKey, compute_peer_id
-from node.actors.driver import Actors
-from node.agents.bid_book import BidBook
 from node.agents.card_writer import CardWriter
 from node.agents.departure import depart
 from node.agents.offers import Offers, list_capabilities
-from node.agents.run_reports import RunReports
 from node.agents.samples import Samples
 from node.agents.trials import Trials
 from node.audit.pruner import HOUR_MS, Pruner
 from node.consensus.driver import Listener
 from node.consensus.vote_log import VoteLog
-from node.crossings.border_guard import BorderGuard
-from node.crossings.carrier import Carrier
-from node.crossings.funding import Funder
-from node.crossings.homing import Homing
+from node.features.actors.driver import Actors
+from node.features.auctions.bid_book import BidBook
+from node.features.crossings.border_guard import BorderGuard
+from node.features.crossings.carrier import Carrier
+from node.features.crossings.funding import Funder
+from node.features.crossings.homing import Homing
+from node.features.graphs.walker import Walker
+from node.features.hooks.book import HookBook, open_hooks
+from node.features.invitations.book import InvitationBook
+from node.features.tasks.run_reports import RunReports
 from node.grants.book import GrantBook, open_book
 from node.grants.settler import Settler
-from node.graphs.walker import Walker
 from node.home.capability import pair_judges
 from node.home.config import Config
 from node.home.folder import Home
-from node.hooks.book import HookBook, open_hooks
-from node.invitations.book import InvitationBook
 from node.ledger.ledger import Ledger
 from node.links.transport import PEERS_MAX, PeerAddress
 from node.logger.lines import about
@@ -44,18 +44,18 @@ from node.machine.clock import list_shifts
 from node.machine.disk_words import check_writable
 from node.machine.memory import keep_releasing
 from node.machine.write_ahead import reserve_log
+from node.monitoring.absences import Absences
+from node.monitoring.disk import DiskWatch
+from node.monitoring.evidence import Docket
+from node.monitoring.metrics import Telemetry
+from node.monitoring.span_settings import open_sender
+from node.monitoring.spans import TaskSpans
+from node.monitoring.versions import list_outdated
 from node.opener import Opener
 from node.place import Means, Place
 from node.problem import Problem
 from node.replication.blob_store import BlobError, StoreFull
 from node.staff import Staff
-from node.watch.absences import Absences
-from node.watch.disk import DiskWatch
-from node.watch.evidence import Docket
-from node.watch.metrics import Telemetry
-from node.watch.span_settings import open_sender
-from node.watch.spans import TaskSpans
-from node.watch.versions import list_outdated
 from node.work.executor import Executor, read_limits
 from node.work.limits import count_workers
 from protocols.actors.messages import AboutActors

@@ -12,9 +12,9 @@ import trio
 from crdt.facts import CommitteeFormed
 from node.consensus.driver import Listener
 from node.logger.lines import about
+from node.monitoring.evidence import Docket
 from node.place import Means, Place, open_place
 from node.staff import Staff
-from node.watch.evidence import Docket
 from protocols.economy.members.committees import derive_founding
 from protocols.economy.model import Formed
 from protocols.genesis import MAIN_COMMITTEE

@@ -3,26 +3,26 @@
 from functools import partial
 
 from node.agents.agent import Agent, compute_agent_secret
-from node.agents.bid_book import BidBook
-from node.agents.bidder import Bidder
-from node.agents.collector import Collector
-from node.agents.failures import Failures
-from node.agents.key_giver import KeyGiver
 from node.agents.offers import Offers
 from node.agents.onward import go_onward
-from node.agents.reporter import Reporter
-from node.agents.run_reports import RunReports
-from node.agents.solver import Solver
-from node.agents.teller import Teller
+from node.features.auctions.bid_book import BidBook
+from node.features.auctions.bidder import Bidder
+from node.features.auctions.collector import Collector
+from node.features.auctions.solver import Solver
+from node.features.market.anomalies import AnomalyDesk
+from node.features.market.reporter import Reporter
+from node.features.tasks.failures import Failures
+from node.features.tasks.key_giver import KeyGiver
+from node.features.tasks.run_reports import RunReports
+from node.features.tasks.vote_counter import Teller
+from node.monitoring.evidence import Docket
+from node.monitoring.fact_lines import FactLines, tell_submitted
+from node.monitoring.metrics import Telemetry
+from node.monitoring.penalties import Penalties
+from node.monitoring.spans import TellRun
+from node.monitoring.versions import Announcer
 from node.place import Place
 from node.replication.blob_pins import Keeper
-from node.watch.anomalies import AnomalyDesk
-from node.watch.evidence import Docket
-from node.watch.fact_lines import FactLines, tell_submitted
-from node.watch.metrics import Telemetry
-from node.watch.penalties import Penalties
-from node.watch.spans import TellRun
-from node.watch.versions import Announcer
 from protocols.pbft.pool import Request
 
 

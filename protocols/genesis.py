@@ -10,9 +10,9 @@ from typing import Annotated
 import msgspec
 
 from crdt.facts import is_transit_account
-from crdt.facts_auctions import BIDDERS_MAX, BUNDLES_MAX, LOTS_MAX
-from crdt.facts_tasks import Score
-from crdt.facts_upgrades import Semantics
+from crdt.facts.auctions import BIDDERS_MAX, BUNDLES_MAX, LOTS_MAX
+from crdt.facts.tasks import Score
+from crdt.facts.upgrades import Semantics
 from identity import keys, schema
 from identity.errors import EconodeError, InvalidBytes
 from identity.schema import Amount, Name, Positive, TimeMs

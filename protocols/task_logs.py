@@ -9,7 +9,7 @@ from typing import Annotated, Literal
 
 import msgspec
 
-from crdt.facts_tasks import Ppm
+from crdt.facts.tasks import Ppm
 from identity import schema, sealing
 from identity.keys import PrivateKey
 from identity.schema import U63, Digest, Key

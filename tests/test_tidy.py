@@ -166,14 +166,9 @@ def _pyproject() -> dict:
     return tomllib.loads(_read(Path("pyproject.toml")))
 
 
-def test_package_list_equals_the_folders():
-    listed = _pyproject()["tool"]["setuptools"]["packages"]
-    folders = {
-        ".".join(path.parent.parts)
-        for path in PYTHON_FILES
-        if path.name == "__init__.py" and path.parts[0] != "tests"
-    }
-    assert sorted(listed) == sorted(folders)
+def test_every_top_level_package_is_a_layer_and_in_the_wheel():
+    included = _pyproject()["tool"]["setuptools"]["packages"]["find"]["include"]
+    assert sorted(included) == sorted(f"{layer}*" for layer in rules.LAYERS)
     strays = {
         path.parts[0]
         for path in (found.relative_to(ROOT) for found in ROOT.glob("*/__init__.py"))

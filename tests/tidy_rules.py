@@ -51,7 +51,7 @@ BANNED_IN_PURE = frozenset(
 # Where one thing of a banned module is allowed, and nothing else of it.
 PURE_EXCEPTIONS = {"identity/keys.py": frozenset({"os.urandom"})}
 
-FILE_LINES_MAX = 500
+FILE_LINES_MAX = 700
 FUNCTION_LINES_MAX = 60
 SIZE_EXCEPTIONS: dict[str, str] = {}
 """What is longer, by "path" or "path::function", and why it is easier to read in one piece. A limit

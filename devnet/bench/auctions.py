@@ -23,8 +23,8 @@ from devnet.bench.report import Recorder, Report
 from devnet.manifest import choose_ports
 from devnet.processes import NodeProcess, stop_all
 from identity.keys import PrivateKey, compute_peer_id
-from node.answers.auctions import AuctionLot, AuctionOrder
 from node.client.client import NodeClient, connect
+from node.features.auctions.schemas import AuctionLot, AuctionOrder
 from node.home.config_file import render_config
 from node.home.folder import Home
 from node.machine.files import write_atomic

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 from devnet.bench.cats.families import generate
 from devnet.bench.report import Recorder, Report
-from node.agents import cp_sat
+from node.features.auctions import cp_sat
 from protocols.auction.assignment import LotPrices, assign
 from protocols.auction.combinatorial import greedy
 from protocols.auction.combinatorial.bids import Direction

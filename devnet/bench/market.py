@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from crdt.facts import OfferedCapability, encode_fact
-from crdt.facts_auctions import AuctionTerms, BundleBid, Lot
+from crdt.facts.auctions import AuctionTerms, BundleBid, Lot
 from crdt.log import compute_root
 from devnet.bench.auctions import measure_rate
 from devnet.bench.report import Recorder, Report

@@ -19,10 +19,10 @@ from devnet.orchestrator import compute_budget
 from devnet.processes import stop_all
 from devnet.soak.town import Node, make_process, wait_ready
 from node import file_stats
-from node.answers.service import TaskRequest
-from node.api.routes.telemetry import Ready
+from node.api.handlers.telemetry import Ready
 from node.client.client import NodeClient, connect
 from node.problem import Problem
+from node.schemas.service import TaskRequest
 
 NODES = 4
 TASKS = 4

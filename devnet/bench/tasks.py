@@ -10,10 +10,10 @@ import econode
 from devnet.bench.auctions import open_village, read_cpu_ms, wait_connected
 from devnet.bench.report import Recorder, Report
 from node import file_stats
-from node.answers.service import TASKS_PER_REQUEST_MAX, TaskRequest
 from node.client.client import NodeClient
 from node.home.folder import Home
 from node.problem import Problem
+from node.schemas.service import TASKS_PER_REQUEST_MAX, TaskRequest
 
 BUDGET = 100
 DURATION_MS = 600_000

@@ -24,12 +24,12 @@ from devnet.soak import growth
 from devnet.soak.changes import type_command
 from devnet.soak.town import Node, make_process, wait_ready
 from node import file_stats
-from node.answers.service import Stake, TaskRequest
 from node.client.client import NodeClient, connect
 from node.commands.genesis import FREE_DEFAULT
 from node.machine.clock import CLOCK_FILE_VARIABLE
 from node.machine.files import write_atomic
 from node.problem import Problem
+from node.schemas.service import Stake, TaskRequest
 
 NODES = 4
 DAY_S = 86_400

@@ -10,12 +10,12 @@ import msgspec
 
 from crdt import facts
 from crdt.facts import COMMON, Fact, Move
-from crdt.facts_auctions import AuctionEnded
+from crdt.facts.auctions import AuctionEnded
 from crdt.subjects import AuctionFact
 from devnet.history import History, HistoryEntry
 from devnet.roles import BYZANTINE, LEADERS, Role
 from identity.keys import compute_peer_id
-from node.answers.service import Peers
+from node.schemas.service import Peers
 from protocols.auction.clearing import Contest, Outcome, clear
 
 Roles = Mapping[bytes, Role]

@@ -5,13 +5,13 @@ from collections.abc import Sequence
 
 from devnet.byzantine import headlines
 from devnet.roles import Role
-from node.answers.service import TaskRequest
-from node.answers.task_options import TaskOptions
 from node.client import client
 from node.client.client import NodeClient
 from node.home.config import Want
 from node.home.config_file import render_table
 from node.home.folder import Home
+from node.schemas.service import TaskRequest
+from node.schemas.task_options import TaskOptions
 
 PANEL_MAX = 3
 BUDGET = 200

@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Sequence
 
 import trio
 
-from crdt.facts_auctions import AuctionBegan, AuctionEnded, AuctionTerms, BundleBid, Lot
+from crdt.facts.auctions import AuctionBegan, AuctionEnded, AuctionTerms, BundleBid, Lot
 from devnet.byzantine.extras import LOT, SALES
 from identity.keys import PrivateKey
 from node.agents.agent import compute_agent_secret

@@ -20,9 +20,9 @@ from statistics import mean, stdev
 
 from crdt.facts import TaskTerms, Verification
 from devnet.experiments.ask_town import FORM, Job, Town
-from node.answers.task_options import PLAIN
 from node.home.ask_rules import load_rules
 from node.problem import Problem
+from node.schemas.task_options import PLAIN
 from protocols.agents.quotes import add_check_fee
 from protocols.ask.choice import Request, Unfit, Way, choose, fit_budget
 from protocols.ask.past import deserves_another, select_recent

@@ -13,7 +13,7 @@ from random import Random
 from msgspec import UNSET
 
 from crdt.facts import OfferedCapability, TaskTerms, Verification
-from crdt.facts_votes import AnswerForm
+from crdt.facts.votes import AnswerForm
 from crdt.tasks import TaskRow, fold_task, get_task
 from identity.keys import PrivateKey, compute_peer_id
 from protocols.agents.asking import plan_asking

@@ -18,7 +18,7 @@ from statistics import mean
 from msgspec.structs import replace
 
 from crdt.facts import TaskOpened, VerifiersDrawn
-from crdt.facts_votes import AnswersCounted
+from crdt.facts.votes import AnswersCounted
 from devnet.sim.market.parties.plan import MarketPlan
 from devnet.sim.market.parties.workloads import Setting
 from devnet.sim.market.trial import make_plan

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from functools import lru_cache, partial
 
 from crdt.facts import BidRevealed, BidsClosed, Fact, OfferedCapability, Settled
-from crdt.facts_auctions import BundleBid
+from crdt.facts.auctions import BundleBid
 from devnet.experiments.baselines import Rating
 from identity import envelope, keys, schema
 from protocols.agents.plan import Failure, Output, Planner

@@ -14,7 +14,7 @@ from dataclasses import asdict, dataclass
 from random import Random
 from typing import get_args
 
-from crdt.facts_votes import PPM, SEATS_MAX, AnswerForm, VoteTerms, Weights
+from crdt.facts.votes import PPM, SEATS_MAX, AnswerForm, VoteTerms, Weights
 from protocols.votes.fold import Vote, count_votes
 
 OPTIONS, QUESTIONS, TRIALS, RIGHT = 4, 40, 200, 0.8

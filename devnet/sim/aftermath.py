@@ -20,19 +20,19 @@ from crdt.explain import Explanation
 from crdt.facts import AuctionBegan, AuctionEnded, DeliveryEnded, Fact, decode_fact, encode_fact
 from devnet.sim.rows import compare_rows
 from node.agents.work_receipts import Journal
-from node.answers.facts import describe_fact
-from node.answers.log import LogEntry, LogPage
 from node.api.feeds import LEDGER_TOPICS, LedgerSource, Start
 from node.consensus.driver import to_batch
+from node.features.auctions.descriptions import Known, describe, describe_summary
+from node.features.tasks.descriptions import describe_task
+from node.features.tasks.waits import Waits
 from node.ledger.opening import SCHEMA, write_rows
 from node.ledger.rows import CHAIN_START, CommitteeTip, LedgerError, Rows, get_kind
 from node.logger.lines import JsonLines
-from node.owner.auction_words import Known, describe, describe_summary
-from node.owner.task_words import describe_task
-from node.owner.waits import Waits
+from node.monitoring import fact_lines
+from node.monitoring.metrics import PlaceMeter
 from node.replication.blob_pins import Keeper
-from node.watch import fact_lines
-from node.watch.metrics import PlaceMeter
+from node.schemas.facts import describe_fact
+from node.schemas.log import LogEntry, LogPage
 from protocols.anomalies.watch import Watch, count_owned
 from protocols.auction.screening import Screening
 from protocols.committee import Committee

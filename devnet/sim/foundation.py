@@ -7,7 +7,7 @@ from functools import lru_cache, partial
 import msgspec
 
 from crdt.facts import OfferedCapability
-from crdt.facts_votes import AnswerForm, VoteTerms
+from crdt.facts.votes import AnswerForm, VoteTerms
 from devnet.sim.memo import SimKey
 from identity.keys import PrivateKey, compute_peer_id
 from protocols.committee import Committee

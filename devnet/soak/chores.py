@@ -13,10 +13,10 @@ from devnet.soak.tally import Wrong
 from devnet.soak.town import Node, Town
 from devnet.workload import choose_files, read_file
 from node import file_stats
-from node.answers.service import Task, TaskRequest
-from node.answers.task_options import PLAIN, TaskOptions
 from node.client.client import NodeClient
 from node.problem import Problem
+from node.schemas.service import Task, TaskRequest
+from node.schemas.task_options import PLAIN, TaskOptions
 from protocols.economy.unbondings import UNBONDINGS_PER_ACCOUNT_MAX
 
 Chore = Callable[[Town, random.Random], None]

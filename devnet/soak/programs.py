@@ -11,7 +11,7 @@ from devnet.soak.chores import BUDGET, DURATION_MS, WORDS, Chore
 from devnet.soak.tally import Wrong
 from devnet.soak.town import Node, Town
 from econode.node import Node as Connected
-from node.answers.actors import ActorOrder
+from node.features.actors.schemas import ActorOrder
 from node.problem import Problem
 
 COUNTERS = 50

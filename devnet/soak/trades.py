@@ -5,13 +5,13 @@ import random
 from collections.abc import Iterator
 from typing import Any
 
-from crdt.facts_auctions import AuctionKind, Direction
-from crdt.facts_market import VariableTerms
+from crdt.facts.auctions import AuctionKind, Direction
+from crdt.facts.market import VariableTerms
 from devnet.soak.chores import Chore
 from devnet.soak.tally import Wrong
 from devnet.soak.town import Node, Town
-from node.answers.auctions import AUCTION_KINDS, Auction, AuctionLot, AuctionOrder
 from node.client.client import NodeClient
+from node.features.auctions.schemas import AUCTION_KINDS, Auction, AuctionLot, AuctionOrder
 from node.problem import Problem
 
 LIMIT = 2_000

@@ -7,7 +7,7 @@ import msgspec
 
 from crdt import log
 from crdt.facts import Awarded, encode_fact
-from crdt.facts_auctions import AuctionEnded, BundleBid
+from crdt.facts.auctions import AuctionEnded, BundleBid
 from crdt.heads import get_head
 from devnet.vectors.draft import Draft, make_file
 from devnet.vectors.form import Layer, Setting, VectorFile

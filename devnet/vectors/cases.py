@@ -10,9 +10,9 @@ from typing import Annotated
 import msgspec
 
 from crdt.facts import Round, Score
-from crdt.facts_auctions import Bundles
-from crdt.facts_tasks import Ppm
-from crdt.facts_tasks import Score as Points
+from crdt.facts.auctions import Bundles
+from crdt.facts.tasks import Ppm
+from crdt.facts.tasks import Score as Points
 from crdt.log import Entry
 from identity.schema import U63, Amount, CommitteeId, Digest, Key, Name, Positive, Salt, TimeMs
 from protocols.archive import CertificateBytes, StatementBytes

@@ -6,7 +6,7 @@ from typing import Any
 
 import msgspec
 
-from crdt.facts_auctions import AuctionPhase, AuctionTerms, BundleBid, Lot
+from crdt.facts.auctions import AuctionPhase, AuctionTerms, BundleBid, Lot
 from devnet.vectors.places import digest
 from devnet.vectors.village import Village
 from protocols.auction.commit_reveal import compute_auction_commitment

@@ -6,7 +6,7 @@ from typing import Any
 
 import msgspec
 
-from crdt.facts_auctions import BundleBid
+from crdt.facts.auctions import BundleBid
 from devnet.vectors.cases import (
     AuctionName,
     AuctionSeal,

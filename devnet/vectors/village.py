@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 
 from crdt.facts import Fact, OfferedCapability
-from crdt.facts_tasks import TaskTerms, Verification
+from crdt.facts.tasks import TaskTerms, Verification
 from devnet.vectors.cases import StepCase
 from devnet.vectors.places import CLIENT, CREATED_MS, MEMBERS, Seal, digest, make_key
 from identity import keys, schema

@@ -58,7 +58,7 @@ def look(agent, lines):
 
 def vote(rows, weights):
     """The digits that all rows give together, a task for each batch."""
-    from crdt.facts_votes import PPM, AnswerForm, VoteTerms
+    from crdt.facts.votes import PPM, AnswerForm, VoteTerms
     from protocols.votes.fold import Vote, count_votes
 
     found = []

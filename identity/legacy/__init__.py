@@ -13,6 +13,8 @@ TYPE_CHECKING = False  # this is imported first of all: `typing` would take long
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+_PACKAGES = ("econode", "crdt", "protocols", "node", "devnet")
+
 
 class _Former(ModuleType):
     """A module under its former name."""
@@ -27,11 +29,14 @@ class _Finder:
     """Asked last, so for modules alone that are not there."""
 
     def find_spec(self, name: str, *_: object) -> ModuleSpec | None:
-        if "." not in name or name.split(".")[0] not in ("protocols", "node", "devnet"):
+        if "." not in name or name.split(".")[0] not in _PACKAGES:
             return None
         from identity.legacy.moved import MODULES
 
-        return ModuleSpec(name, self) if name in MODULES else None  # type: ignore[arg-type]
+        if name not in MODULES:
+            return None
+        is_package = any(former.startswith(f"{name}.") for former in MODULES)
+        return ModuleSpec(name, self, is_package=is_package)  # type: ignore[arg-type]
 
     def create_module(self, spec: ModuleSpec) -> ModuleType:
         return _Former(spec.name)
@@ -70,9 +75,13 @@ def _find(module: str, name: str) -> object:
 
 
 def _is_file(folder: str, name: str) -> bool:
-    """Whether there is a module of this name in the folder."""
+    """Whether there is, or was, a module of this name in the folder."""
     from importlib.machinery import PathFinder
 
+    from identity.legacy.moved import MODULES
+
+    if f"{folder}.{name}" in MODULES:
+        return True
     path = getattr(sys.modules[folder], "__path__", None)
     return path is not None and PathFinder.find_spec(f"{folder}.{name}", path) is not None
 

@@ -25,10 +25,10 @@ from node.agents.outputs import Outputs
 from node.agents.runs import Runs
 from node.consensus.listeners import Woken
 from node.logger.lines import about
+from node.monitoring.spans import TellRun
 from node.place import Place
 from node.replication.blob_store import StoreFull
 from node.replication.blobs import BlobUnavailable
-from node.watch.spans import TellRun
 from node.work.executor import Completed
 from protocols.agents.answering import select_offerable
 from protocols.agents.plan import (

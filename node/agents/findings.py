@@ -14,11 +14,11 @@ from identity.errors import InvalidSeal
 from identity.sealing import unseal
 from node.agents.runs import Runs
 from node.logger.lines import about
+from node.monitoring.spans import TellRun
 from node.place import Place
 from node.replication.blob_store import StoreFull
 from node.replication.blobs import BlobUnavailable
 from node.replication.receipts import NotHeld
-from node.watch.spans import TellRun
 from node.work.executor import Failed
 from node.work.judging import run_judge
 from protocols.agents.answering import list_answering

@@ -9,8 +9,8 @@ from typing import TypeVar
 import trio
 
 from node.logger.lines import about
+from node.monitoring.spans import TellRun
 from node.place import Place
-from node.watch.spans import TellRun
 from node.work.executor import ExecutorClosed
 from node.work.patience import REPORT_SECONDS, compute_left_s, compute_patience_s, repeat
 from protocols.agents.plan import Failure

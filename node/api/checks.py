@@ -9,9 +9,9 @@ from pydantic import BeforeValidator
 from identity.errors import InvalidKey
 from identity.keys import parse_peer_id
 from identity.schema import U63_MAX
-from node.answers.service import PREFIX_MIN
 from node.pages import is_hex
 from node.problem import Problem
+from node.schemas.service import PREFIX_MIN
 
 NAME_CHARS_MAX = 64
 CURSOR_CHARS_MAX = 1_024

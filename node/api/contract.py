@@ -10,13 +10,13 @@ from typing import Any, Protocol
 import msgspec
 from fastapi import FastAPI, Response
 
-from crdt.facts_market import VariableTerms
-from node.answers.answer import CHANGES, KEY_HEADER, Answer, ProblemDocument
-from node.answers.fact_schema import make_fact_schemas
+from crdt.facts.market import VariableTerms
 from node.api.idempotency import KEY_CHARS_MAX
 from node.api.late_route import LateRoute
 from node.api.rights import Right, get_right
 from node.audit.proven import Proven
+from node.schemas.answer import CHANGES, KEY_HEADER, Answer, ProblemDocument
+from node.schemas.fact_schema import make_fact_schemas
 from protocols.graphs.graph import Graph
 
 BYTES = "application/octet-stream"

@@ -13,14 +13,14 @@ from typing import Literal, get_args
 import msgspec
 import trio
 
-from node.answers.events import LedgerTopic, Start, list_events
-from node.answers.service import Peer
-from node.answers.views import ViewsUpdate
+from node.api.committee_service import CommitteeService
 from node.api.event_stream import ReadEvents, parse_position
-from node.owner.committee import CommitteeService
-from node.owner.data import DataService
-from node.owner.service import NodeService
-from node.owner.views import ViewsService
+from node.api.node_service import NodeService
+from node.features.data.service import DataService
+from node.schemas.events import LedgerTopic, Start, list_events
+from node.schemas.service import Peer
+from node.schemas.views import ViewsUpdate
+from node.services.views import ViewsService
 
 ENTRIES_PER_READ = 16
 

@@ -10,15 +10,15 @@ from urllib.parse import urlsplit
 import trio
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from node.answers.answer import CHANGES
+from node.api.handlers.dashboard import is_file
+from node.api.handlers.mcp import PATH as MCP_PATH
 from node.api.rights import Gate
-from node.api.routes.dashboard import is_file
-from node.api.routes.mcp import PATH as MCP_PATH
 from node.grants.book import GrantBook
 from node.grants.purse import ASKER, Asker
 from node.grants.records import Grant
 from node.grants.words import unauthorised
 from node.problem import Problem
+from node.schemas.answer import CHANGES
 
 OPEN_PATHS = frozenset({"/health", "/ready"})
 TARGET_BYTES_MAX = 8 * 1024

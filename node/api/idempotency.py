@@ -3,7 +3,7 @@ once, and its answer is given again (draft-ietf-httpapi-idempotency-key-header-0
 
 The operation that a key leads to is noted on disk before it is sent, and the answer before it is
 given: both outlive a crash. If an operation was pending at a crash, its outcome is read from the
-log when the request is repeated (node/agents/once.py).
+log when the request is repeated (node/services/once.py).
 """
 
 import hashlib
@@ -14,13 +14,13 @@ import msgspec
 import trio
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from node.agents.once import ASKED, Asked, Begun, explain_unknown
-from node.answers.answer import CHANGES, KEY_HEADER, TEMPORARY
-from node.answers.kept import KeptAnswer, make_done
 from node.api.rights import RIGHTS
 from node.grants.purse import ASKER
 from node.ledger.kept_answers import AnswerStore
 from node.problem import Problem
+from node.schemas.answer import CHANGES, KEY_HEADER, TEMPORARY
+from node.schemas.kept import KeptAnswer, make_done
+from node.services.once import ASKED, Asked, Begun, explain_unknown
 from protocols.bounded import put_newest
 
 KEY_CHARS_MAX = 128

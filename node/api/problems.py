@@ -6,9 +6,9 @@ from fastapi.exceptions import RequestValidationError
 from starlette.exceptions import HTTPException
 
 from identity.errors import EconodeError
-from node.answers.answer import CHANGES
 from node.api.redirects import find_methods, find_nearby
 from node.problem import Problem
+from node.schemas.answer import CHANGES
 from node.text.json_text import escape_json_bytes
 
 

@@ -7,9 +7,9 @@ from typing import Literal, get_args
 from starlette.routing import BaseRoute, Match, Route
 from starlette.types import Scope
 
-from node.answers.tokens import May
 from node.grants.records import Grant
 from node.grants.words import explain_right
+from node.schemas.tokens import May
 
 Right = Literal["anyone", "read", "trade", "operate", "owner"]
 """Each includes those before it. anyone: no token is needed. owner: the one in api.token alone."""

@@ -1,6 +1,6 @@
 """The local API: HTTP for this node's owner (FastAPI on Hypercorn's trio worker).
 
-Every answer is JSON of a struct of `node/answers/service.py`, every failure problem+json (RFC
+Every answer is JSON of a struct of `node/schemas/service.py`, every failure problem+json (RFC
 9457). Changes of state stream as Server-Sent Events. `Api.stop` ends the streams before the server:
 the server would otherwise wait for them.
 """
@@ -23,46 +23,46 @@ from crdt.items import VALUE_BYTES_MAX
 from econode.address import make_url
 from econode.blobs import SEVERAL_BYTES_MAX
 from identity.envelope import STATEMENT_OVERHEAD_BYTES
-from node.answers.actors import BODY_BYTES_MAX as ACTOR_BYTES_MAX
-from node.answers.evidence import EVIDENCE_BODY_BYTES_MAX
-from node.answers.graphs import GRAPH_BYTES_MAX
 from node.api.contract import Contract
 from node.api.event_stream import EventStream, OpenStream, ReadEvents
 from node.api.guard import LOOPBACK, Guard, Hosts, Limits, Tokens
+from node.api.handlers.dashboard import DashboardRoutes
+from node.api.handlers.log import LogRoutes
+from node.api.handlers.mcp import BODY_BYTES_MAX as MCP_BYTES_MAX
+from node.api.handlers.mcp import PATH as MCP_PATH
+from node.api.handlers.mcp import McpDoor
+from node.api.handlers.node import NodeRoutes
+from node.api.handlers.stake import StakeRoutes
+from node.api.handlers.telemetry import TelemetryRoutes
+from node.api.handlers.tokens import TokenRoutes
+from node.api.handlers.upgrades import UpgradeRoutes
+from node.api.handlers.views import ViewRoutes
 from node.api.http import HttpRules
 from node.api.idempotency import Idempotent
+from node.api.node_service import NodeService
 from node.api.problems import answer_problems
 from node.api.rights import Gate
-from node.api.routes.actors import ActorRoutes
-from node.api.routes.ask import AskRoutes
-from node.api.routes.auctions import AuctionRoutes
-from node.api.routes.cells import CellRoutes
-from node.api.routes.crossings import CrossingRoutes
-from node.api.routes.dashboard import DashboardRoutes
-from node.api.routes.data import DataRoutes
-from node.api.routes.evidence import EvidenceRoutes
-from node.api.routes.graphs import GraphRoutes
-from node.api.routes.history import HistoryRoutes
-from node.api.routes.hooks import HookRoutes
-from node.api.routes.invitations import InvitationRoutes
-from node.api.routes.log import LogRoutes
-from node.api.routes.market import MarketRoutes
-from node.api.routes.mcp import BODY_BYTES_MAX as MCP_BYTES_MAX
-from node.api.routes.mcp import PATH as MCP_PATH
-from node.api.routes.mcp import McpDoor
-from node.api.routes.node import NodeRoutes
-from node.api.routes.offers import OfferRoutes
-from node.api.routes.stake import StakeRoutes
-from node.api.routes.tasks import TaskRoutes
-from node.api.routes.telemetry import TelemetryRoutes
-from node.api.routes.tokens import TokenRoutes
-from node.api.routes.upgrades import UpgradeRoutes
-from node.api.routes.views import ViewRoutes
 from node.api.watching import Watching
+from node.features.actors.handlers import ActorRoutes
+from node.features.actors.schemas import BODY_BYTES_MAX as ACTOR_BYTES_MAX
+from node.features.ask.handlers import AskRoutes
+from node.features.auctions.handlers import AuctionRoutes
+from node.features.cells.handlers import CellRoutes
+from node.features.crossings.handlers import CrossingRoutes
+from node.features.data.handlers import DataRoutes
+from node.features.evidence.handlers import EvidenceRoutes
+from node.features.evidence.schemas import EVIDENCE_BODY_BYTES_MAX
+from node.features.graphs.handlers import GraphRoutes
+from node.features.graphs.schemas import GRAPH_BYTES_MAX
+from node.features.history.handlers import HistoryRoutes
+from node.features.hooks.handlers import HookRoutes
+from node.features.invitations.handlers import InvitationRoutes
+from node.features.market.handlers import MarketRoutes
+from node.features.offers.handlers import OfferRoutes
+from node.features.tasks.handlers import TaskRoutes
 from node.grants.purse import ASKER
 from node.grants.records import Grant
 from node.machine.clock import read_clock_ms
-from node.owner.service import NodeService
 from node.problem import Problem
 from node.version import get_version
 from protocols.economy.operations.operation import BLOB_BYTES_MAX, OPERATION_BYTES_MAX

@@ -10,9 +10,9 @@ import msgspec
 from identity import schema
 from identity.errors import EconodeError, InvalidBytes, InvalidSchema
 from identity.keys import compute_peer_id, parse_peer_id
-from node.answers.facts import describe_fact
 from node.machine.files import read_bounded
 from node.problem import Problem
+from node.schemas.facts import describe_fact
 from node.text.files import explain_binary, explain_json, read_text
 from node.text.outputs import write_output
 from protocols.genesis import MEMBERS_MAX

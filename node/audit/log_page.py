@@ -5,10 +5,10 @@ from pathlib import Path
 
 from crdt.facts import decode_fact
 from identity.errors import EconodeError
-from node.answers.facts import describe_fact
-from node.answers.log import LogEntry, LogPage, choose_gaps
 from node.ledger.file import damaged, open_readonly
 from node.ledger.states import SELECT_GAPS
+from node.schemas.facts import describe_fact
+from node.schemas.log import LogEntry, LogPage, choose_gaps
 
 
 def read_log(path: Path, committee: bytes, start: int, limit: int) -> LogPage:

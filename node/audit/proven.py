@@ -18,9 +18,9 @@ from crdt.facts import AnyFact, CellEnded, CellWritten, Fact, MarketHalted, Slas
 from econode.proofs import Subject
 from identity.errors import EconodeError, InvalidBytes, InvalidSchema
 from identity.keys import compute_peer_id, parse_peer_id
-from node.answers.answer import Answer, FactDocument
-from node.answers.facts import describe_fact
 from node.audit.verify import make_chain
+from node.schemas.answer import Answer, FactDocument
+from node.schemas.facts import describe_fact
 from node.text.files import explain_json, parse_json
 from protocols.economy.chain import Chain
 from protocols.genesis import Genesis

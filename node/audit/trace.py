@@ -8,10 +8,10 @@ from typing import Any
 import msgspec
 
 from crdt.facts import decode_fact
-from node.answers.facts import describe_fact
 from node.ledger.file import find_committee, not_held, open_readonly
 from node.logger.search import LogLine
 from node.problem import Problem
+from node.schemas.facts import describe_fact
 
 FACTS_MAX = 10_000
 """Of one task: its rounds are bounded, so nothing is left out."""

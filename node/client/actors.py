@@ -1,8 +1,8 @@
 """A client of the local API's routes about actors. Synchronous."""
 
-from node.answers import actors as service
-from node.answers.service import Executed
 from node.client.http import HttpClient
+from node.features.actors import schemas
+from node.schemas.service import Executed
 
 PATH = "/v1/actors"
 
@@ -13,31 +13,31 @@ class ActorClient:
     def __init__(self, client: HttpClient) -> None:
         self._client = client
 
-    def list(self, owner: str | None = None) -> service.ActorDeployments:
-        return self._client.ask_list(PATH, service.ActorDeployments, "deployments", owner=owner)
+    def list(self, owner: str | None = None) -> schemas.ActorDeployments:
+        return self._client.ask_list(PATH, schemas.ActorDeployments, "deployments", owner=owner)
 
-    def deploy(self, wanted: service.ActorOrder) -> service.ActorDeployment:
-        return self._client.change("POST", PATH, service.ActorDeployment, wanted)
+    def deploy(self, wanted: schemas.ActorOrder) -> schemas.ActorDeployment:
+        return self._client.change("POST", PATH, schemas.ActorDeployment, wanted)
 
-    def stop(self, name: str, delete: bool = False) -> service.ActorDeployment:
-        wanted = service.ActorStop(name, delete)
-        return self._client.change("POST", f"{PATH}/stop", service.ActorDeployment, wanted)
+    def stop(self, name: str, delete: bool = False) -> schemas.ActorDeployment:
+        wanted = schemas.ActorStop(name, delete)
+        return self._client.change("POST", f"{PATH}/stop", schemas.ActorDeployment, wanted)
 
-    def consent(self, owner: str, is_willing: bool = True) -> service.ActorConsent:
-        wanted = service.ActorConsent(owner, is_willing)
-        return self._client.change("POST", f"{PATH}/owners", service.ActorConsent, wanted)
+    def consent(self, owner: str, is_willing: bool = True) -> schemas.ActorConsent:
+        wanted = schemas.ActorConsent(owner, is_willing)
+        return self._client.change("POST", f"{PATH}/owners", schemas.ActorConsent, wanted)
 
-    def deliver(self, verb: str, message: service.ActorMessage, key: str) -> service.ActorReply:
+    def deliver(self, verb: str, message: schemas.ActorMessage, key: str) -> schemas.ActorReply:
         """`verb` is call or send."""
-        return self._client.post_once(f"{PATH}/{verb}", service.ActorReply, message, key)
+        return self._client.post_once(f"{PATH}/{verb}", schemas.ActorReply, message, key)
 
-    def read(self, actor: str) -> service.ActorState:
-        return self._client.ask(f"{PATH}/state", service.ActorState, actor=actor)
+    def read(self, actor: str) -> schemas.ActorState:
+        return self._client.ask(f"{PATH}/state", schemas.ActorState, actor=actor)
 
-    def move(self, actor: str, to: str | None = None) -> service.ActorReply:
-        wanted = service.ActorMove(actor, to)
-        return self._client.change("POST", f"{PATH}/move", service.ActorReply, wanted)
+    def move(self, actor: str, to: str | None = None) -> schemas.ActorReply:
+        wanted = schemas.ActorMove(actor, to)
+        return self._client.change("POST", f"{PATH}/move", schemas.ActorReply, wanted)
 
     def pay(self, actor: str, amount: int) -> Executed:
-        wanted = service.ActorPayment(actor, amount)
+        wanted = schemas.ActorPayment(actor, amount)
         return self._client.change("POST", f"{PATH}/payments", Executed, wanted)

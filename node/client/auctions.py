@@ -1,8 +1,8 @@
 """A client of the local API's routes about general auctions. Synchronous."""
 
-from node.answers import auctions as service
-from node.answers.task_options import TaskOptions
 from node.client.http import HttpClient, quote
+from node.features.auctions import schemas
+from node.schemas.task_options import TaskOptions
 
 
 class AuctionClient:
@@ -11,8 +11,8 @@ class AuctionClient:
     def __init__(self, client: HttpClient) -> None:
         self._client = client
 
-    def open(self, wanted: service.AuctionOrder) -> service.AuctionOpened:
-        return self._client.change("POST", "/v1/auctions", service.AuctionOpened, wanted)
+    def open(self, wanted: schemas.AuctionOrder) -> schemas.AuctionOpened:
+        return self._client.change("POST", "/v1/auctions", schemas.AuctionOpened, wanted)
 
     def list(
         self,
@@ -21,38 +21,38 @@ class AuctionClient:
         mine: bool = False,
         limit: int = 100,
         cursor: str | None = None,
-    ) -> service.AuctionPage:
+    ) -> schemas.AuctionPage:
         params = {"state": state, "mine": mine, "limit": limit, "cursor": cursor}
-        return self._client.ask("/v1/auctions", service.AuctionPage, **params)
+        return self._client.ask("/v1/auctions", schemas.AuctionPage, **params)
 
-    def show(self, prefix: str) -> service.Auction:
-        return self._client.ask(_find(prefix), service.Auction)
+    def show(self, prefix: str) -> schemas.Auction:
+        return self._client.ask(_find(prefix), schemas.Auction)
 
     def bid(
         self,
         prefix: str,
         price: int | None = None,
-        bundles: tuple[service.AuctionBundle, ...] = (),
-    ) -> service.AuctionBidDone:
+        bundles: tuple[schemas.AuctionBundle, ...] = (),
+    ) -> schemas.AuctionBidDone:
         """Without a price and bundles: pass."""
-        wanted = service.AuctionBidOrder(price=price, bundles=bundles)
+        wanted = schemas.AuctionBidOrder(price=price, bundles=bundles)
         path = _find(prefix, "/bids")
-        return self._client.change("POST", path, service.AuctionBidDone, wanted)
+        return self._client.change("POST", path, schemas.AuctionBidDone, wanted)
 
-    def cancel(self, prefix: str) -> service.AuctionSummary:
-        return self._client.change("POST", _find(prefix, "/cancel"), service.AuctionSummary)
+    def cancel(self, prefix: str) -> schemas.AuctionSummary:
+        return self._client.change("POST", _find(prefix, "/cancel"), schemas.AuctionSummary)
 
     def deliver(
         self, prefix: str, winner: str | None = None, blob: str | None = None, note: str = ""
-    ) -> service.AuctionAward:
-        wanted = service.AuctionDeliverOrder(winner=winner, blob=blob, note=note)
+    ) -> schemas.AuctionAward:
+        wanted = schemas.AuctionDeliverOrder(winner=winner, blob=blob, note=note)
         path = _find(prefix, "/deliveries")
-        return self._client.change("POST", path, service.AuctionAward, wanted)
+        return self._client.change("POST", path, schemas.AuctionAward, wanted)
 
-    def accept(self, prefix: str, winner: str | None, paid_ppm: int) -> service.AuctionAward:
-        wanted = service.AuctionAcceptOrder(winner=winner, paid_ppm=paid_ppm)
+    def accept(self, prefix: str, winner: str | None, paid_ppm: int) -> schemas.AuctionAward:
+        wanted = schemas.AuctionAcceptOrder(winner=winner, paid_ppm=paid_ppm)
         path = _find(prefix, "/acceptances")
-        return self._client.change("POST", path, service.AuctionAward, wanted)
+        return self._client.change("POST", path, schemas.AuctionAward, wanted)
 
     def plan_tasks(
         self,
@@ -62,8 +62,8 @@ class AuctionClient:
         duration_ms: int | None = None,
         options: TaskOptions | None = None,
         input_bytes: int = 0,
-    ) -> service.TaskPlan:
-        wanted = service.TaskPlanOrder(
+    ) -> schemas.TaskPlan:
+        wanted = schemas.TaskPlanOrder(
             capability=capability,
             count=count,
             budget=budget,
@@ -71,7 +71,7 @@ class AuctionClient:
             options=options or TaskOptions(),
             input_bytes=input_bytes,
         )
-        return self._client.change("POST", "/v1/tasks/plan", service.TaskPlan, wanted)
+        return self._client.change("POST", "/v1/tasks/plan", schemas.TaskPlan, wanted)
 
     def result(self, prefix: str, winner: str | None = None) -> bytes:
         return self._client.ask_bytes(_find(prefix, "/result"), winner=winner)

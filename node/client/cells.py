@@ -1,8 +1,8 @@
 """A client of the local API's routes about cells. Synchronous."""
 
-from node.answers import cells as service
-from node.answers.service import Executed
 from node.client.http import HttpClient
+from node.features.cells import schemas
+from node.schemas.service import Executed
 
 
 class CellClient:
@@ -12,15 +12,15 @@ class CellClient:
     def __init__(self, client: HttpClient) -> None:
         self._client = client
 
-    def list(self, owner: str | None = None) -> service.Cells:
-        return self._client.ask_list("/v1/cells", service.Cells, "cells", owner=owner)
+    def list(self, owner: str | None = None) -> schemas.Cells:
+        return self._client.ask_list("/v1/cells", schemas.Cells, "cells", owner=owner)
 
     def get(
         self, name: str, owner: str | None = None, changed_from: int | None = None
-    ) -> service.Cell:
+    ) -> schemas.Cell:
         """With `changed_from` once the revision is another one, or after some time."""
         wanted = {"name": name, "owner": owner, "changed_from": changed_from}
-        return self._client.ask("/v1/cells/value", service.Cell, **wanted)
+        return self._client.ask("/v1/cells/value", schemas.Cell, **wanted)
 
     def write(
         self,
@@ -29,16 +29,16 @@ class CellClient:
         owner: str | None = None,
         expected: int | None = None,
         lasts_ms: int = 0,
-    ) -> service.CellWritten:
+    ) -> schemas.CellWritten:
         wanted = {"name": name, "owner": owner, "expected": expected, "lasts_ms": lasts_ms}
-        return self._client.change("PUT", "/v1/cells/value", service.CellWritten, value, **wanted)
+        return self._client.change("PUT", "/v1/cells/value", schemas.CellWritten, value, **wanted)
 
     def delete(
         self, name: str, owner: str | None = None, expected: int | None = None
-    ) -> service.CellWritten:
+    ) -> schemas.CellWritten:
         wanted = {"name": name, "owner": owner, "expected": expected}
-        return self._client.change("DELETE", "/v1/cells/value", service.CellWritten, **wanted)
+        return self._client.change("DELETE", "/v1/cells/value", schemas.CellWritten, **wanted)
 
     def name_writer(self, writer: str, may_write: bool) -> Executed:
-        wanted = service.CellWriter(writer=writer, may_write=may_write)
+        wanted = schemas.CellWriter(writer=writer, may_write=may_write)
         return self._client.change("POST", "/v1/cells/writers", Executed, wanted)

@@ -6,23 +6,6 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from econode.caller import NO_STREAM, REPEAT_S
-from node.answers import data as service_data
-from node.answers import service
-from node.answers import upgrades as service_upgrades
-from node.answers import views as service_views
-from node.answers.crossings import (
-    Crossing,
-    CrossingRequest,
-    Crossings,
-    Funding,
-    FundingRequest,
-    Fundings,
-    Reopened,
-    ReopenRequest,
-)
-from node.answers.evidence import EvidenceItem, EvidenceList
-from node.answers.task_logs import TaskLog
-from node.answers.task_options import PLAIN, TaskOptions
 from node.client.actors import ActorClient
 from node.client.auctions import AuctionClient
 from node.client.cells import CellClient
@@ -35,8 +18,25 @@ from node.client.market import MarketClient
 from node.client.offers import OfferClient
 from node.client.tokens import TokenClient
 from node.client.unanswered import Unanswered
+from node.features.crossings.schemas import (
+    Crossing,
+    CrossingRequest,
+    Crossings,
+    Funding,
+    FundingRequest,
+    Fundings,
+    Reopened,
+    ReopenRequest,
+)
+from node.features.data import schemas as service_data
+from node.features.evidence.schemas import EvidenceItem, EvidenceList
+from node.features.tasks.schemas import TaskLog
 from node.home.folder import Home
 from node.problem import Problem
+from node.schemas import service
+from node.schemas import upgrades as service_upgrades
+from node.schemas import views as service_views
+from node.schemas.task_options import PLAIN, TaskOptions
 from node.text.shell import render_command
 
 if TYPE_CHECKING:  # `prove` alone needs it

@@ -1,7 +1,7 @@
 """A client of the local API's routes about graphs of tasks. Synchronous."""
 
-from node.answers.graphs import GraphOrder, Graphs, GraphShown
 from node.client.http import HttpClient, quote
+from node.features.graphs.schemas import GraphOrder, Graphs, GraphShown
 
 
 class GraphClient:

@@ -1,7 +1,7 @@
 """The past behind the local API: the newest tasks and auctions."""
 
-from node.answers.history import AuctionHistory, TaskHistory
 from node.client.http import HttpClient
+from node.features.history.schemas import AuctionHistory, TaskHistory
 
 
 class HistoryClient:

@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 from urllib.parse import quote
 
-from node.answers.hooks import Hook, HookMade, Hooks
 from node.client.http import HttpClient
+from node.features.hooks.schemas import Hook, HookMade, Hooks
 
 
 class HookClient:

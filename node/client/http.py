@@ -17,11 +17,11 @@ from econode.blobs import put_all
 from econode.caller import Caller
 from econode.errors import Error, NoAnswer, NotRunning, Refused
 from econode.transport import Answer, Blocking, finish, iterate
-from node.answers.answer import TEMPORARY
-from node.answers.history import HISTORY_PER_PAGE_MAX
 from node.client.unanswered import Note, Unanswered, make_note
+from node.features.history.schemas import HISTORY_PER_PAGE_MAX
 from node.home.folder import NodeInfo
 from node.problem import Problem
+from node.schemas.answer import TEMPORARY
 from protocols.genesis import MAIN_COMMITTEE
 
 PATIENCE_S = 1.0

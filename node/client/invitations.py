@@ -2,8 +2,8 @@
 
 from urllib.parse import quote
 
-from node.answers.invitations import Invitation, InvitationLine, Invitations
 from node.client.http import HttpClient
+from node.features.invitations.schemas import Invitation, InvitationLine, Invitations
 
 
 class InvitationClient:

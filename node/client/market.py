@@ -2,10 +2,10 @@
 
 from typing import Any
 
-from crdt.facts_market import VariableTerms
-from node.answers import market as service
-from node.answers.anomalies import Anomalies
+from crdt.facts.market import VariableTerms
 from node.client.http import HttpClient
+from node.features.market import schemas
+from node.features.market.anomaly_schemas import Anomalies
 
 
 class MarketClient:
@@ -14,43 +14,43 @@ class MarketClient:
     def __init__(self, client: HttpClient) -> None:
         self._client = client
 
-    def prices(self) -> service.MarketPrices:
-        return self._client.ask_list("/v1/market/prices", service.MarketPrices, "prices")
+    def prices(self) -> schemas.MarketPrices:
+        return self._client.ask_list("/v1/market/prices", schemas.MarketPrices, "prices")
 
-    def price_history(self, capability: str, limit: int = 100) -> service.PriceHistory:
+    def price_history(self, capability: str, limit: int = 100) -> schemas.PriceHistory:
         path = "/v1/market/prices/history"
-        return self._client.ask(path, service.PriceHistory, capability=capability, limit=limit)
+        return self._client.ask(path, schemas.PriceHistory, capability=capability, limit=limit)
 
-    def halts(self, capability: str | None = None, limit: int = 100) -> service.MarketHalts:
+    def halts(self, capability: str | None = None, limit: int = 100) -> schemas.MarketHalts:
         path = "/v1/market/halts"
-        return self._client.ask(path, service.MarketHalts, capability=capability, limit=limit)
+        return self._client.ask(path, schemas.MarketHalts, capability=capability, limit=limit)
 
-    def screens(self, positions: int = 2_000, *, everything: bool = False) -> service.Screened:
+    def screens(self, positions: int = 2_000, *, everything: bool = False) -> schemas.Screened:
         params = {"positions": positions, "everything": everything}
-        return self._client.ask_list("/v1/market/screens", service.Screened, "evidence", **params)
+        return self._client.ask_list("/v1/market/screens", schemas.Screened, "evidence", **params)
 
     def anomalies(self) -> Anomalies:
         return self._client.ask("/v1/anomalies", Anomalies)
 
-    def variables(self) -> service.Variables:
-        return self._client.ask_list("/v1/variables", service.Variables, "variables")
+    def variables(self) -> schemas.Variables:
+        return self._client.ask_list("/v1/variables", schemas.Variables, "variables")
 
-    def variable(self, name: str) -> service.Variable:
-        return self._client.ask("/v1/variables/show", service.Variable, name=name)
+    def variable(self, name: str) -> schemas.Variable:
+        return self._client.ask("/v1/variables/show", schemas.Variable, name=name)
 
-    def variable_history(self, name: str) -> service.VariableHistory:
+    def variable_history(self, name: str) -> schemas.VariableHistory:
         path = "/v1/variables/history"
-        return self._client.ask_list(path, service.VariableHistory, "events", name=name)
+        return self._client.ask_list(path, schemas.VariableHistory, "events", name=name)
 
-    def open_variable(self, terms: VariableTerms) -> service.VariableDone:
+    def open_variable(self, terms: VariableTerms) -> schemas.VariableDone:
         return self._tell("/v1/variables", terms)
 
-    def set_variable(self, name: str, value: str) -> service.VariableDone:
-        return self._tell("/v1/variables/value", service.VariableValue(value=value), name=name)
+    def set_variable(self, name: str, value: str) -> schemas.VariableDone:
+        return self._tell("/v1/variables/value", schemas.VariableValue(value=value), name=name)
 
-    def report(self, name: str, objective_ppm: int) -> service.VariableDone:
-        body = service.VariableReport(objective_ppm=objective_ppm)
+    def report(self, name: str, objective_ppm: int) -> schemas.VariableDone:
+        body = schemas.VariableReport(objective_ppm=objective_ppm)
         return self._tell("/v1/variables/report", body, name=name)
 
-    def _tell(self, path: str, body: Any, **params: Any) -> service.VariableDone:
-        return self._client.change("POST", path, service.VariableDone, body, **params)
+    def _tell(self, path: str, body: Any, **params: Any) -> schemas.VariableDone:
+        return self._client.change("POST", path, schemas.VariableDone, body, **params)

@@ -3,8 +3,8 @@ Synchronous."""
 
 from urllib.parse import quote
 
-from node.answers import offers as service
 from node.client.http import HttpClient
+from node.features.offers import schemas
 
 
 class OfferClient:
@@ -13,15 +13,15 @@ class OfferClient:
     def __init__(self, client: HttpClient) -> None:
         self._client = client
 
-    def lend(self, wanted: service.OfferRequest) -> service.Offer:
-        return self._client.change("POST", "/v1/offers", service.Offer, wanted)
+    def lend(self, wanted: schemas.OfferRequest) -> schemas.Offer:
+        return self._client.change("POST", "/v1/offers", schemas.Offer, wanted)
 
-    def list(self) -> service.Offers:
-        return self._client.ask_list("/v1/offers", service.Offers, "offers")
+    def list(self) -> schemas.Offers:
+        return self._client.ask_list("/v1/offers", schemas.Offers, "offers")
 
-    def withdraw(self, name: str) -> service.Offer:
-        return self._client.change("DELETE", f"/v1/offers/{quote(name, safe='')}", service.Offer)
+    def withdraw(self, name: str) -> schemas.Offer:
+        return self._client.change("DELETE", f"/v1/offers/{quote(name, safe='')}", schemas.Offer)
 
-    def reoffer(self, name: str, risk_bond: bool = False) -> service.Reoffered:
-        path, wanted = f"/v1/offers/{quote(name, safe='')}/again", service.ReofferRequest(risk_bond)
-        return self._client.change("POST", path, service.Reoffered, wanted)
+    def reoffer(self, name: str, risk_bond: bool = False) -> schemas.Reoffered:
+        path, wanted = f"/v1/offers/{quote(name, safe='')}/again", schemas.ReofferRequest(risk_bond)
+        return self._client.change("POST", path, schemas.Reoffered, wanted)

@@ -2,8 +2,8 @@
 
 from urllib.parse import quote
 
-from node.answers import tokens as service
 from node.client.http import HttpClient
+from node.schemas import tokens as service
 
 
 class TokenClient:

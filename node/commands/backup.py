@@ -20,8 +20,8 @@ from node.commands.common import (
 from node.commands.progress import show_progress
 
 if TYPE_CHECKING:
-    from node.care.backup_file import Manifest
     from node.home.folder import Home
+    from node.maintenance.backup_file import Manifest
 
 _HOUR_MS = 3_600_000
 _AGE_MS_MAX = 10 * 366 * 24 * _HOUR_MS
@@ -57,7 +57,7 @@ def backup(
       econode ledger backup /backups
       econode ledger backup home.backup --with-key
     """
-    from node.care.backup import list_left_out, write_backup
+    from node.maintenance.backup import list_left_out, write_backup
 
     node_home = open_home(home)
     with show_progress(json) as progress:
@@ -127,7 +127,7 @@ def restore(
     Example:
       econode ledger restore home.backup --home /srv/econode
     """
-    from node.care.restore import restore_backup
+    from node.maintenance.restore import restore_backup
 
     node_home = open_home(home)
     with show_progress(json) as progress:
@@ -205,8 +205,8 @@ def prune(
       econode ledger prune --keep 30d
       econode ledger prune --before 100000 --committee work
     """
-    from node.care.prune_home import prune_home
     from node.ledger.file import find_committee
+    from node.maintenance.prune_home import prune_home
 
     if (keep is None) == (before is None):
         raise typer.BadParameter("give --keep TIME or --before POSITION")

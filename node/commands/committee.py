@@ -20,8 +20,8 @@ from node.commands.common import (
 from node.commands.reading import read_id, read_peer
 
 if TYPE_CHECKING:
-    from node.answers.service import Committee
     from node.client.client import NodeClient
+    from node.schemas.service import Committee
 
 BOND_DEFAULT = 1_000
 FREE_DEFAULT = 1_000

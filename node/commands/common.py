@@ -53,7 +53,7 @@ OutputOption = Annotated[
 ]
 PAGE_DEFAULT = 100
 LimitOption = Annotated[int, typer.Option(min=1, max=500, help="How many to show at most.")]
-"""Of pages of tasks and auctions: `node.answers.service.TASKS_PER_PAGE_MAX`."""
+"""Of pages of tasks and auctions: `node.schemas.service.TASKS_PER_PAGE_MAX`."""
 CursorOption = Annotated[
     str | None, typer.Option(metavar="ID", help="Continue where an earlier page ended.")
 ]

@@ -5,7 +5,6 @@ from typing import Annotated
 
 import typer
 
-from node.answers.views import CARDS_PER_PAGE_MAX, Card
 from node.commands.common import (
     MAIN,
     CommitteeOption,
@@ -19,6 +18,7 @@ from node.commands.common import (
     show,
 )
 from node.commands.reading import read_peer_part, resolve_peer
+from node.schemas.views import CARDS_PER_PAGE_MAX, Card
 
 VALUE_MAX = (1 << 63) - 1
 

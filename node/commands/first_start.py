@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from node.commands.common import hint
 from node.commands.home import make_files, put_genesis
-from node.commands.join import enter, read_invitation
+from node.features.invitations.commands.join import enter, read_invitation
 from node.machine.interrupts import begin_service
 
 if TYPE_CHECKING:
@@ -112,9 +112,9 @@ def _found(home: "Home", text: str) -> None:
     of them."""
     import trio
 
+    from node.features.invitations.founding import Meeting, read_founders
     from node.home.addresses import list_dialable
     from node.home.config_file import load_config
-    from node.joining.founding import Meeting, read_founders
     from node.problem import Problem
 
     founders, network = read_founders(text), load_config(home.config_path).network

@@ -28,7 +28,7 @@ from node.commands.trust import read_trusted
 from node.problem import Problem
 
 if TYPE_CHECKING:
-    from node.answers.log import Gap, LogPage
+    from node.schemas.log import Gap, LogPage
 
 ENTRIES_MAX = 256
 POSITION_MAX = (1 << 63) - 1

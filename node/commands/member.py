@@ -21,7 +21,7 @@ from node.commands.common import (
 from node.commands.reading import read_peer
 
 if TYPE_CHECKING:
-    from node.answers.service import CommitteeMember
+    from node.schemas.service import CommitteeMember
 
 BOND_MAX = (1 << 63) - 1
 

@@ -16,7 +16,7 @@ from node.commands.common import (
     shorten,
     show,
 )
-from node.commands.waits import tell_halt
+from node.features.tasks.commands.wait_reasons import tell_halt
 
 
 def status(

@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from econode.proofs import Subject
-from node.commands.cell import split_name
 from node.commands.common import (
     HomeOption,
     JsonOption,
@@ -19,6 +18,7 @@ from node.commands.common import (
     show,
 )
 from node.commands.reading import read_subject
+from node.features.cells.commands.cell import split_name
 
 if TYPE_CHECKING:
     from node.audit.proven import Proven
@@ -109,10 +109,10 @@ def verify(
     """
     import time
 
-    from node.audit.graph_receipts import describe_receipt, read_receipt, verify_receipt
     from node.audit.light_files import read_anchor
     from node.audit.proof_files import check_result, verify_document
     from node.audit.proven import Trust
+    from node.features.graphs.receipts import describe_receipt, read_receipt, verify_receipt
     from node.home.folder import read_genesis
     from protocols.light import make_anchor
 

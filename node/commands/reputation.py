@@ -4,7 +4,6 @@ from typing import Annotated
 
 import typer
 
-from node.answers.views import SNAPSHOTS_EXPLAINED_MAX, Explanation, Reputation, ScorePeriod
 from node.commands.common import (
     MAIN,
     CommitteeOption,
@@ -19,6 +18,7 @@ from node.commands.common import (
     show,
 )
 from node.commands.reading import read_peer_part, resolve_peer
+from node.schemas.views import SNAPSHOTS_EXPLAINED_MAX, Explanation, Reputation, ScorePeriod
 
 TOP_MAX = 10_000
 PEER_CHARS = 16

@@ -23,14 +23,14 @@ from node.commands.reading import read_peer, read_peer_part, resolve_peer
 from node.text.quantities import Unclear, read_whole
 
 if TYPE_CHECKING:
-    from node.answers.crossings import Crossings
-    from node.answers.service import Account
-    from node.answers.views import StakeFacts
     from node.client.client import NodeClient
+    from node.features.crossings.schemas import Crossings
+    from node.schemas.service import Account
+    from node.schemas.views import StakeFacts
 
 AMOUNT_MAX = (1 << 63) - 1
 FACTS_MAX = 100
-"""`node.answers.views.STAKE_FACTS_PER_PAGE_MAX`, which takes long to import."""
+"""`node.schemas.views.STAKE_FACTS_PER_PAGE_MAX`, which takes long to import."""
 POLL_S = 0.2
 """Time between two questions how far a transfer is."""
 

@@ -20,7 +20,7 @@ from node.text.quantities import DAY_MS, Unclear, read_whole, tidy
 from node.text.shell import find_name
 
 if TYPE_CHECKING:
-    from node.answers.tokens import Token
+    from node.schemas.tokens import Token
 
 app = make_app("Tokens of the API for programs and people.")
 NameArgument = Annotated[
@@ -29,7 +29,7 @@ NameArgument = Annotated[
 May = Literal["read", "trade", "operate"]
 PERIODS = ("hour", "day", "week")
 EXPIRES_MS_MAX = 3_650 * DAY_MS
-"""These are of `node.answers.tokens`, which takes long to import."""
+"""These are of `node.schemas.tokens`, which takes long to import."""
 
 
 @app.command("new")

@@ -9,46 +9,28 @@ import typer
 
 from node.commands import (
     a2a,
-    actor,
-    anomalies,
-    ask,
-    auction,
     backup,
-    care,
-    cell,
     committee,
     completion,
     config,
-    data,
     directory,
-    evidence,
+    doctor,
     genesis,
-    graph,
     home,
-    hook,
-    invite,
-    join,
-    lock,
-    market,
     mcp,
     member,
     network,
     proof,
-    recipes,
-    reoffer,
     reputation,
-    run,
-    serve,
     stake,
-    task,
     token,
     trace,
     upgrade,
-    variable,
 )
 from node.commands.common import make_app
 from node.commands.group import Group
 from node.commands.reading import App
+from node.features import import_from_features
 from node.problem import Problem
 from node.version import get_version
 
@@ -142,43 +124,26 @@ app = App(
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
 )
 home.register(app)
-join.register(app)
 network.register(app)
-care.register(app)
+doctor.register(app)
 app.add_typer(config.app, name="config")
 mcp.register(app)
 a2a.register(app)
 app.command("completion")(completion.completion)
 trace.register(app)
-anomalies.register(app)
 app.add_typer(genesis.app, name="genesis")
 app.add_typer(committee.app, name="committee")
-app.command("ask")(ask.ask)
-run.register(app)
-serve.register(app)
-reoffer.register(app)
-app.add_typer(task.app, name="task")
-app.add_typer(graph.app, name="graph")
-app.add_typer(auction.app, name="auction")
-app.add_typer(market.app, name="market")
 app.add_typer(proof.app, name="proof")
-app.add_typer(variable.app, name="variable")
 app.add_typer(stake.stake_app, name="stake")
 app.add_typer(backup.app, name="ledger")
-app.add_typer(evidence.app, name="evidence")
 app.add_typer(reputation.app, name="reputation")
 app.add_typer(directory.app, name="directory")
-app.add_typer(data.app, name="data")
-app.add_typer(actor.app, name="actor")
-app.add_typer(cell.app, name="cell")
-app.command("lock")(lock.lock)
-recipes.register(app)
 app.add_typer(member.app, name="member")
 app.add_typer(token.app, name="token")
-app.add_typer(hook.app, name="hook")
-app.add_typer(invite.app, name="invite")
 app.add_typer(upgrade.app, name="upgrade")
-app.add_typer(care.debug_app, name="debug")
+app.add_typer(doctor.debug_app, name="debug")
+for _commands in import_from_features("commands"):
+    _commands.register(app)
 
 
 @app.callback()

@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from crdt.facts_upgrades import SEMANTICS_MAX
+from crdt.facts.upgrades import SEMANTICS_MAX
 from node.commands.common import (
     MAIN,
     CommitteeOption,
@@ -19,7 +19,7 @@ from node.commands.common import (
 )
 
 if TYPE_CHECKING:
-    from node.answers.upgrades import Upgrades, Version
+    from node.schemas.upgrades import Upgrades, Version
 
 app = make_app("Versions of the rules: list, switch.")
 

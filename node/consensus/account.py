@@ -6,9 +6,9 @@ import trio
 
 from crdt.facts import Fact, Rejected
 from identity.errors import EconodeError
-from node.answers.refusals import Rejection
 from node.consensus.driver import Driver
 from node.machine.beat import await_beat
+from node.schemas.refusals import Rejection
 from protocols.economy.operations.operation import AnyBody, Operation
 from protocols.pbft.pool import Request
 from protocols.requests import parse_request

@@ -17,7 +17,6 @@ from pathlib import Path
 
 import trio
 
-from node.answers.tokens import TokenOrder
 from node.grants.records import Grant, Hold
 from node.grants.store import Changes, GrantStore, HoldKey
 from node.grants.words import explain_end, explain_limit, unauthorised
@@ -25,6 +24,7 @@ from node.logger.lines import about
 from node.machine.clock import read_clock_ms
 from node.machine.disk_words import explain
 from node.problem import Problem, not_found
+from node.schemas.tokens import TokenOrder
 
 logger = logging.getLogger("econode.grants")
 

@@ -5,9 +5,9 @@ from typing import NamedTuple
 
 import msgspec
 
-from crdt.facts_auctions import AuctionTerms
-from crdt.facts_tasks import TaskTerms
-from crdt.facts_votes import SEATS_MAX
+from crdt.facts.auctions import AuctionTerms
+from crdt.facts.tasks import TaskTerms
+from crdt.facts.votes import SEATS_MAX
 from node.grants.records import Kind
 from node.place import Place
 from protocols.economy.auction_model import AuctionView, compute_auction_id

@@ -4,7 +4,7 @@ from typing import Literal
 
 import msgspec
 
-from node.answers.tokens import PERIODS_MS, May, Period
+from node.schemas.tokens import PERIODS_MS, May, Period
 
 Kind = Literal[
     "fee", "answer", "sum", "task", "pool", "auction", "variable", "deposit", "funding", "cell"

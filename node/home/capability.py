@@ -9,8 +9,8 @@ from urllib.parse import urlsplit
 
 import httpx
 
-from crdt.facts_tasks import Verification
-from crdt.facts_votes import AnswerForm
+from crdt.facts.tasks import Verification
+from crdt.facts.votes import AnswerForm
 from identity import cbor
 from identity.errors import EconodeError
 from node.home.config import Capability, Config

@@ -9,7 +9,7 @@ from typing import Annotated
 
 import msgspec
 
-from crdt.facts_auctions import Bundles
+from crdt.facts.auctions import Bundles
 from identity import cbor, schema
 from identity.schema import U63, CommitteeId, Digest, TimeMs
 

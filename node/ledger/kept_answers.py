@@ -7,15 +7,15 @@ has bounds of its own, so that nobody's requests push out another's keys.
 import json
 from collections.abc import Callable, Iterable
 
-from node.answers.kept import (
+from node.ledger.ledger import Ledger
+from node.ledger.states import Statements
+from node.schemas.kept import (
     ANSWER_BYTES_MAX,
     ANSWERS_KEPT_MAX,
     LONG_ANSWERS_BYTES_MAX,
     KeptAnswer,
     make_done,
 )
-from node.ledger.ledger import Ledger
-from node.ledger.states import Statements
 
 TRIMS = 20
 """Old keys are looked for each time that this part of a bound was written."""

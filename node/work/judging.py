@@ -9,7 +9,7 @@ import base64
 import json
 import re
 
-from crdt.facts_tasks import SCORE_MAX
+from crdt.facts.tasks import SCORE_MAX
 from node.work.executor import Completed, Executor, Failed, Outcome, Reason
 
 SCORE_BYTES_MAX = 16

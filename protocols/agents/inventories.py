@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 
 from crdt.facts import AnyPhase
-from crdt.facts_auctions import AuctionPhase
+from crdt.facts.auctions import AuctionPhase
 from protocols.economy.operations.auctions import (
     AcceptDelivery,
     AcceptPrice,

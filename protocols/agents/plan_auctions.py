@@ -9,7 +9,7 @@ import hmac
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from crdt.facts_auctions import AuctionPhase, BundleBid
+from crdt.facts.auctions import AuctionPhase, BundleBid
 from protocols.agents.inventories import find_word
 from protocols.agents.strategies import Decision, SeededChance, View, Worth
 from protocols.agents.wants import Want, find_want

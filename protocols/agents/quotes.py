@@ -13,7 +13,7 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from crdt.facts import TaskTerms
-from crdt.facts_tasks import Mechanism
+from crdt.facts.tasks import Mechanism
 from identity.errors import EconodeError
 from identity.schema import U63_MAX
 from protocols.agents import leases

@@ -16,7 +16,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Protocol
 
-from crdt.facts_auctions import AuctionKind, BundleBid, Direction, Pricing
+from crdt.facts.auctions import AuctionKind, BundleBid, Direction, Pricing
 from econode.fuel import INCLUDED_S
 from identity.schema import U63_MAX
 from protocols.economy.model import Duty

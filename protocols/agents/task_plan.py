@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from crdt.facts import TaskTerms, Verification
-from crdt.facts_votes import VoteTerms
+from crdt.facts.votes import VoteTerms
 from protocols.agents.quotes import Quote
 from protocols.economy.market_model import Market
 from protocols.economy.model import compute_share

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from itertools import combinations
 
-from crdt.facts_auctions import AuctionTerms, Direction
+from crdt.facts.auctions import AuctionTerms, Direction
 from protocols.agents.strategies import Strategy, Worth
 
 

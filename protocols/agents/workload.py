@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Literal
 
-from crdt.facts_tasks import SLOTS_MAX
+from crdt.facts.tasks import SLOTS_MAX
 from protocols.economy.model import Duty
 from protocols.economy.operations.operation import BLOB_BYTES_MAX
 

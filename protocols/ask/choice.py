@@ -8,7 +8,7 @@ from fnmatch import fnmatchcase
 from msgspec import UNSET
 
 from crdt.facts import OfferedCapability, TaskTerms
-from crdt.facts_votes import VoteTerms
+from crdt.facts.votes import VoteTerms
 from crdt.tasks import TaskRow
 from identity.errors import EconodeError
 from protocols.agents.quotes import (

@@ -4,8 +4,8 @@ from typing import Annotated, Literal, get_args
 
 import msgspec
 
-from crdt.facts_tasks import Mechanism, Verification
-from crdt.facts_votes import SEATS_MAX, SEATS_MIN
+from crdt.facts.tasks import Mechanism, Verification
+from crdt.facts.votes import SEATS_MAX, SEATS_MIN
 
 Stakes = Literal["low", "normal", "high"]
 """How much harm a wrong result does."""

@@ -3,7 +3,7 @@ bidder wins one at most (XOR, Nisan 2006)."""
 
 from collections.abc import Sequence
 
-from crdt.facts_auctions import AuctionTerms, BundleBid
+from crdt.facts.auctions import AuctionTerms, BundleBid
 
 
 def find_fault(terms: AuctionTerms, bundles: Sequence[BundleBid], bundles_max: int) -> str | None:

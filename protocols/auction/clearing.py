@@ -4,7 +4,7 @@ fact holds."""
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from crdt.facts_auctions import AuctionAward, AuctionBid, AuctionKind, AuctionTerms
+from crdt.facts.auctions import AuctionAward, AuctionBid, AuctionKind, AuctionTerms
 from protocols.auction import mechanisms, several_lots
 from protocols.auction.open_prices import compute_dutch_price
 

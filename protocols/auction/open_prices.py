@@ -7,7 +7,7 @@ auction truthful bidding is not a dominant strategy; in the english one it pays 
 value and no further (up to the increment).
 """
 
-from crdt.facts_auctions import AuctionTerms
+from crdt.facts.auctions import AuctionTerms
 
 PPM = 1_000_000
 

@@ -23,7 +23,7 @@ from crdt.facts import (
     TaskOpened,
     is_transit_account,
 )
-from crdt.facts_auctions import AuctionTerms
+from crdt.facts.auctions import AuctionTerms
 from protocols.auction.open_prices import beats
 from protocols.auction.screens import (
     Payments,

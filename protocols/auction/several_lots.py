@@ -8,8 +8,8 @@ and the submitted ones. Anybody can compute the same again from the result.
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from crdt.facts_auctions import AuctionAward, AuctionBid, AuctionTerms
-from crdt.facts_solutions import (
+from crdt.facts.auctions import AuctionAward, AuctionBid, AuctionTerms
+from crdt.facts.solutions import (
     PROOF_CLIQUES_MAX,
     ChosenBundle,
     CliquePrice,

@@ -13,8 +13,8 @@ from itertools import pairwise
 import msgspec
 
 from crdt.facts import Awarded
-from crdt.facts_auctions import BUNDLES_MAX, AuctionBid, AuctionEnded
-from crdt.facts_solutions import ChosenBundle
+from crdt.facts.auctions import BUNDLES_MAX, AuctionBid, AuctionEnded
+from crdt.facts.solutions import ChosenBundle
 from identity.errors import EconodeError
 from protocols.auction import bundles, mechanisms, open_prices
 from protocols.auction.clearing import Contest, NeedsSolution, Outcome, clear, has_rule

@@ -4,8 +4,8 @@ import hashlib
 from dataclasses import dataclass, field
 from typing import Literal
 
-from crdt.facts_auctions import AuctionAward, AuctionBid, AuctionPhase, AuctionTerms, BundleBid
-from crdt.facts_solutions import ChosenBundle, SolutionProof
+from crdt.facts.auctions import AuctionAward, AuctionBid, AuctionPhase, AuctionTerms, BundleBid
+from crdt.facts.solutions import ChosenBundle, SolutionProof
 from identity import cbor
 
 OPEN_PHASES: tuple[AuctionPhase, ...] = ("auction_commit", "auction_bid", "auction_accept")

@@ -6,7 +6,7 @@ from typing import Literal
 
 import msgspec
 
-from crdt.facts_market import VariableTerms
+from crdt.facts.market import VariableTerms
 from identity import cbor
 
 VariableStage = Literal["auction", "term", "report", "report_reveal"]

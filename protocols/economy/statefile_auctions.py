@@ -2,8 +2,8 @@
 
 import msgspec
 
-from crdt.facts_auctions import AuctionAward, AuctionBid, AuctionPhase, AuctionTerms, BundleBid
-from crdt.facts_solutions import ChosenBundle, SolutionProof
+from crdt.facts.auctions import AuctionAward, AuctionBid, AuctionPhase, AuctionTerms, BundleBid
+from crdt.facts.solutions import ChosenBundle, SolutionProof
 from protocols.economy.auction_model import Agreement, Auction, SealedBid
 
 

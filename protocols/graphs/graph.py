@@ -11,7 +11,7 @@ from typing import Annotated, Any, Literal
 
 import msgspec
 
-from crdt.facts_tasks import Verification
+from crdt.facts.tasks import Verification
 from econode.fuel import RATES
 from econode.script import CAPABILITY, MODULE_CAPABILITY
 from identity.errors import EconodeError

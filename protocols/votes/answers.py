@@ -8,7 +8,7 @@ while they are sealed. An agent may leave out what it cannot answer.
 import unicodedata
 from decimal import Decimal, InvalidOperation
 
-from crdt.facts_votes import (
+from crdt.facts.votes import (
     ANSWERS_BYTES_MAX,
     OPTION_CHARACTERS_MAX,
     OPTIONS_MAX,

@@ -14,7 +14,7 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from crdt.facts_votes import PPM, VoteTerms
+from crdt.facts.votes import PPM, VoteTerms
 from protocols.votes.answers import Answer
 
 ROUNDS = 8

@@ -6,7 +6,7 @@ A verifier needs the facts of one task, which the committee's log proves, and th
 from collections.abc import Iterable
 
 from crdt.facts import Fact, TaskOpened
-from crdt.facts_votes import PPM, AnswersCounted, AnswersOpened
+from crdt.facts.votes import PPM, AnswersCounted, AnswersOpened
 from identity.errors import EconodeError
 from protocols.votes.answers import InvalidAnswers, unpack, write_text
 from protocols.votes.fold import WEIGHT_RATIO, Count, Vote, count_votes

@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from econode.actor_values import find_dropped
-from node.actors.programs import ClassProgram, Mistake, Turn, run_message
+from node.features.actors.programs import ClassProgram, Mistake, Turn, run_message
 from protocols.actors.deployment import ActorAddress, compute_id
 from protocols.actors.records import Arguments, Message, Program, Run
 from tests.actors.one_host import GUEST, OWNER

@@ -7,7 +7,7 @@ import pytest
 from msgspec import UNSET
 
 from crdt.facts import TaskTerms
-from crdt.facts_votes import VoteTerms
+from crdt.facts.votes import VoteTerms
 from protocols.agents.price_list import decode_prices, encode_prices
 from protocols.agents.quotes import Seller, Supply, TooDear, Wanted, check_ceiling, make_quote
 from protocols.agents.strategies import MIB, Cost, compute_ask

@@ -4,7 +4,7 @@ from collections import Counter
 
 import pytest
 
-from crdt.facts_auctions import AuctionTerms, BundleBid, Lot
+from crdt.facts.auctions import AuctionTerms, BundleBid, Lot
 from protocols.agents.strategies import (
     PASS,
     STRATEGIES,

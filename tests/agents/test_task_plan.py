@@ -3,7 +3,7 @@
 import msgspec
 
 from crdt.facts import BiddingOpened, TaskOpened, VerifiersDrawn
-from crdt.facts_votes import VoteTerms
+from crdt.facts.votes import VoteTerms
 from protocols.agents.task_plan import Demand, plan_tasks
 from tests.economy.voting import FORM
 from tests.economy.world import CAPABILITY, World

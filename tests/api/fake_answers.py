@@ -1,6 +1,6 @@
 """Idempotency keys of the fake node, in memory."""
 
-from node.answers.kept import KeptAnswer
+from node.schemas.kept import KeptAnswer
 
 
 class FakeAnswers:

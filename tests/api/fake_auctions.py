@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from crdt.auctions import AuctionRow, fold_auction
 from crdt.facts import Fact
-from crdt.facts_auctions import (
+from crdt.facts.auctions import (
     AuctionAward,
     AuctionBegan,
     AuctionBid,
@@ -17,8 +17,8 @@ from crdt.facts_auctions import (
     Lot,
 )
 from identity.keys import parse_peer_id
-from node.answers import auctions as service
-from node.owner.auction_words import Known, describe, describe_summary, parse_bundles
+from node.features.auctions import schemas
+from node.features.auctions.descriptions import Known, describe, describe_summary, parse_bundles
 from node.problem import Problem, not_found
 
 BIDDER = bytes.fromhex("3b6a27bcceb6a42d62a3a8d02a6f0d73653215771de243a63ac048a18b59da29")
@@ -34,7 +34,7 @@ class FakeAuctions:
         self._facts: dict[bytes, list[Fact]] = {}
         self._rows: dict[bytes, AuctionRow] = {}
 
-    async def open(self, wanted: service.AuctionOrder) -> service.AuctionOpened:
+    async def open(self, wanted: schemas.AuctionOrder) -> schemas.AuctionOpened:
         lots = tuple(Lot(lot.name, lot.limit, lot.text) for lot in wanted.lots)
         bidders = tuple(sorted(map(parse_peer_id, wanted.bidders)))
         plain = {name: getattr(wanted, name) for name in AuctionTerms.__struct_fields__}
@@ -45,7 +45,7 @@ class FakeAuctions:
             auction=id_, opener=self._me, terms=terms, weights_ppm=(), deadline_ms=deadline_ms
         )
         position = await self._tell(id_, began)
-        return service.AuctionOpened(auction=id_.hex(), position=position, deadline_ms=deadline_ms)
+        return schemas.AuctionOpened(auction=id_.hex(), position=position, deadline_ms=deadline_ms)
 
     async def _tell(self, id_: bytes, *made: Fact) -> int:
         for fact in made:
@@ -56,12 +56,12 @@ class FakeAuctions:
         return await self._publish(made)
 
     async def list(
-        self, state: service.AuctionState | None, mine: bool, limit: int, cursor: str | None
-    ) -> service.AuctionPage:
+        self, state: schemas.AuctionState | None, mine: bool, limit: int, cursor: str | None
+    ) -> schemas.AuctionPage:
         rows = [row for _, row in sorted(self._rows.items()) if state in (None, row.state)]
         rows = [row for row in rows if cursor is None or row.auction.hex() > cursor][:limit]
         following = rows[-1].auction.hex() if len(rows) == limit else None
-        return service.AuctionPage(auctions=tuple(map(describe_summary, rows)), next=following)
+        return schemas.AuctionPage(auctions=tuple(map(describe_summary, rows)), next=following)
 
     def _find(self, prefix: str) -> AuctionRow:
         found = [row for id_, row in self._rows.items() if id_.hex().startswith(prefix)]
@@ -74,11 +74,11 @@ class FakeAuctions:
         assert isinstance(began, AuctionBegan)
         return began.terms
 
-    async def show(self, prefix: str) -> service.Auction:
+    async def show(self, prefix: str) -> schemas.Auction:
         row = self._find(prefix)
         return describe(Known(row, self._get_terms(row), self._facts[row.auction], None))
 
-    async def bid(self, prefix: str, wanted: service.AuctionBidOrder) -> service.AuctionBidDone:
+    async def bid(self, prefix: str, wanted: schemas.AuctionBidOrder) -> schemas.AuctionBidDone:
         row = self._find(prefix)
         if row.ended_ms is not None:
             raise Problem("auction-closed", "the auction has ended", status=409)
@@ -121,22 +121,22 @@ class FakeAuctions:
                 ),
             )
         position = await self._tell(row.auction, *made)
-        return service.AuctionBidDone(
+        return schemas.AuctionBidDone(
             auction=row.auction.hex(), said=said, position=position, operation="00" * 32
         )
 
-    async def cancel(self, prefix: str) -> service.AuctionSummary:
+    async def cancel(self, prefix: str) -> schemas.AuctionSummary:
         row = self._find(prefix)
         await self._tell(row.auction, AuctionCancelled(auction=row.auction, opener=self._me))
         return describe_summary(self._find(prefix))
 
     async def deliver(
-        self, prefix: str, wanted: service.AuctionDeliverOrder
-    ) -> service.AuctionAward:
+        self, prefix: str, wanted: schemas.AuctionDeliverOrder
+    ) -> schemas.AuctionAward:
         self._find(prefix)
         raise Problem("no-agreement", "nobody has an agreement there now", status=409)
 
-    async def accept(self, prefix: str, wanted: service.AuctionAcceptOrder) -> service.AuctionAward:
+    async def accept(self, prefix: str, wanted: schemas.AuctionAcceptOrder) -> schemas.AuctionAward:
         self._find(prefix)
         raise Problem("no-agreement", "nobody has an agreement there now", status=409)
 
@@ -150,10 +150,10 @@ class FakeAuctions:
             raise Problem("no-result", "the auction has no result", status=409)
         return b"a certificate"
 
-    async def plan_tasks(self, wanted: service.TaskPlanOrder) -> service.TaskPlan:
+    async def plan_tasks(self, wanted: schemas.TaskPlanOrder) -> schemas.TaskPlan:
         if wanted.capability != "upper":
             raise not_found("capability", wanted.capability)
-        return service.TaskPlan(
+        return schemas.TaskPlan(
             position=0,
             capability=wanted.capability,
             count=wanted.count,

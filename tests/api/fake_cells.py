@@ -6,10 +6,10 @@ import trio
 
 from crdt import facts
 from identity.keys import parse_peer_id
-from node.answers import cells as service
-from node.answers.facts import describe_fact
-from node.answers.refusals import explain_reason
-from node.answers.service import Executed
+from node.features.cells import schemas
+from node.schemas.facts import describe_fact
+from node.schemas.refusals import explain_reason
+from node.schemas.service import Executed
 
 
 class FakeCells:
@@ -17,18 +17,18 @@ class FakeCells:
 
     def __init__(self, peer_id: str) -> None:
         self._peer_id = peer_id
-        self._cells: dict[tuple[str, str], service.Cell] = {}
+        self._cells: dict[tuple[str, str], schemas.Cell] = {}
         self._revision = 0
 
-    async def list(self, owner: str | None) -> service.Cells:
+    async def list(self, owner: str | None) -> schemas.Cells:
         await trio.lowlevel.checkpoint()
         whose = owner or self._peer_id
         found = tuple(cell for (who, _), cell in sorted(self._cells.items()) if who == whose)
-        return service.Cells(owner=whose, cells=found, writers=())
+        return schemas.Cells(owner=whose, cells=found, writers=())
 
     async def get(
         self, owner: str | None, name: str, changed_from: int | None, seconds: float
-    ) -> service.Cell:
+    ) -> schemas.Cell:
         await trio.lowlevel.checkpoint()
         whose = owner or self._peer_id
         return self._cells.get((whose, name)) or self._make(whose, name, None, 0)
@@ -40,7 +40,7 @@ class FakeCells:
         value: bytes | None,
         expected: int | None = None,
         lasts_ms: int = 0,
-    ) -> service.CellWritten:
+    ) -> schemas.CellWritten:
         found = await self.get(owner, name, None, 0)
         if found.owner != self._peer_id:
             raise explain_reason("not_a_writer")
@@ -66,9 +66,9 @@ class FakeCells:
 
     def _make(
         self, owner: str, name: str, value: bytes | None, revision: int, lasts_ms: int = 0
-    ) -> service.Cell:
+    ) -> schemas.Cell:
         is_there = value is not None
-        return service.Cell(
+        return schemas.Cell(
             owner=owner,
             name=name,
             revision=revision,
@@ -78,7 +78,7 @@ class FakeCells:
             left_ms=lasts_ms or None,
         )
 
-    def _tell(self, cell: service.Cell) -> service.CellWritten:
-        return service.CellWritten(
+    def _tell(self, cell: schemas.Cell) -> schemas.CellWritten:
+        return schemas.CellWritten(
             owner=cell.owner, name=cell.name, revision=cell.revision, position=22
         )

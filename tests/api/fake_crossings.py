@@ -1,6 +1,6 @@
 """Credits of the fake node between committees: it has one only."""
 
-from node.answers.crossings import (
+from node.features.crossings.schemas import (
     Crossing,
     CrossingRequest,
     Crossings,
@@ -10,8 +10,8 @@ from node.answers.crossings import (
     Reopened,
     ReopenRequest,
 )
-from node.answers.refusals import explain_reason
 from node.problem import Problem, not_found
+from node.schemas.refusals import explain_reason
 
 
 class FakeCrossings:

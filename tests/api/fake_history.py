@@ -5,12 +5,12 @@ from collections.abc import Collection, Iterable
 
 from fake_auctions import FakeAuctions
 
-from node.answers import history as service
-from node.answers.auctions import AuctionState
-from node.answers.service import Task
-from node.answers.task_options import TaskState
+from node.features.auctions.schemas import AuctionState
+from node.features.history import schemas
 from node.pages import parse_place
 from node.problem import not_found
+from node.schemas.service import Task
+from node.schemas.task_options import TaskState
 
 
 class FakeHistory:
@@ -22,30 +22,30 @@ class FakeHistory:
 
     async def tasks(
         self, states: Collection[TaskState], limit: int, cursor: str | None, mine: bool
-    ) -> service.TaskHistory:
+    ) -> schemas.TaskHistory:
         chosen = [task for task in self._tasks if not states or task.state in states]
         counts = Counter(task.state for task in self._tasks)
         start = 0 if cursor is None else parse_place(cursor)[0]
         page, end = tuple(chosen[start : start + limit]), start + limit
         following = f"{end}.0" if end < len(chosen) else None
-        return service.TaskHistory(counts=dict(counts), tasks=page, next=following)
+        return schemas.TaskHistory(counts=dict(counts), tasks=page, next=following)
 
     async def auctions(
         self, state: AuctionState | None, limit: int, cursor: str | None, mine: bool
-    ) -> service.AuctionHistory:
+    ) -> schemas.AuctionHistory:
         page = await self._auctions.list(state, mine, limit, None)
-        return service.AuctionHistory(counts={}, auctions=page.auctions, next=None)
+        return schemas.AuctionHistory(counts={}, auctions=page.auctions, next=None)
 
-    async def story(self, subject: bytes, limit: int, cursor: str | None) -> service.Story:
-        return service.Story(id=subject.hex(), facts=(), next=None)
+    async def story(self, subject: bytes, limit: int, cursor: str | None) -> schemas.Story:
+        return schemas.Story(id=subject.hex(), facts=(), next=None)
 
-    async def find(self, text: str) -> service.Found:
+    async def find(self, text: str) -> schemas.Found:
         found = (
-            service.FoundThing(kind="task", id=task.id)
+            schemas.FoundThing(kind="task", id=task.id)
             for task in self._tasks
             if task.id.startswith(text)
         )
-        return service.Found(found=tuple(found))
+        return schemas.Found(found=tuple(found))
 
     async def prove_entry(self, position: int) -> bytes:
         raise not_found("position", str(position))

@@ -2,9 +2,9 @@
 
 import hashlib
 
-from crdt.facts_market import VariableTerms
-from node.answers import market as service
-from node.answers.anomalies import Anomalies, AnomalyFound
+from crdt.facts.market import VariableTerms
+from node.features.market import schemas
+from node.features.market.anomaly_schemas import Anomalies, AnomalyFound
 from node.problem import not_found
 
 CAPABILITY = "ab" * 32
@@ -17,8 +17,8 @@ class FakeMarket:
         self._peer_id = peer_id
         self._held: dict[str, tuple[VariableTerms, int]] = {}
 
-    async def prices(self) -> service.MarketPrices:
-        price = service.MarketPrice(
+    async def prices(self) -> schemas.MarketPrices:
+        price = schemas.MarketPrice(
             capability=CAPABILITY,
             name="upper",
             price=7,
@@ -27,14 +27,14 @@ class FakeMarket:
             agents=1,
             halted_until_ms=None,
         )
-        return service.MarketPrices(agreed_time_ms=1, prices=(price,))
+        return schemas.MarketPrices(agreed_time_ms=1, prices=(price,))
 
     async def price_history(
         self, capability: str, limit: int, cursor: str | None = None
-    ) -> service.PriceHistory:
+    ) -> schemas.PriceHistory:
         if capability != "upper":
             raise not_found("capability", capability)
-        point = service.PricePoint(
+        point = schemas.PricePoint(
             position=1,
             time_ms=1,
             price=7,
@@ -44,22 +44,22 @@ class FakeMarket:
             utilisation_ppm=125_000,
             intervals=1,
         )
-        return service.PriceHistory(capability=CAPABILITY, name="upper", points=(point,)[:limit])
+        return schemas.PriceHistory(capability=CAPABILITY, name="upper", points=(point,)[:limit])
 
     async def halts(
         self, capability: str | None, limit: int, cursor: str | None = None
-    ) -> service.MarketHalts:
-        return service.MarketHalts(halts=())
+    ) -> schemas.MarketHalts:
+        return schemas.MarketHalts(halts=())
 
-    async def screens(self, positions: int, *, everything: bool) -> service.Screened:
-        found = service.ScreenEvidence(
+    async def screens(self, positions: int, *, everything: bool) -> schemas.Screened:
+        found = schemas.ScreenEvidence(
             screen="rotation",
             parties=(self._peer_id,),
             about="upper",
             suspicious=not everything,
             numbers={"windows": 12, "full": 12},
         )
-        return service.Screened(first=0, last=positions, evidence=(found,))
+        return schemas.Screened(first=0, last=positions, evidence=(found,))
 
     async def anomalies(self) -> Anomalies:
         found = AnomalyFound(
@@ -77,32 +77,32 @@ class FakeMarket:
         )
         return Anomalies(first=0, last=40, skipped=0, anomalies=(found,))
 
-    async def list(self) -> service.Variables:
-        return service.Variables(variables=tuple(map(self._summarize, self._held)))
+    async def list(self) -> schemas.Variables:
+        return schemas.Variables(variables=tuple(map(self._summarize, self._held)))
 
-    async def show(self, variable: str) -> service.Variable:
+    async def show(self, variable: str) -> schemas.Variable:
         terms, _ = self._find(variable)
         summary = self._summarize(terms.name)
-        return service.Variable(summary=summary, terms=terms, reward_max=0, changes=0, reported=())
+        return schemas.Variable(summary=summary, terms=terms, reward_max=0, changes=0, reported=())
 
     async def history(
         self, variable: str, limit: int = 1_000, cursor: str | None = None
-    ) -> service.VariableHistory:
+    ) -> schemas.VariableHistory:
         terms, value = self._find(variable)
         fact = {"kind": "variable_set", "round": 1, "holder": self._peer_id, "value": value}
-        event = service.VariableEvent(position=1, time_ms=1, fact=fact)
-        return service.VariableHistory(id=_digest(terms.name), name=terms.name, events=(event,))
+        event = schemas.VariableEvent(position=1, time_ms=1, fact=fact)
+        return schemas.VariableHistory(id=_digest(terms.name), name=terms.name, events=(event,))
 
-    async def open(self, terms: VariableTerms) -> service.VariableDone:
+    async def open(self, terms: VariableTerms) -> schemas.VariableDone:
         self._held[terms.name] = (terms, terms.initial)
         return self._tell(terms.name, "opened", str(terms.initial))
 
-    async def set(self, variable: str, value: str) -> service.VariableDone:
+    async def set(self, variable: str, value: str) -> schemas.VariableDone:
         terms, _ = self._find(variable)
         self._held[terms.name] = (terms, int(value))
         return self._tell(terms.name, "set", value)
 
-    async def report(self, variable: str, objective_ppm: int) -> service.VariableDone:
+    async def report(self, variable: str, objective_ppm: int) -> schemas.VariableDone:
         terms, _ = self._find(variable)
         return self._tell(terms.name, "reported", str(objective_ppm))
 
@@ -112,9 +112,9 @@ class FakeMarket:
                 return held
         raise not_found("variable", named)
 
-    def _summarize(self, name: str) -> service.VariableSummary:
+    def _summarize(self, name: str) -> schemas.VariableSummary:
         terms, value = self._held[name]
-        return service.VariableSummary(
+        return schemas.VariableSummary(
             id=_digest(name),
             name=name,
             state="term",
@@ -128,8 +128,8 @@ class FakeMarket:
             deadline_ms=1,
         )
 
-    def _tell(self, name: str, said: str, value: str) -> service.VariableDone:
-        return service.VariableDone(
+    def _tell(self, name: str, said: str, value: str) -> schemas.VariableDone:
+        return schemas.VariableDone(
             id=_digest(name), name=name, said=said, round=1, value=value, position=1
         )
 

@@ -33,17 +33,17 @@ from crdt.document import Document
 from crdt.facts import COMMON, Fact, Move
 from crdt.stake import StakeView
 from identity import keys
-from node.answers import service
-from node.answers.task_logs import TaskLog
 from node.api.server import Api, bind
+from node.features.data.service import DataService
+from node.features.hooks.book import HookBook
+from node.features.tasks.schemas import TaskLog
 from node.grants.book import GrantBook
 from node.home.config import Config
 from node.home.config_file import load_config
 from node.home.folder import Home, NodeInfo
-from node.hooks.book import HookBook
-from node.owner.data import DataService
 from node.pages import cut_page
 from node.problem import Problem, not_found
+from node.schemas import service
 from protocols.committee import compute_faults, compute_quorum
 from protocols.genesis import Genesis
 from tests.ledger.peer_logs import PeerLogs

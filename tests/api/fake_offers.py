@@ -1,6 +1,6 @@
 """Offers of programs as the fake node keeps them: until they are withdrawn."""
 
-from node.answers import offers as service
+from node.features.offers import schemas
 from node.problem import not_found
 
 
@@ -9,7 +9,7 @@ class FakeOffers:
         self._offers = {}
 
     async def lend(self, wanted):
-        self._offers[wanted.name] = found = service.Offer(
+        self._offers[wanted.name] = found = schemas.Offer(
             name=wanted.name,
             version=wanted.version,
             id="ab" * 32,
@@ -36,4 +36,4 @@ class FakeOffers:
     async def reoffer(self, name, risk_bond):
         if name not in self._offers:
             raise not_found("capability with a strike", name)
-        return service.Reoffered(name=name, committees=("main",), warning="")
+        return schemas.Reoffered(name=name, committees=("main",), warning="")

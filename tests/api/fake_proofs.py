@@ -1,8 +1,8 @@
 """The light proofs of the fake node."""
 
-from node.answers.proofs import ProofChecked
 from node.audit.proven import About, Proven
 from node.problem import Problem, not_found
+from node.schemas.proofs import ProofChecked
 
 
 class FakeProofs:

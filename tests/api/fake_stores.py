@@ -1,8 +1,8 @@
 """Files of a node that keep nothing."""
 
+from node.features.hooks.records import Target
 from node.grants.records import Grant, Hold
 from node.grants.store import Changes
-from node.hooks.records import Target
 
 
 class FakeGrantStore:

@@ -4,9 +4,9 @@ import trio
 
 from crdt import facts
 from identity.keys import parse_peer_id
-from node.answers import service
-from node.answers import upgrades as service_upgrades
-from node.answers.refusals import explain_reason
+from node.schemas import service
+from node.schemas import upgrades as service_upgrades
+from node.schemas.refusals import explain_reason
 
 NOW, NEXT = 1, 2
 

@@ -7,9 +7,9 @@ from crdt.facts import OfferedCapability
 from crdt.items import Card
 from identity import keys
 from identity.errors import InvalidKey
-from node.answers import views as service
 from node.pages import cut_page
 from node.problem import Problem, not_found
+from node.schemas import views as service
 from protocols.genesis import Genesis
 
 CAPABILITY = hashlib.sha256(b"upper").digest()

@@ -4,8 +4,8 @@ import trio
 
 from crdt import facts
 from identity.keys import parse_peer_id
-from node.answers import service
-from node.answers.refusals import explain_reason
+from node.schemas import service
+from node.schemas.refusals import explain_reason
 
 
 class FakeVotes:

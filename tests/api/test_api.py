@@ -18,20 +18,20 @@ from crdt import facts
 from econode.blobs import SEVERAL_BYTES_MAX
 from econode.errors import read_refusal
 from identity import keys
-from node.answers import service
-from node.answers import views as service_views
+from node.api.committee_service import CommitteeService
+from node.api.node_service import NodeService
 from node.api.server import HEADER_BYTES_MAX, JSON_BYTES_MAX, STREAMS_MAX, bind
-from node.owner.auctions import AuctionService
-from node.owner.committee import CommitteeService
-from node.owner.crossings import CrossingService
-from node.owner.evidence import EvidenceService
-from node.owner.history import HistoryService
-from node.owner.market import MarketService
-from node.owner.service import NodeService
-from node.owner.upgrades import UpgradeService
-from node.owner.variables import VariableService
-from node.owner.views import ViewsService
+from node.features.auctions.service import AuctionService
+from node.features.crossings.service import CrossingService
+from node.features.evidence.service import EvidenceService
+from node.features.history.service import HistoryService
+from node.features.market.service import MarketService
+from node.features.market.variables import VariableService
 from node.problem import TYPE_PREFIX, Problem
+from node.schemas import service
+from node.schemas import views as service_views
+from node.services.upgrades import UpgradeService
+from node.services.views import ViewsService
 from tests.api.streams import open_stream
 from tests.waiting import until
 

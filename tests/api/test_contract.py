@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from schemathesis import GenerationMode
 from schemathesis.specs.openapi import checks
 
-from node.answers.auctions import AuctionLot, AuctionOrder
+from node.features.auctions.schemas import AuctionLot, AuctionOrder
 from node.home.config import Capability
 from tests.system.network import Network, wait_until
 

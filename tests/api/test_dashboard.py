@@ -7,7 +7,7 @@ import httpx
 import pytest
 
 import node
-from node.api.routes.dashboard import FILES
+from node.api.handlers.dashboard import FILES
 
 FOLDER = Path(node.__file__).parent / "dashboard"
 

@@ -10,9 +10,9 @@ from crdt import directory
 from crdt.directory import DATA_BYTES_MAX
 from crdt.items import VALUE_BYTES_MAX, Data
 from identity import keys
-from node.answers import data as service
-from node.answers.data import DataChange, sift_changes
-from node.owner.data import CHANGES_PER_READ, DataService
+from node.features.data import schemas
+from node.features.data.schemas import DataChange, sift_changes
+from node.features.data.service import CHANGES_PER_READ, DataService
 from node.problem import Problem
 from tests.ledger.peer_logs import PeerLogs
 
@@ -22,13 +22,13 @@ PLACE = {"namespace": "chess", "key": "opening"}
 
 async def _get(client, **params):
     answer = await client.get("/v1/data", params=PLACE | params)
-    return msgspec.json.decode(answer.content, type=service.DataPage)
+    return msgspec.json.decode(answer.content, type=schemas.DataPage)
 
 
 @pytest.mark.parametrize("value", [b"", b"e2e4", b"\xff\x00\n", bytes(VALUE_BYTES_MAX)])
 async def test_a_value_comes_back_as_it_was_until_it_is_removed(served, value):
     done = await served.client.put("/v1/data", params=PLACE, content=value)
-    written = msgspec.json.decode(done.content, type=service.DataWritten)
+    written = msgspec.json.decode(done.content, type=schemas.DataWritten)
     assert (written.peer_id, written.position) == (served.node.peer_id, 0)
     (found,) = (await _get(served.client)).values
     assert base64.b64decode(found.base64) == value
@@ -85,7 +85,7 @@ async def test_a_full_map_refuses_a_value_and_writes_nothing(monkeypatch):
 
 
 async def test_pages_of_values_and_keys_join(served, monkeypatch):
-    monkeypatch.setattr("node.owner.data.VALUES_PER_PAGE_MAX", 2)
+    monkeypatch.setattr("node.features.data.service.VALUES_PER_PAGE_MAX", 2)
     logs, authors = PeerLogs(ME), [bytes([n]) * 32 for n in range(5)]
     authors = sorted(keys.PrivateKey(author).public for author in authors)
     for author in authors:
@@ -177,7 +177,7 @@ async def test_a_read_that_is_cancelled_loses_no_change():
 
 
 def _make_value(text, position):
-    return service.DataValue(
+    return schemas.DataValue(
         peer_id="p",
         namespace="n",
         key="k",

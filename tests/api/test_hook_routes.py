@@ -4,8 +4,8 @@ import uuid
 
 import pytest
 
-from node.answers.answer import KEY_HEADER
-from node.hooks import book
+from node.features.hooks import book
+from node.schemas.answer import KEY_HEADER
 
 URL = "http://127.0.0.1:9/take"
 

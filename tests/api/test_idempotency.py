@@ -12,15 +12,15 @@ from msgspec.structs import replace
 
 from identity import keys
 from identity.envelope import parse
-from node.agents.once import Begun
-from node.answers.answer import KEY_HEADER
-from node.answers.kept import ANSWERS_KEPT_MAX, KeptAnswer
 from node.api.idempotency import BEGUN, KEY_CHARS_MAX, Idempotent
 from node.ledger import kept_answers
 from node.ledger.kept_answers import AnswerStore
 from node.ledger.ledger import Ledger
 from node.ledger.rows import decode_list
 from node.problem import Problem
+from node.schemas.answer import KEY_HEADER
+from node.schemas.kept import ANSWERS_KEPT_MAX, KeptAnswer
+from node.services.once import Begun
 from protocols.economy.operations.operation import Transfer, decode_operation
 from tests.system.network import Network, wait_until
 

@@ -6,9 +6,9 @@ import msgspec
 import pytest
 import trio
 
-from node.answers.answer import KEY_HEADER
-from node.answers.offers import OfferRequest
+from node.features.offers.schemas import OfferRequest
 from node.problem import Problem
+from node.schemas.answer import KEY_HEADER
 
 WANTED = OfferRequest(name="words", port=8765, secret="s" * 32, price=5)
 

@@ -7,12 +7,12 @@ import pytest
 import trio
 
 from identity import keys
-from node.answers.service import Stake
 from node.api import guard as api_guard
 from node.api.guard import TARGET_BYTES_MAX, Bucket, Limits
 from node.api.server import Api, bind
 from node.pages import cut_page
 from node.problem import Problem
+from node.schemas.service import Stake
 from tests.waiting import until
 
 TOKEN = "t" * 43

@@ -11,9 +11,9 @@ import node.api.feeds
 import node.api.server
 from crdt import facts
 from identity import keys
-from node.answers import service
 from node.api.feeds import Start, parse_event_id
 from node.api.server import Api, bind
+from node.schemas import service
 from tests.api.streams import open_stream
 from tests.waiting import until
 

@@ -17,7 +17,7 @@ from crdt.facts import (
     TaskEnded,
     TaskOpened,
 )
-from crdt.facts_auctions import AuctionAward, AuctionBid, AuctionTerms, BundleBid, Lot
+from crdt.facts.auctions import AuctionAward, AuctionBid, AuctionTerms, BundleBid, Lot
 from protocols.auction.screening import Evidence, Screening
 
 ZERO = bytes(32)

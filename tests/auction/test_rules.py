@@ -6,7 +6,7 @@ from itertools import product
 
 import pytest
 
-from crdt.facts_auctions import AuctionBid, AuctionTerms, BundleBid
+from crdt.facts.auctions import AuctionBid, AuctionTerms, BundleBid
 from protocols.auction.clearing import Contest, Outcome, clear
 from protocols.auction.mechanisms import clear_uniform
 from protocols.auction.open_prices import (

@@ -5,8 +5,8 @@ import json
 import pytest
 import typer
 
-from node.commands.auction_lots import parse_lots
-from node.commands.auction_watch import fit
+from node.features.auctions.commands.lots import parse_lots
+from node.features.auctions.commands.watch import fit
 
 SELL = ("auction", "open", "vickrey", "--sell", "--cap", 100)
 

@@ -42,7 +42,7 @@ def run_interrupted(founder, verb, where, *, in_callback=False):
     ("verb", "where"),
     [
         (("status",), "typer"),
-        (("status",), "node.commands.task"),
+        (("status",), "node.features.tasks.commands.task"),
         (("status",), "node.client.client"),
         (("start", "--allow-single"), "node.main"),
         (("start", "--allow-single"), "libp2p"),

@@ -85,7 +85,7 @@ def test_a_batch_that_waits_for_credits_saves_and_goes_on(running, submit, tmp_p
 
     with monkeypatch.context() as patch:
         patch.setattr(NodeClient, "submit_tasks", submit_one)
-        patch.setattr("node.commands.task_inputs.WAIT_S", 0)
+        patch.setattr("node.features.tasks.commands.inputs.WAIT_S", 0)
         done = running.run(*submit)
     assert (done.code, "same command again" in done.err) == (130, True)
     assert read_results(tmp_path) == {"0": "TEXT 0"}

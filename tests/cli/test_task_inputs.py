@@ -6,11 +6,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from node.answers.service import Task
 from node.client.client import NodeClient
-from node.commands.task_inputs import find_files
-from node.commands.task_prices import tell_unwanted
+from node.features.tasks.commands.inputs import find_files
+from node.features.tasks.commands.prices import tell_unwanted
 from node.problem import Problem
+from node.schemas.service import Task
 from node.text.shell import remember_command
 
 
@@ -73,7 +73,7 @@ def test_who_stops_waiting_keeps_the_ids(running, folder, monkeypatch):
     def interrupt(*_):
         raise KeyboardInterrupt
 
-    monkeypatch.setattr("node.commands.task._wait", interrupt)
+    monkeypatch.setattr("node.features.tasks.commands.task._wait", interrupt)
     verb = ("task", "submit", "--capability", "upper", "--dir", folder, "--wait")
     done = running.run(*verb)
     assert done.code == 130

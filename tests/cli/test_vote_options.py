@@ -2,7 +2,7 @@
 
 import pytest
 
-from node.commands.task_words import make_options
+from node.features.tasks.commands.verdicts import make_options
 from node.problem import Problem
 
 

@@ -6,10 +6,10 @@ import msgspec
 import pytest
 from scripted import Scripted, make_info
 
-from node.answers import service
 from node.client import http
 from node.client.client import NodeClient
 from node.problem import Problem
+from node.schemas import service
 
 BUSY = (503, {"type": "urn:econode:problem:halted", "detail": "halted", "remedy": "wait"})
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from crdt import facts
-from crdt.facts_auctions import AuctionTerms, BundleBid, Lot
+from crdt.facts.auctions import AuctionTerms, BundleBid, Lot
 from devnet import invariants
 from devnet.byzantine import costs
 from protocols.agents.plan_auctions import Trader

@@ -20,9 +20,9 @@ from typing import Any
 import msgspec
 
 from crdt.facts import AuctionBegan, AuctionEnded, Fact
-from crdt.facts_auctions import AuctionTerms, BundleBid, Lot
-from crdt.facts_market import VariableTerms
-from crdt.facts_solutions import ChosenBundle, LotPrice, SolutionProof
+from crdt.facts.auctions import AuctionTerms, BundleBid, Lot
+from crdt.facts.market import VariableTerms
+from crdt.facts.solutions import ChosenBundle, LotPrice, SolutionProof
 from protocols.auction.clearing import Outcome
 from protocols.auction.combinatorial.certificate import FRACTION_BITS
 from protocols.auction.commit_reveal import compute_auction_commitment

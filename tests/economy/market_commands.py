@@ -22,7 +22,7 @@ from crdt.facts import (
     TaskEnded,
     VariableOpened,
 )
-from crdt.facts_market import VariableTerms
+from crdt.facts.market import VariableTerms
 from protocols.auction.commit_reveal import compute_report_commitment
 from protocols.economy.market_model import Variable, compute_right_id
 from protocols.economy.operations.operation import Body

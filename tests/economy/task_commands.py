@@ -21,7 +21,7 @@ from typing import Any
 
 from msgspec import UNSET
 
-from crdt.facts_tasks import TaskTerms
+from crdt.facts.tasks import TaskTerms
 from identity.sealing import BOX_BYTES
 from protocols.agents.answering import seal_answers
 from protocols.auction.commit_reveal import compute_score_commitment

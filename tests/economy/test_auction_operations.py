@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from crdt.facts_auctions import BIDDERS_MAX, BUNDLES_MAX, LOTS_MAX, UNITS_MAX, AuctionTerms, Lot
+from crdt.facts.auctions import BIDDERS_MAX, BUNDLES_MAX, LOTS_MAX, UNITS_MAX, AuctionTerms, Lot
 from identity import cbor, schema
 from identity.errors import InvalidBytes
 from identity.schema import U63_MAX

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from crdt.auctions import ENDED_STATES, AuctionRow, fold_auction, get_auction
 from crdt.facts import AuctionBegan, AuctionCancelled, AuctionEnded, DeliveryEnded
-from crdt.facts_auctions import BundleBid, Lot
+from crdt.facts.auctions import BundleBid, Lot
 from crdt.stake import StakeView
 from identity.schema import U63_MAX
 from protocols.auction.clearing import has_rule

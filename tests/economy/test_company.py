@@ -1,6 +1,6 @@
 """Operations that come in company, and who is still awaited."""
 
-from crdt.facts_auctions import AuctionBegan
+from crdt.facts.auctions import AuctionBegan
 from protocols.economy.company import awaits_company
 from protocols.economy.operations.auctions import (
     CommitAuctionBid,

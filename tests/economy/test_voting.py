@@ -5,7 +5,7 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from crdt.facts import AnswersCounted, Paused, Rejected, TaskEnded, TaskOpened
-from crdt.facts_votes import AnswerForm
+from crdt.facts.votes import AnswerForm
 from protocols.economy.tasks import votes
 from protocols.votes.verify import InvalidCount, verify_count
 from tests.economy.world import World

@@ -2,7 +2,7 @@
 
 import hashlib
 
-from crdt.facts_votes import AnswerForm, VoteTerms
+from crdt.facts.votes import AnswerForm, VoteTerms
 from protocols.agents.plan import Failure
 from protocols.votes.answers import read_output
 

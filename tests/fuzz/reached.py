@@ -18,8 +18,10 @@ DECODERS = {
 }
 """What turns bytes into values. `ParseFromString` counts, too, whoever has it."""
 READERS = (
-    *("identity", "crdt", "protocols", "node/consensus", "node/joining", "node/links"),
-    *("node/nearby", "node/replication", "node/watch/evidence.py"),
+    *("identity", "crdt", "protocols", "node/consensus", "node/links"),
+    *("node/features/invitations/claim.py", "node/features/invitations/founding.py"),
+    "node/features/invitations/genesis.py",
+    *("node/nearby", "node/replication", "node/monitoring/evidence.py"),
 )
 """Where the bytes of peers go."""
 

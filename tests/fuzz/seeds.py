@@ -27,7 +27,7 @@ from libp2p.stream_muxer.yamux.yamux import (
 from libp2p.utils.varint import encode_varint_prefixed
 from multiaddr import Multiaddr
 
-from crdt.facts_votes import VoteTerms
+from crdt.facts.votes import VoteTerms
 from devnet.vectors.places import CLIENT, FIRST, GENESIS, MEMBERS, NETWORK
 from devnet.vectors.trace_form import ConsensusTrace
 from identity import envelope, schema, sealing

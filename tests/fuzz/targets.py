@@ -13,7 +13,7 @@ from google.protobuf.message import DecodeError
 from libp2p.exceptions import BaseLibp2pError
 from libp2p.io.exceptions import ConnectionClosedError
 
-from crdt.facts_votes import PPM, VoteTerms
+from crdt.facts.votes import PPM, VoteTerms
 from devnet.vectors import check
 from devnet.vectors.check import CHECKS
 from devnet.vectors.consensus_traces import PLACE as TRACED
@@ -21,10 +21,10 @@ from devnet.vectors.places import CLIENT, FIRST, NETWORK
 from identity import keys, schema, sealing
 from identity.envelope import parse
 from identity.errors import InvalidBytes, InvalidKey, InvalidSchema, InvalidSeal
-from node.joining.founding import BOND, FREE, read_founder
+from node.features.invitations.founding import BOND, FREE, read_founder
+from node.features.tasks.logs import make_readable
 from node.links.framing import FrameSplitter, FrameViolation
 from node.links.yamux import YamuxViolation
-from node.owner.task_logs import make_readable
 from protocols.agents.price_list import decode_prices, encode_prices
 from protocols.agents.samples import Sample, decode_samples, encode_samples
 from protocols.agents.strategies import Cost

@@ -31,7 +31,7 @@ NOT_FUZZED = {
     # The address is checked, and whatever is wrong with it is one dial that fails.
     "node/links/host.py": {"dial", "is_at", "listen"},
     # What this node wrote itself.
-    "node/watch/evidence.py": {"load"},
+    "node/monitoring/evidence.py": {"load"},
     "protocols/pbft/restore.py": {"_restore_accepted", "_restore_prepared", "_restore_stable"},
     "protocols/pbft/view_change.py": {"_parse", "restore"},
 }

@@ -15,11 +15,11 @@ from crdt.facts import (
     SolutionAwaited,
     SolutionSubmitted,
 )
-from crdt.facts_solutions import ChosenBundle
+from crdt.facts.solutions import ChosenBundle
 from crdt.moves import Fact, Move
 from crdt.tasks import get_task
 from identity.schema import Key
-from node.answers.facts import PEER_FIELDS
+from node.schemas.facts import PEER_FIELDS
 from tests.crdt.samples import KINDS, make_facts
 
 FIRST_KINDS = re.findall(

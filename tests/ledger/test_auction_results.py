@@ -9,10 +9,10 @@ import trio_asyncio
 from msgspec.structs import replace
 
 from crdt.facts import AuctionEnded
-from crdt.facts_auctions import AuctionTerms, BundleBid, Lot
+from crdt.facts.auctions import AuctionTerms, BundleBid, Lot
 from identity.errors import EconodeError
-from node.audit.auction_results import make_result_file
 from node.audit.verify import verify_ledger
+from node.features.auctions.certificates import make_result_file
 from node.ledger.ledger import Ledger
 from node.ledger.rows import ExecutedBatch
 from node.problem import Problem

@@ -18,19 +18,25 @@ import pytest
 import trio
 
 from identity.keys import PrivateKey
-from node.actors.store import ActorStore
 from node.audit.verify import verify_ledger
-from node.care import backup_file
-from node.care.backup import DISPOSABLE, copy_at_one_moment, list_left_out, read_tips, write_backup
-from node.care.backup_file import Manifest, verify_backup
-from node.care.restore import restore_backup
 from node.client.unanswered import Unanswered
 from node.commands import backup as commands
 from node.consensus.vote_log import VoteLog
+from node.features.actors.store import ActorStore
+from node.features.hooks.store import HookStore
 from node.grants.store import GrantStore
 from node.home.config_file import render_config
 from node.home.folder import Home
-from node.hooks.store import HookStore
+from node.maintenance import backup_file
+from node.maintenance.backup import (
+    DISPOSABLE,
+    copy_at_one_moment,
+    list_left_out,
+    read_tips,
+    write_backup,
+)
+from node.maintenance.backup_file import Manifest, verify_backup
+from node.maintenance.restore import restore_backup
 from node.problem import Problem
 from node.replication.blob_store import BlobStore
 from protocols.actors.step import NOTHING_YET, Standing

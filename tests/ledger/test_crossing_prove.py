@@ -9,7 +9,7 @@ import trio_asyncio
 from msgspec.structs import replace
 
 from crdt.facts import BorderRenewed, Imported
-from node.crossings.prove import prove_import, prove_renewal
+from node.features.crossings.prove import prove_import, prove_renewal
 from node.ledger.ledger import ExecutedBatch, Ledger
 from protocols.economy.operations.operation import (
     IMPORT_EPOCHS_MAX,

@@ -14,9 +14,9 @@ from identity import schema
 from identity.certificate import Certificate
 from identity.keys import compute_peer_id
 from node.ledger.ledger import ExecutedBatch, Ledger
-from node.owner.explain import Explainer, describe_period
-from node.owner.stake_facts import StakeFactsReader
 from node.problem import Problem
+from node.services.reputation import Explainer, describe_period
+from node.services.stake_facts import StakeFactsReader
 from tests.ledger.network import MEMBERS, Network
 
 NETWORK, COMMITTEE = b"n" * 32, b"c" * 16

@@ -20,7 +20,6 @@ from node.audit import pruner
 from node.audit.prune import find_hindrance, find_target, open_chains, prune
 from node.audit.pruner import COPY_DAYS, HELD_RETENTIONS, HOUR_MS, Pruner, tidy
 from node.audit.verify import verify_ledger
-from node.care.prune_home import prune_home
 from node.home.config_file import load_config, render_config
 from node.home.folder import Home
 from node.ledger.file import walk_formed
@@ -28,6 +27,7 @@ from node.ledger.ledger import Ledger
 from node.ledger.replay import replay
 from node.ledger.states import SNAPSHOTS_OWN_MAX
 from node.ledger.views import Views
+from node.maintenance.prune_home import prune_home
 from node.problem import Problem
 from node.replication.async_blob_store import AsyncBlobStore
 from node.replication.blob_store import BlobStore

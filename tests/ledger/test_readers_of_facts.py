@@ -22,7 +22,7 @@ from devnet.phases import measure_phases
 from devnet.sim.aftermath import Aftermath, make_entry
 from devnet.sim.market.parties.party import check_receipt
 from devnet.sim.market.parties.plan import make_genesis
-from node.watch.penalties import Penalties
+from node.monitoring.penalties import Penalties
 from protocols.economy.semantics import SUPPORTED
 from protocols.economy.state import EconomyState
 from protocols.genesis import Parameters
@@ -98,21 +98,21 @@ TRIED_ELSEWHERE = {
     "crdt/explain.py:_get_amount": "of an agent with receipts: the simulators' worlds",
     "node/consensus/account.py:find_rejected": "an operation of this node's own",
     "node/consensus/account.py:settle": "an operation of this node's own",
-    "node/agents/bidder.py:_count_won": "an auction that this node won",
+    "node/features/auctions/bidder.py:_count_won": "an auction that this node won",
     "node/consensus/confirmer.py:is_due": "tests/node/test_confirmer.py",
     "node/consensus/driver.py:_on_kept": "the whole driver",
     "node/consensus/driver.py:_tell": "the whole driver",
     "node/consensus/driver.py:on_executed": "a protocol",
     "node/audit/proven.py:is_about_cell": "a proof of a cell: tests/system/test_recipes.py",
     "node/audit/verify_committee.py:_check_accounts": "a ledger with proofs",
-    "node/watch/penalties.py:_read": "this node's own account: the test above",
-    "node/watch/penalties.py:_describe": "this node's own account: the test above",
-    "node/owner/cells.py:_find_revision": "an operation of this node's own",
-    "node/owner/committee.py:_describe_entry": "it only calls `describe_fact`",
-    "node/owner/orders.py:order_fact": "an operation of this node's own",
-    "node/owner/orders.py:tell_fact": "an operation of this node's own",
-    "node/owner/service.py:_describe": "an operation of this node's own",
-    "node/owner/upgrades.py:_is_about": "an operation of this node's own",
+    "node/monitoring/penalties.py:_read": "this node's own account: the test above",
+    "node/monitoring/penalties.py:_describe": "this node's own account: the test above",
+    "node/features/cells/service.py:_find_revision": "an operation of this node's own",
+    "node/api/committee_service.py:_describe_entry": "it only calls `describe_fact`",
+    "node/services/orders.py:order_fact": "an operation of this node's own",
+    "node/services/orders.py:tell_fact": "an operation of this node's own",
+    "node/api/node_service.py:_describe": "an operation of this node's own",
+    "node/services/upgrades.py:_is_about": "an operation of this node's own",
     "node/audit/proven.py:_check_about": "a proof",
     "node/grants/settler.py:_is_about": "what a token's request has cost",
     "node/grants/settler.py:_sum_paid": "what a token's request has cost",

@@ -17,9 +17,9 @@ from node.ledger.ledger import Ledger, LedgerError
 from node.ledger.replay import replay
 from node.ledger.states import SNAPSHOTS_OWN_MAX
 from node.ledger.views import Views
-from node.owner.explain import Explainer
-from node.owner.stake_facts import StakeFactsReader
 from node.problem import Problem
+from node.services.reputation import Explainer
+from node.services.stake_facts import StakeFactsReader
 from protocols.economy.chain import Chain
 from protocols.messages import Batches, GiveState, OfferState
 from protocols.state_tree import STATE_CHUNK_BYTES, is_chunk

@@ -1,7 +1,7 @@
 """What programs could import from the first release on, they still can: `names.json` lists it."""
 
 import dataclasses
-import importlib
+import importlib.util
 import json
 import subprocess
 import sys
@@ -78,7 +78,7 @@ def test_nothing_unknown_is_found():
 
 
 def test_the_tables_name_what_was_there():
-    assert set(MODULES) <= set(FORMER)
+    assert all(importlib.util.find_spec(now) for now in MODULES.values())
     assert {name.rpartition(".")[0] for name in NAMES} <= set(FORMER)
 
 

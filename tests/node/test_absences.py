@@ -5,8 +5,8 @@ from types import SimpleNamespace
 import pytest
 
 from identity.keys import PrivateKey, compute_peer_id
-from node.watch import absences
-from node.watch.absences import SILENT_MS, Absences
+from node.monitoring import absences
+from node.monitoring.absences import SILENT_MS, Absences
 from protocols.committee import Committee
 
 ME, NEAR, LOST, NEVER = sorted(PrivateKey(bytes([n]) * 32).public for n in range(1, 5))

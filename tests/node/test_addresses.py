@@ -2,9 +2,9 @@
 
 import pytest
 
-from node.care.doctor_network import try_connect
 from node.home import addresses
 from node.links.names import resolve
+from node.maintenance.doctor_network import try_connect
 
 
 @pytest.mark.parametrize(

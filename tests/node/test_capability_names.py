@@ -6,9 +6,9 @@ import pytest
 from msgspec.structs import replace
 
 from crdt.facts import OfferedCapability
+from node.features.tasks.capability_names import choose_capability, list_names
 from node.home.built_in import BUILT_IN
 from node.home.capability import CapabilitySpec, make_spec
-from node.owner.capability_names import choose_capability, list_names
 from node.problem import Problem
 
 BOND = 100

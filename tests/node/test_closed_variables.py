@@ -6,10 +6,10 @@ from unittest.mock import Mock
 import pytest
 
 from crdt.facts import VariableClosed, VariableOpened, encode_fact
-from crdt.facts_market import VariableTerms
+from crdt.facts.market import VariableTerms
 from identity.keys import PrivateKey
+from node.features.market.variables import VariableService
 from node.ledger.rows import get_kind
-from node.owner.variables import VariableService
 from node.problem import Problem
 
 TIMES = {"term_ms": 15_000, "bid_ms": 8_000, "reveal_ms": 5_000}

@@ -4,7 +4,7 @@ import math
 
 import pytest
 
-from node.watch.disk import DiskWatch
+from node.monitoring.disk import DiskWatch
 
 GIB = 1 << 30
 HOUR_MS = 3_600_000

@@ -5,9 +5,9 @@ import trio
 
 from devnet.manifest import choose_ports
 from identity.keys import PrivateKey
+from node.features.invitations import founding
+from node.features.invitations.founding import HELLO, Founder, Meeting, read_founder, read_founders
 from node.home.folder import Home, read_genesis
-from node.joining import founding
-from node.joining.founding import HELLO, Founder, Meeting, read_founder, read_founders
 from node.problem import Problem
 
 

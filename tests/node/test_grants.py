@@ -6,11 +6,11 @@ import stat
 import pytest
 import trio
 
-from node.answers.tokens import TokenOrder
 from node.grants import book as grant_book
 from node.grants.book import open_book
 from node.grants.records import Hold
 from node.problem import Problem
+from node.schemas.tokens import TokenOrder
 
 HOUR_MS = 3_600_000
 

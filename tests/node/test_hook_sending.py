@@ -9,13 +9,13 @@ import trio
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node.answers.events import Start, list_events
-from node.answers.hooks import HookOrder
-from node.answers.log import LogEntry, LogPage
-from node.hooks import courier, post
-from node.hooks.book import open_hooks
-from node.hooks.records import Target
+from node.features.hooks import courier, post
+from node.features.hooks.book import open_hooks
+from node.features.hooks.records import Target
+from node.features.hooks.schemas import HookOrder
 from node.problem import Problem
+from node.schemas.events import Start, list_events
+from node.schemas.log import LogEntry, LogPage
 from tests.waiting import until
 
 COMMITTEE = bytes(range(32))

@@ -11,10 +11,10 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from node.answers.events import LogEvent, Start
-from node.answers.log import Gap
+from node.features.hooks.post import NotTaken, Post
 from node.home.capability import CapabilitySpec
-from node.hooks.post import NotTaken, Post
+from node.schemas.events import LogEvent, Start
+from node.schemas.log import Gap
 from node.work.executor import Executor, Failed, Limits, Reason
 
 

@@ -9,9 +9,9 @@ from hypothesis import strategies as st
 
 from node.api import bodies
 from node.client import http
+from node.features.invitations.file import read_file
+from node.features.invitations.founding import Founder
 from node.home.folder import Home
-from node.invitations.file import read_file
-from node.joining.founding import Founder
 from node.problem import Problem
 from node.text.json_text import can_be_seen, escape_json, escape_json_bytes
 

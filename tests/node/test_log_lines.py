@@ -13,7 +13,7 @@ from node.home.folder import Home
 from node.logger.file import keep_log
 from node.logger.filter import OwnRecords
 from node.logger.lines import JsonLines, TextLines, about
-from node.watch.fact_lines import SUBJECTS, TOLD
+from node.monitoring.fact_lines import SUBJECTS, TOLD
 
 NODE = Path(__file__).resolve().parent.parent.parent / "node"
 HOSTILE = 'x\n{"event": "ready"}\r\x1b[2J\u202e\u2028"'

@@ -7,8 +7,8 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from crdt.facts import Rejected
-from node.answers.refusals import Rejection
 from node.consensus.payer import Payer
+from node.schemas.refusals import Rejection
 from protocols import submitter
 from protocols.economy.operations.operation import Transfer
 from protocols.economy.operations.payments import PAYMENTS_MAX

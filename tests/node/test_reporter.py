@@ -13,10 +13,10 @@ from msgspec.structs import replace
 
 from crdt.facts import Rejected
 from identity.keys import PrivateKey
-from node.agents.reporter import Reporter
-from node.answers.refusals import Rejection
+from node.features.market.reporter import Reporter
 from node.ledger.ledger import Ledger
 from node.problem import Problem
+from node.schemas.refusals import Rejection
 from protocols.auction.commit_reveal import compute_report_commitment
 from protocols.economy.market_model import SealedReport, Variable
 from protocols.economy.operations.variables import RevealReport
@@ -127,7 +127,7 @@ async def test_only_the_seal_that_was_ordered_is_opened_and_a_refusal_is_the_end
 
 async def test_reports_are_bounded(tmp_path, monkeypatch):
     async with open_ledger(tmp_path) as ledger:
-        monkeypatch.setattr("node.agents.reporter.OPEN_MAX", 1)
+        monkeypatch.setattr("node.features.market.reporter.OPEN_MAX", 1)
         reporter = Reporter(Place(ledger))
         await reporter.keep(ASKED, 1)
         with pytest.raises(Problem, match="under way"):

@@ -7,8 +7,8 @@ import trio
 import trio.testing
 
 from crdt.facts import AuctionBegan, AuctionEnded, SolutionAwaited, SolutionSubmitted
-from crdt.facts_auctions import AuctionTerms, BundleBid, Lot
-from node.agents.solver import Solver
+from crdt.facts.auctions import AuctionTerms, BundleBid, Lot
+from node.features.auctions.solver import Solver
 from protocols.auction.commit_reveal import compute_auction_commitment
 from protocols.auction.verify import verify_auction
 from protocols.economy.operations.auctions import CommitAuctionBid, OpenAuction, RevealAuctionBid

@@ -4,11 +4,11 @@ from pathlib import Path
 
 import pytest
 
-from crdt.facts_auctions import AuctionBid, AuctionTerms, BundleBid, Lot
+from crdt.facts.auctions import AuctionBid, AuctionTerms, BundleBid, Lot
 from devnet.bench.cats.families import generate
-from node.agents import cp_sat
-from node.agents.solver_job import Job, run
-from node.agents.solver_process import SolverFailed, solve_apart
+from node.features.auctions import cp_sat
+from node.features.auctions.solver_job import Job, run
+from node.features.auctions.solver_process import SolverFailed, solve_apart
 from protocols.auction.clearing import Contest, Outcome, clear
 from protocols.auction.combinatorial import canonical
 from protocols.auction.combinatorial.bids import list_bits

@@ -6,8 +6,8 @@ import sys
 import pytest
 import trio
 
-from node.watch.span_settings import ENDPOINTS, open_sender
-from node.watch.spans import Span
+from node.monitoring.span_settings import ENDPOINTS, open_sender
+from node.monitoring.spans import Span
 from tests.system.collector import Collector
 
 PEER = "12D3KooWtest"
@@ -90,7 +90,7 @@ def test_wrong_settings_are_told_and_end_nothing(
 
 
 def test_without_the_extra_the_log_says_how_to_get_it(collector, monkeypatch, caplog):
-    monkeypatch.delitem(sys.modules, "node.watch.span_sender", raising=False)
+    monkeypatch.delitem(sys.modules, "node.monitoring.span_sender", raising=False)
     monkeypatch.setitem(sys.modules, "opentelemetry.sdk.trace", None)
     assert open_sender(PEER) is None
     ((_, level, message),) = caplog.record_tuples

@@ -8,7 +8,7 @@ import trio
 
 from crdt.tasks import fold_task, get_task
 from identity.keys import compute_peer_id
-from node.watch.spans import LAG_MS_MAX, NS_PER_MS, TaskSpans
+from node.monitoring.spans import LAG_MS_MAX, NS_PER_MS, TaskSpans
 from protocols.agents.plan import Failure, list_work
 from tests.economy.world import START_MS, World
 

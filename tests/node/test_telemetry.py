@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from node.watch.metrics import COMMIT_LATENCY, METRICS
+from node.monitoring.metrics import COMMIT_LATENCY, METRICS
 
 DOCS = Path(__file__).resolve().parent.parent.parent / "docs"
 UNITS = ("_seconds", "_bytes", "_total", "_ratio", "_credits", "_info", "_position", "_up")

@@ -5,8 +5,8 @@ from types import SimpleNamespace
 import pytest
 
 from identity.keys import PrivateKey, compute_peer_id
-from node.owner.votes import VoteService
 from node.problem import Problem
+from node.services.votes import VoteService
 
 
 @pytest.mark.parametrize("semantics", [1, 2])

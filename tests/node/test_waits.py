@@ -8,9 +8,9 @@ from msgspec.structs import replace
 from crdt.directory import Register
 from crdt.facts import TaskOpened
 from crdt.tasks import fold_task
+from node.features.tasks.descriptions import describe_task
+from node.features.tasks.waits import NO_BID, Waits
 from node.machine.local_time import tell_clock
-from node.owner.task_words import describe_task
-from node.owner.waits import NO_BID, Waits
 from protocols.agents.price_list import encode_prices
 from protocols.agents.strategies import Cost
 from protocols.economy.operations.operation import Offer

@@ -17,7 +17,7 @@ from econode.calling import classify_exit, make_code
 from econode.errors import Error
 from econode.serving import Host
 from econode.workers import Workers
-from node.commands.serve_program import _open_services
+from node.features.offers.commands.program import _open_services
 from node.home.capability import CapabilitySpec
 from node.work import executor as executor_module
 from node.work import idle

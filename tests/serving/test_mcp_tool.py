@@ -11,7 +11,7 @@ from mcp_types import CallToolResult, TextContent
 
 from econode.mcp_tool import McpTool, _read_answer
 from econode.serving import RunFailed
-from node.care.doctor_network import try_connect
+from node.maintenance.doctor_network import try_connect
 from tests.waiting import wait_until
 
 HERE = Path(__file__).parent

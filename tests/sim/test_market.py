@@ -32,8 +32,8 @@ from crdt.facts import (
     WorkFailed,
     WorkRevealed,
 )
-from crdt.facts_auctions import AuctionEnded, DeliveryEnded
-from crdt.facts_market import TermEnded
+from crdt.facts.auctions import AuctionEnded, DeliveryEnded
+from crdt.facts.market import TermEnded
 from devnet.sim.cli import app
 from devnet.sim.defects.patch import applied, find_function
 from devnet.sim.market.cheats.attacks import ATTACKS

@@ -12,11 +12,11 @@ from devnet.ledger_files import read_history
 from identity import envelope, schema
 from identity.certificate import Certificate
 from identity.keys import PrivateKey, compute_peer_id
-from node.answers.crossings import Stage
-from node.answers.service import TaskRequest
+from node.features.crossings.schemas import Stage
 from node.home.config import Capability
 from node.ledger.funding_notes import STAGES
 from node.problem import Problem
+from node.schemas.service import TaskRequest
 from protocols.economy.operations.operation import (
     OPERATION_KIND,
     STATEMENT_EPOCH,

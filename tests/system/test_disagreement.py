@@ -4,8 +4,8 @@ import sys
 
 import pytest
 
-from node.answers.service import TaskRequest
 from node.home.config import Capability
+from node.schemas.service import TaskRequest
 from node.work.health import FAILURES_MAX
 from protocols.genesis import Parameters
 from tests.system.network import BOND, Network, wait_until

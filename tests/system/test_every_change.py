@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 
 import econode
-from crdt import facts_cells, items
+from crdt import items
+from crdt.facts import cells as facts_cells
 from econode.blobs import SEVERAL_BYTES_MAX
 from identity.keys import PrivateKey, compute_peer_id
 from node.api.server import describe_api

@@ -3,9 +3,9 @@
 import pytest
 
 from identity.keys import PrivateKey
-from node.answers.service import TaskRequest
 from node.home.built_in import FILE_STATS
 from node.home.config import Capability
+from node.schemas.service import TaskRequest
 from protocols.genesis import Parameters
 from tests.system.network import FREE, Network, econode, read_place, wait_until
 

@@ -4,8 +4,8 @@ second one while tasks run."""
 import msgspec
 import pytest
 
-from node.answers.service import TaskRequest
 from node.home.config import Capability
+from node.schemas.service import TaskRequest
 from tests.system.conftest import FAST
 from tests.system.network import BOND, FREE, Network, wait_until
 

@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 import typer
 
-from node.commands.lock import LOST, lock
+from node.features.cells.commands.lock import LOST, lock
 from tests.system.network import run_alone, wait_until
 from tests.system.test_recipes import occupy, on_all, read_fences
 

@@ -12,7 +12,7 @@ import httpx
 import pytest
 
 import econode
-from node.commands.lock import LOST
+from node.features.cells.commands.lock import LOST
 from tests.system.network import make_environment, run_alone, wait_until
 from tests.system.test_lock_kills import lives
 

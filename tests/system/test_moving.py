@@ -7,8 +7,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import pytest
 
 import econode
-from node.answers.actors import ActorOrder
 from node.client.unanswered import Unanswered
+from node.features.actors.schemas import ActorOrder
 from tests.system.holder import Holder
 from tests.system.network import ROOT, RealNode, wait_until
 

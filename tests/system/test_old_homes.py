@@ -10,9 +10,9 @@ import pytest
 
 from devnet.bench.compare import unpack
 from devnet.manifest import choose_ports
-from node.answers.service import TaskRequest
 from node.home.config_file import load_config
 from node.problem import Problem
+from node.schemas.service import TaskRequest
 from tests.system.fixtures.make_old_homes import OFFER
 from tests.system.network import Network, RealNode, read_place, wait_until
 

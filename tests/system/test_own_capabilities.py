@@ -7,7 +7,7 @@ import threading
 import httpx
 import pytest
 
-from node.answers.service import TASK_STATES, TaskRequest
+from node.schemas.service import TASK_STATES, TaskRequest
 from protocols.economy.task_terms import compute_escrow
 from tests.system.conftest import FAST, MISBEHAVING
 from tests.system.network import Network, wait_until

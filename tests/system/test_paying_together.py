@@ -10,8 +10,8 @@ import msgspec
 import pytest
 
 import econode
-from node.agents.once import Begun
 from node.api.idempotency import BEGUN
+from node.services.once import Begun
 from tests.system.network import wait_until
 
 TOO_MUCH = 10**15

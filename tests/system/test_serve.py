@@ -8,7 +8,7 @@ import sys
 import pytest
 
 from node.agents.offers import LEASE_SECONDS
-from node.answers.service import TaskRequest
+from node.schemas.service import TaskRequest
 from tests.system.network import Network, make_environment, wait_until
 
 WORDS = '''

@@ -7,8 +7,8 @@ import sys
 import pytest
 
 from devnet.manifest import choose_ports
-from node.answers.service import TaskRequest
 from node.home.config import Capability
+from node.schemas.service import TaskRequest
 from tests.system.network import ROOT, Network, wait_until
 
 

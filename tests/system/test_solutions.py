@@ -4,7 +4,7 @@ moves nothing."""
 
 import pytest
 
-from crdt.facts_solutions import ChosenBundle, CliquePrice, SolutionProof
+from crdt.facts.solutions import ChosenBundle, CliquePrice, SolutionProof
 from identity import envelope, schema
 from identity.envelope import Context
 from identity.keys import PrivateKey, compute_peer_id, parse_peer_id

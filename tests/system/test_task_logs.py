@@ -9,9 +9,9 @@ import pytest
 
 import econode
 from identity.keys import PrivateKey
-from node.answers.service import TaskRequest
 from node.home.config import Capability
 from node.home.config_file import render_config, render_table
+from node.schemas.service import TaskRequest
 from tests.system.network import Network, RealNode, wait_until
 
 CODE = """

@@ -3,7 +3,7 @@
 import httpx
 from prometheus_client.parser import text_string_to_metric_families
 
-from node.watch.metrics import COMMIT_LATENCY, METRICS
+from node.monitoring.metrics import COMMIT_LATENCY, METRICS
 from tests.system.network import wait_until
 
 

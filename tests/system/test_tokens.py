@@ -9,7 +9,7 @@ import pytest
 import trio
 
 import econode
-from node.answers.auctions import AuctionLot, AuctionOrder
+from node.features.auctions.schemas import AuctionLot, AuctionOrder
 from node.machine.clock import CLOCK_FILE_VARIABLE
 from node.machine.files import write_atomic
 from tests.system.holder import OTHER, Holder

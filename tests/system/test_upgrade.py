@@ -5,10 +5,10 @@ import pytest
 
 from identity import cbor, envelope
 from identity.envelope import Context
-from node.answers.service import TaskRequest
-from node.answers.upgrades import UpgradeMember
 from node.home.config import Capability
 from node.problem import Problem
+from node.schemas.service import TaskRequest
+from node.schemas.upgrades import UpgradeMember
 from protocols.economy.operations.operation import OPERATION_KIND, STATEMENT_EPOCH
 from tests.system.conftest import ACCOUNT, FAST
 from tests.system.network import Network, RealNode, econode, wait_until

@@ -14,7 +14,7 @@ import pytest
 from jsonschema import Draft202012Validator
 
 from crdt.facts import AnyFact
-from crdt.facts_auctions import AuctionKind
+from crdt.facts.auctions import AuctionKind
 from devnet.vectors.coverage import count_cells, render_cells
 from devnet.vectors.flags import FLAGS
 from devnet.vectors.form import CELL_TESTS_MAX, InvalidVectors, decode_file

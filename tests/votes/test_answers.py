@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from crdt.facts_votes import ANSWERS_BYTES_MAX, AnswerForm, VoteTerms
+from crdt.facts.votes import ANSWERS_BYTES_MAX, AnswerForm, VoteTerms
 from protocols.votes.answers import (
     InvalidAnswers,
     find_fault,

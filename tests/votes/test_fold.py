@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from crdt.facts_votes import PPM, QUESTIONS_MAX, SEATS_MAX, AnswerForm, VoteTerms
+from crdt.facts.votes import PPM, QUESTIONS_MAX, SEATS_MAX, AnswerForm, VoteTerms
 from protocols.votes import fold
 from protocols.votes.answers import QUESTIONS_MAX as MOST
 from protocols.votes.answers import pack, unpack

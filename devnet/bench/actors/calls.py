@@ -21,8 +21,8 @@ from devnet.bench.limits import measure_syncs
 from devnet.bench.links import measure_links
 from devnet.bench.report import Recorder, Report
 from econode.actor import ActorRef
-from node.answers.actors import ActorOrder
 from node.client.client import NodeClient
+from node.features.actors.schemas import ActorOrder
 from node.home.folder import Home
 from node.problem import Problem
 

@@ -1,4 +1,4 @@
-"""One simulated machine around the product's `Host`: it stands in for `node/actors/driver.py`."""
+"""One simulated machine around the product's `Host`, in place of the node's actor driver."""
 
 from collections.abc import Callable
 from functools import partial

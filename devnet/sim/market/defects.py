@@ -38,7 +38,7 @@ READERS: tuple[Defect, ...] = (
     make(
         "panel_in_a_line",
         "a log line of several accounts names them as one",
-        ("node.watch.fact_lines:_name", "if isinstance(value, tuple):", "if False:"),
+        ("node.monitoring.fact_lines:_name", "if isinstance(value, tuple):", "if False:"),
     ),
     make(
         "delivery_never_ends",

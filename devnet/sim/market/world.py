@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from typing import TypeVar
 
 from crdt.facts import Fact
-from crdt.facts_auctions import Delivered
+from crdt.facts.auctions import Delivered
 from devnet.sim.aftermath import LIVED_WITH, Aftermath, make_entry
 from devnet.sim.market.chance import SteadyIds
 from devnet.sim.market.cheats.attacks import ATTACKS

@@ -1,6 +1,6 @@
 """What bidders say: sealed bids and their opening, open bids, the acceptance of a price."""
 
-from crdt.facts_auctions import (
+from crdt.facts.auctions import (
     AuctionBid,
     AuctionBidCommitted,
     AuctionBidRevealed,

@@ -7,7 +7,7 @@ proves what was delivered, so the withheld part burns.
 
 from typing import Literal
 
-from crdt.facts_auctions import Delivered, DeliveryEnded
+from crdt.facts.auctions import Delivered, DeliveryEnded
 from crdt.moves import COMMON
 from protocols.economy.auction_model import Agreement, Auction
 from protocols.economy.auctions.phases import enter_phase, remove_auction

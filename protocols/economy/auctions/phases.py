@@ -8,7 +8,7 @@ bidders are listed nobody is waited for: then only the inventories show whose bi
 from collections.abc import Callable, Iterable
 from typing import TypeVar
 
-from crdt.facts_auctions import AuctionBegan, AuctionCancelled, AuctionPhase, AuctionTerms
+from crdt.facts.auctions import AuctionBegan, AuctionCancelled, AuctionPhase, AuctionTerms
 from protocols.auction.commit_reveal import may_close
 from protocols.economy.auction_model import OPEN_PHASES, Auction, compute_auction_id
 from protocols.economy.auctions.terms import (

@@ -4,7 +4,7 @@ fact."""
 from collections.abc import Mapping, Sequence
 
 from crdt.facts import COMMON
-from crdt.facts_auctions import AuctionAward, AuctionBid, AuctionEnded
+from crdt.facts.auctions import AuctionAward, AuctionBid, AuctionEnded
 from protocols.auction.clearing import Contest, NeedsSolution, Outcome, clear
 from protocols.auction.several_lots import Candidate
 from protocols.economy.auction_model import Agreement, Auction, list_opened

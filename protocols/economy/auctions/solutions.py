@@ -5,7 +5,7 @@ Any account may submit one, once. It is closed as every phase is, by the deadlin
 inventories, so that no leader can push its favourite by leaving better ones out.
 """
 
-from crdt.facts_solutions import ChosenBundle, SolutionAwaited, SolutionSubmitted
+from crdt.facts.solutions import ChosenBundle, SolutionAwaited, SolutionSubmitted
 from protocols.auction.clearing import Outcome
 from protocols.auction.several_lots import Candidate, judge
 from protocols.economy.auction_model import Auction, list_opened

@@ -1,6 +1,6 @@
 """Which terms an auction may have, and the deposits that follow from them."""
 
-from crdt.facts_auctions import UNITS_MAX, AuctionTerms
+from crdt.facts.auctions import UNITS_MAX, AuctionTerms
 from protocols.auction.clearing import has_rule
 from protocols.economy.model import Refused, compute_share
 from protocols.genesis import Parameters

@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from crdt.facts import ReportCommitted, ReportRevealed, ReportsClosed
-from crdt.facts_market import TermOutcome
+from crdt.facts.market import TermOutcome
 from protocols.auction.commit_reveal import compute_report_commitment
 from protocols.economy.auctions.variables import end_term, find_variable, settle_term
 from protocols.economy.books import Books

@@ -21,8 +21,8 @@ from crdt.facts import (
     VariableOpened,
     VariableSet,
 )
-from crdt.facts_auctions import AuctionAward, AuctionTerms, Lot
-from crdt.facts_market import TermOutcome, VariableTerms
+from crdt.facts.auctions import AuctionAward, AuctionTerms, Lot
+from crdt.facts.market import TermOutcome, VariableTerms
 from protocols.economy.auctions.phases import begin_auction
 from protocols.economy.books import Books, Part, compute_moves
 from protocols.economy.market_model import (

@@ -11,7 +11,7 @@ cell takes of the state is paid by a deposit of its writer, which is free again 
 import hashlib
 
 from crdt.facts import Move, Paid
-from crdt.facts_cells import CellEnded, CellWritten, WriterNamed
+from crdt.facts.cells import CellEnded, CellWritten, WriterNamed
 from protocols.economy.books import Books, compute_moves
 from protocols.economy.cells.store import Cell, Cells
 from protocols.economy.model import OrderedOperation, Refused

@@ -4,7 +4,7 @@ from typing import Annotated
 
 import msgspec
 
-from crdt.facts_auctions import AuctionTerms, Bundles
+from crdt.facts.auctions import AuctionTerms, Bundles
 from identity.schema import Digest, Key, Positive, Salt, Text
 from protocols.economy.operations.body import Body
 from protocols.genesis import PPM

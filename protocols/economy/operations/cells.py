@@ -4,7 +4,7 @@ from typing import Annotated
 
 import msgspec
 
-from crdt.facts_cells import CellName, CellValue
+from crdt.facts.cells import CellName, CellValue
 from identity.schema import U63, Key, Positive
 from protocols.economy.operations.body import Body
 

@@ -1,6 +1,6 @@
 """Operations by which members change who the others are (`votes.py`)."""
 
-from crdt.facts_upgrades import Semantics
+from crdt.facts.upgrades import Semantics
 from identity.schema import Key
 from protocols.economy.operations.body import Body
 

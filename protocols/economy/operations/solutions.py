@@ -1,6 +1,6 @@
 """The operation that submits a better set of bundles."""
 
-from crdt.facts_solutions import SolutionProof, Winners
+from crdt.facts.solutions import SolutionProof, Winners
 from identity.schema import Digest
 from protocols.economy.operations.body import Body
 

@@ -5,7 +5,7 @@ from typing import Annotated
 
 import msgspec
 
-from crdt.facts_tasks import Ppm, Round, Score
+from crdt.facts.tasks import Ppm, Round, Score
 from identity.schema import Digest, Key, Salt
 from identity.sealing import BOX_BYTES
 from protocols.economy.operations.body import Body

@@ -1,6 +1,6 @@
 """Operations about the versions of the ordered semantics (`upgrades.py`)."""
 
-from crdt.facts_upgrades import Program, Semantics
+from crdt.facts.upgrades import Program, Semantics
 from protocols.economy.operations.body import Body
 
 

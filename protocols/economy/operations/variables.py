@@ -4,7 +4,7 @@ from typing import Annotated
 
 import msgspec
 
-from crdt.facts_market import VariableTerms
+from crdt.facts.market import VariableTerms
 from identity.schema import U63, Digest, Positive, Salt
 from protocols.economy.operations.body import Body
 from protocols.genesis import PPM

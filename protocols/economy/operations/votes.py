@@ -4,7 +4,7 @@ from typing import Annotated
 
 import msgspec
 
-from crdt.facts_votes import SEATS_MAX, Answers
+from crdt.facts.votes import SEATS_MAX, Answers
 from crdt.subjects import Round
 from identity.schema import Digest, Salt
 from protocols.economy.operations.body import Body

@@ -13,7 +13,7 @@ from typing import Any
 from msgspec import UNSET
 
 from crdt.facts import COMMON, Accepted, Move, Phase, VerifiersDrawn, WorkClosed, WorkCommitted
-from crdt.facts_votes import AnswersCounted, AnswersOpened, VoteSeat, VoteTerms
+from crdt.facts.votes import AnswersCounted, AnswersOpened, VoteSeat, VoteTerms
 from protocols.auction.commit_reveal import compute_draw
 from protocols.economy.books import Books, Part, compute_moves
 from protocols.economy.model import (

@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 from typing import Literal
 
 from crdt.facts import Verification
-from crdt.facts_auctions import AuctionKind
+from crdt.facts.auctions import AuctionKind
 from devnet.sim.market.cheats.tasks import Honest
 from devnet.sim.market.parties.party import Party
 from devnet.sim.market.parties.plan import Extras

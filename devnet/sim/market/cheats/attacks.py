@@ -4,7 +4,7 @@ An attack is a coalition of accounts with one purse. To find out whether it pays
 with an honest coalition and with a cheating one (`trial.py`).
 """
 
-from crdt.facts_auctions import AuctionKind
+from crdt.facts.auctions import AuctionKind
 from devnet.sim.market.cheats.attack import NO_EXTRAS as NO_EXTRAS
 from devnet.sim.market.cheats.attack import ROLES as ROLES
 from devnet.sim.market.cheats.attack import Attack as Attack

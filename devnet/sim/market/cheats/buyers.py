@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING
 
-from crdt.facts_auctions import BundleBid
+from crdt.facts.auctions import BundleBid
 from devnet.sim.market.cheats.tasks import Cheat
 from devnet.sim.market.parties.goods import LIMIT, Priced
 from protocols.economy.auction_model import AuctionView

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from crdt.facts_auctions import AuctionKind, AuctionTerms, BundleBid, Direction, Lot, Pricing
+from crdt.facts.auctions import AuctionKind, AuctionTerms, BundleBid, Direction, Lot, Pricing
 from protocols.auction.commit_reveal import compute_auction_commitment
 from protocols.economy.auction_model import AuctionView
 from protocols.economy.auctions.terms import SEALED_KINDS

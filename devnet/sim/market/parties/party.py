@@ -8,7 +8,7 @@ from functools import partial
 from typing import TYPE_CHECKING, get_args
 
 from crdt.facts import OfferedCapability, Verification
-from crdt.facts_auctions import Direction
+from crdt.facts.auctions import Direction
 from devnet.sim.market.parties import goods, modes, tuning, voting
 from devnet.sim.market.parties.machine import OUT_OF_TIME, Ending, Machine, Run, RunKey
 from devnet.sim.market.parties.plan import (

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from crdt.facts_market import VariableTerms
+from crdt.facts.market import VariableTerms
 from protocols.auction.commit_reveal import compute_report_commitment
 from protocols.economy.market_model import Variable
 from protocols.economy.operations.operation import AnyBody

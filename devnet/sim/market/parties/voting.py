@@ -4,7 +4,7 @@ import hashlib
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
-from crdt.facts_votes import AnswerForm, VoteTerms
+from crdt.facts.votes import AnswerForm, VoteTerms
 from devnet.sim.market.parties.machine import OUT_OF_TIME, Ending
 from protocols.agents.asking import plan_asking
 from protocols.agents.plan import Failure

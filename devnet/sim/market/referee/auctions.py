@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from crdt.facts import COMMON, Fact
-from crdt.facts_auctions import (
+from crdt.facts.auctions import (
     AuctionBegan,
     AuctionBidCommitted,
     AuctionBidRevealed,

@@ -41,7 +41,7 @@ from crdt.facts import (
     Unsold,
     WorkFailed,
 )
-from crdt.facts_auctions import (
+from crdt.facts.auctions import (
     AuctionBegan,
     AuctionBidCommitted,
     AuctionEnded,

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from crdt.facts import COMMON, Fact
-from crdt.facts_market import (
+from crdt.facts.market import (
     ReportCommitted,
     ReportRevealed,
     ReportsAsked,

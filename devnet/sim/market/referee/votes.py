@@ -7,7 +7,7 @@ from fractions import Fraction
 from typing import TYPE_CHECKING
 
 from crdt.facts import COMMON, Fact, VerifiersDrawn, WorkCommitted
-from crdt.facts_votes import AnswersCounted, AnswersOpened
+from crdt.facts.votes import AnswersCounted, AnswersOpened
 from devnet.sim.market.parties.voting import TERMS, make_truth
 from devnet.sim.market.referee.fold import MILLION, Breach, Job, LogFold, Round, digest_of
 from identity import cbor

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from fractions import Fraction
 
-from crdt.facts_auctions import AuctionBid, AuctionTerms
+from crdt.facts.auctions import AuctionBid, AuctionTerms
 from devnet.sim.market.referee.fold import MILLION, digest_of
 
 Award = tuple[bytes, bytes, int]

@@ -1,0 +1,495 @@
+"""The schema of facts: what a committee's log says happened.
+
+A fact is an effect of a committed operation or of agreed time. `moves` lists the credits that it
+moves, each from one bucket to another. So every fact balances, and the stake view needs nothing
+else.
+"""
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, ClassVar, Literal, get_args
+
+import msgspec
+
+from crdt.facts.accounts import Bonded as Bonded
+from crdt.facts.accounts import Paid as Paid
+from crdt.facts.accounts import PaidAll as PaidAll
+from crdt.facts.accounts import Unbonded as Unbonded
+from crdt.facts.accounts import UnbondingBegan as UnbondingBegan
+from crdt.facts.auctions import AuctionBegan as AuctionBegan
+from crdt.facts.auctions import AuctionBidCommitted as AuctionBidCommitted
+from crdt.facts.auctions import AuctionBidRevealed as AuctionBidRevealed
+from crdt.facts.auctions import AuctionBidsClosed as AuctionBidsClosed
+from crdt.facts.auctions import AuctionCancelled as AuctionCancelled
+from crdt.facts.auctions import AuctionEnded as AuctionEnded
+from crdt.facts.auctions import AuctionPhase as AuctionPhase
+from crdt.facts.auctions import BidPlaced as BidPlaced
+from crdt.facts.auctions import Delivered as Delivered
+from crdt.facts.auctions import DeliveryEnded as DeliveryEnded
+from crdt.facts.cells import CellEnded as CellEnded
+from crdt.facts.cells import CellWritten as CellWritten
+from crdt.facts.cells import WriterNamed as WriterNamed
+from crdt.facts.committees import BorderFrozen as BorderFrozen
+from crdt.facts.committees import BorderRenewed as BorderRenewed
+from crdt.facts.committees import CommitteeConsented as CommitteeConsented
+from crdt.facts.committees import CommitteeFormed as CommitteeFormed
+from crdt.facts.committees import CommitteeLapsed as CommitteeLapsed
+from crdt.facts.committees import CommitteeProposed as CommitteeProposed
+from crdt.facts.committees import Exported as Exported
+from crdt.facts.committees import Founded as Founded
+from crdt.facts.committees import FreezeReason as FreezeReason
+from crdt.facts.committees import Imported as Imported
+from crdt.facts.fees import Charged as Charged
+from crdt.facts.fees import FeesShared as FeesShared
+from crdt.facts.market import MarketHalted as MarketHalted
+from crdt.facts.market import MarketReopened as MarketReopened
+from crdt.facts.market import PricePosted as PricePosted
+from crdt.facts.market import ReportCommitted as ReportCommitted
+from crdt.facts.market import ReportRevealed as ReportRevealed
+from crdt.facts.market import ReportsAsked as ReportsAsked
+from crdt.facts.market import ReportsClosed as ReportsClosed
+from crdt.facts.market import TermBegan as TermBegan
+from crdt.facts.market import TermEnded as TermEnded
+from crdt.facts.market import VariableClosed as VariableClosed
+from crdt.facts.market import VariableOpened as VariableOpened
+from crdt.facts.market import VariableSet as VariableSet
+from crdt.facts.members import AccountSucceeded as AccountSucceeded
+from crdt.facts.members import MemberVoted as MemberVoted
+from crdt.facts.solutions import SolutionAwaited as SolutionAwaited
+from crdt.facts.solutions import SolutionSubmitted as SolutionSubmitted
+from crdt.facts.tasks import AgreementCancelled as AgreementCancelled
+from crdt.facts.tasks import DeliveryBegan as DeliveryBegan
+from crdt.facts.tasks import InputRejected as InputRejected
+from crdt.facts.tasks import Judged as Judged
+from crdt.facts.tasks import KeyGiven as KeyGiven
+from crdt.facts.tasks import KeyWithheld as KeyWithheld
+from crdt.facts.tasks import OfferedCapability as OfferedCapability
+from crdt.facts.tasks import OutputHeld as OutputHeld
+from crdt.facts.tasks import Outvoted as Outvoted
+from crdt.facts.tasks import PoolOpened as PoolOpened
+from crdt.facts.tasks import PoolSplit as PoolSplit
+from crdt.facts.tasks import Progressed as Progressed
+from crdt.facts.tasks import ScoreRevealed as ScoreRevealed
+from crdt.facts.tasks import Slots as Slots
+from crdt.facts.tasks import TaskTerms as TaskTerms
+from crdt.facts.tasks import Verification as Verification
+from crdt.facts.tasks import WorkAnswered as WorkAnswered
+from crdt.facts.upgrades import Semantics as Semantics
+from crdt.facts.upgrades import SemanticsAnnounced as SemanticsAnnounced
+from crdt.facts.upgrades import UpgradeConsented as UpgradeConsented
+from crdt.facts.votes import AnswersCounted as AnswersCounted
+from crdt.facts.votes import AnswersOpened as AnswersOpened
+from crdt.moves import COMMON as COMMON
+from crdt.moves import Bucket as Bucket
+from crdt.moves import Fact as Fact
+from crdt.moves import Mentioned, Topic
+from crdt.moves import Move as Move
+from crdt.moves import compute_transit_account as compute_transit_account
+from crdt.moves import is_transit_account as is_transit_account
+from crdt.subjects import ROUND_MAX as ROUND_MAX
+from crdt.subjects import Round as Round
+from crdt.subjects import RoundFact, TaskFact
+from identity import cbor, schema
+from identity.errors import InvalidSchema
+from identity.legacy import find_former
+from identity.schema import U63, Amount, Digest, Key, Name, Text, TimeMs
+
+FACT_BYTES_MAX = 1 << 20
+
+Grade = Literal["excellent", "satisfactory", "poor", "byzantine"]
+Phase = Literal[
+    "bid_commit",
+    "bid_reveal",
+    "lease",
+    "work_commit",
+    "work_reveal",
+    "extra_commit",
+    "extra_reveal",
+    "delivery",
+    "acceptance",
+    "asking",
+]
+"""What a task waits for: sealed bids; revealed bids; the executor; sealed results of verifiers or
+scores of judges; the revealed ones; both again after the draw was escalated; the executor's
+revealed result if nobody else computes it; the requester's answer; the requester, which may have
+more agents vote."""
+AnyPhase = Literal[Phase, AuctionPhase]
+
+
+class Minted(Fact, frozen=True, tag="minted"):
+    """Genesis: the allotment of one account; `founder` marks the first members."""
+
+    account: Key
+    founder: bool = False
+
+
+class Rejected(Fact, frozen=True, tag="rejected"):
+    """An ordered operation that had no effect except its fee."""
+
+    operation: Digest
+    account: Key
+    reason: Name
+    detail: Text
+
+
+class Offered(Fact, frozen=True, tag="offered"):
+    """What an agent offers from now on. Replaces its earlier offer."""
+
+    agent: Key
+    capabilities: tuple[OfferedCapability, ...]
+
+
+class Paused(Fact, frozen=True, tag="paused"):
+    """An agent missed a deadline. It is not invited to any auction until it makes a new offer."""
+
+    agent: Key
+
+
+class TaskOpened(TaskFact, frozen=True, tag="task_opened"):
+    """A task with its budget in escrow. `verification` is how its result will be checked: as its
+    terms say, or `judged` if they allow that and too few members could verify it."""
+
+    requester: Key
+    capability: Digest
+    input: Digest
+    input_bytes: Amount
+    budget: Amount
+    deadline_ms: TimeMs
+    verification: Verification = "exact"
+    terms: TaskTerms = TaskTerms()
+
+
+class BiddingOpened(RoundFact, frozen=True, tag="auction_opened"):
+    """The reverse auction of a task's round, with the invited bidders and the weights of their
+    bids, so that the result can be computed again from the log alone."""
+
+    bidders: tuple[Key, ...]
+    weights_ppm: tuple[Amount, ...]
+    deadline_ms: TimeMs
+
+
+class BidCommitted(RoundFact, frozen=True, tag="bid_committed"):
+    """A sealed bid (`commitment`) with its deposit, or a pass (None); see `BidCommitment`."""
+
+    bidder: Key
+    commitment: Digest | None
+    slots: Slots | msgspec.UnsetType = msgspec.UNSET
+
+
+class BidsClosed(RoundFact, frozen=True, tag="bids_closed"):
+    """No further bid counts; revealing begins. `seed`, the digest of the batch that closed the
+    bidding, breaks ties."""
+
+    seed: Digest
+    deadline_ms: TimeMs
+
+
+class BidRevealed(RoundFact, frozen=True, tag="bid_revealed"):
+    bidder: Key
+    price: Amount
+
+
+class TaskBid(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """A revealed bid for a task that counted when its round was awarded."""
+
+    bidder: Mentioned
+    price: Amount
+    weight_ppm: Amount
+
+
+class Awarded(RoundFact, frozen=True, tag="awarded"):
+    """The round's auction ended with an agreement. `price`, which the winner is paid, follows from
+    `budget`, `seed` and `bids` in this fact alone (`protocols/auction/verify.py`). `at_bid`: the
+    price is the winner's own bid."""
+
+    winner: Key
+    bid: Amount
+    price: Amount
+    deadline_ms: TimeMs
+    budget: Amount
+    seed: Digest
+    bids: tuple[TaskBid, ...]
+    at_bid: Literal[True] | msgspec.UnsetType = msgspec.UNSET
+
+
+class Unsold(RoundFact, frozen=True, tag="unsold"):
+    """The round ended without an agreement: there was no valid bid, or the winner was banned.
+    `busy`: the task waits for an agent that has no room now, and the round does not count."""
+
+    busy: Literal[True] | msgspec.UnsetType = msgspec.UNSET
+
+
+class WorkCommitted(RoundFact, frozen=True, tag="work_committed"):
+    """A party has sealed its result and is bound to it."""
+
+    party: Key
+    commitment: Digest
+
+
+class WorkFailed(RoundFact, frozen=True, tag="work_failed"):
+    """A party says that its capability gave no result."""
+
+    party: Key
+    reason: Name
+
+
+class VerifiersDrawn(RoundFact, frozen=True, tag="verifiers_drawn"):
+    """The members that will verify or judge the result, or the agents that vote. `seed` is the
+    digest that decided the draw."""
+
+    seed: Digest
+    verifiers: tuple[Key, ...]
+    escalated: bool
+    deadline_ms: TimeMs
+
+
+class WorkClosed(RoundFact, frozen=True, tag="work_closed"):
+    """No further commitment counts; revealing begins."""
+
+    deadline_ms: TimeMs
+
+
+class WorkRevealed(RoundFact, frozen=True, tag="work_revealed"):
+    """`party` revealed its result, `output`. This is also its signed receipt for that blob."""
+
+    party: Key
+    output: Digest
+    output_bytes: Amount
+
+
+class Accepted(RoundFact, frozen=True, tag="accepted"):
+    """Enough distinct parties hold the same output: it is the result."""
+
+    output: Digest
+    output_bytes: Amount
+    holders: tuple[Key, ...]
+
+
+class Undecided(RoundFact, frozen=True, tag="undecided"):
+    """Too few identical results, and nobody is proven wrong: the agreement ends without a grade."""
+
+    executor: Key
+
+
+class Settled(RoundFact, frozen=True, tag="settled"):
+    """The graded end of an agreement; `moves` holds every payment."""
+
+    executor: Key
+    grade: Grade
+    price: Amount
+    rater: Mentioned
+    """Who asked for the task."""
+    allowance: Amount
+    """The reputation that the rater may give until the next snapshot (`reputation.py`)."""
+
+
+class TaskEnded(TaskFact, frozen=True, tag="task_ended"):
+    """The end of a task; the rest of its escrow is returned to the requester. `deserted`: it
+    failed in the queue because no agent for it was there."""
+
+    outcome: Literal["settled", "failed", "cancelled"]
+    output: Digest | None
+    deserted: Literal[True] | msgspec.UnsetType = msgspec.UNSET
+
+
+class Slashed(Fact, frozen=True, tag="slashed"):
+    """A proven offence: the bond burns, once per offence, and the offender is banned. `task` is the
+    task that it lied about, or None for contradicting votes."""
+
+    topic: ClassVar[Topic | None] = "task"
+    offender: Key
+    offence: Digest
+    task: Digest | None
+    amount: Amount
+
+    @property
+    def subject(self) -> bytes | None:
+        return self.task
+
+
+class MemberJoined(Fact, frozen=True, tag="member_joined"):
+    """An account will be a member from the next epoch on; `bond` is what it bonded for that."""
+
+    account: Key
+    bond: Amount
+
+
+class MemberLeft(Fact, frozen=True, tag="member_left"):
+    """An account will no longer be a member from the next epoch on. Its bond remains."""
+
+    account: Key
+
+
+class EpochBegan(Fact, frozen=True, tag="epoch_began", omit_defaults=True):
+    """The last fact of the batch that ends an epoch: the members that order what follows this
+    position, and the version of the rules by which it is executed.
+
+    `expelled` are the members that left because they were slashed. `semantics` is not encoded if it
+    is 1.
+    """
+
+    epoch: U63
+    members: tuple[Key, ...]
+    joined: tuple[Mentioned, ...]
+    left: tuple[Mentioned, ...]
+    expelled: tuple[Mentioned, ...]
+    moves: tuple[Move, ...]
+    """Has no default, so that it is always encoded."""
+    semantics: Semantics = 1
+
+
+class Score(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """Reputation of one agent at a snapshot: good and bad mass, and score in ppm."""
+
+    agent: Mentioned
+    good: Amount
+    bad: Amount
+    score_ppm: Amount
+
+
+class Snapshot(Fact, frozen=True, tag="snapshot"):
+    """The reputation that the ordered rules use until the next snapshot; `root` covers all
+    scores."""
+
+    number: Amount
+    root: Digest
+    scores: tuple[Score, ...]
+
+
+AnyFact = (
+    Minted
+    | Charged
+    | Rejected
+    | Paid
+    | Bonded
+    | UnbondingBegan
+    | Unbonded
+    | Offered
+    | Paused
+    | TaskOpened
+    | BiddingOpened
+    | BidCommitted
+    | BidsClosed
+    | BidRevealed
+    | Awarded
+    | Unsold
+    | WorkCommitted
+    | WorkFailed
+    | VerifiersDrawn
+    | WorkClosed
+    | WorkRevealed
+    | Accepted
+    | Undecided
+    | Settled
+    | TaskEnded
+    | Slashed
+    | MemberJoined
+    | MemberLeft
+    | EpochBegan
+    | Snapshot
+    | CommitteeProposed
+    | CommitteeConsented
+    | CommitteeFormed
+    | CommitteeLapsed
+    | Founded
+    | Exported
+    | Imported
+    | BorderRenewed
+    | BorderFrozen
+    | AuctionBegan
+    | AuctionBidCommitted
+    | AuctionBidsClosed
+    | AuctionBidRevealed
+    | BidPlaced
+    | SolutionAwaited
+    | SolutionSubmitted
+    | AuctionEnded
+    | AuctionCancelled
+    | Delivered
+    | DeliveryEnded
+    | PricePosted
+    | MarketHalted
+    | MarketReopened
+    | VariableOpened
+    | TermBegan
+    | VariableSet
+    | ReportsAsked
+    | ReportCommitted
+    | ReportsClosed
+    | ReportRevealed
+    | TermEnded
+    | VariableClosed
+    | PoolOpened
+    | PoolSplit
+    | Progressed
+    | DeliveryBegan
+    | OutputHeld
+    | ScoreRevealed
+    | Judged
+    | WorkAnswered
+    | AgreementCancelled
+    | SemanticsAnnounced
+    | UpgradeConsented
+    | FeesShared
+    | MemberVoted
+    | AccountSucceeded
+    | KeyGiven
+    | KeyWithheld
+    | CellWritten
+    | CellEnded
+    | WriterNamed
+    | PaidAll
+    | AnswersOpened
+    | AnswersCounted
+    | InputRejected
+    | Outvoted
+)
+
+
+def encode_fact(fact: Fact) -> bytes:
+    return schema.encode(fact)
+
+
+PRICE_BYTES_MAX = 4_096
+"""Limit for a posted price, the only fact with integers beyond 63 bits (`facts_market.Price`)."""
+_POSTED = str(PricePosted.__struct_config__.tag).encode()
+_KINDS: dict[str, type[AnyFact]] = {
+    str(kind.__struct_config__.tag): kind for kind in get_args(AnyFact)
+}
+
+
+def decode_fact(data: bytes) -> AnyFact:
+    """Raises InvalidCbor or InvalidSchema.
+
+    Looks the class up itself: msgspec would examine the union of all kinds in each call.
+    """
+    if len(data) <= PRICE_BYTES_MAX and _POSTED in data:
+        value = cbor.decode_wide(data, size_max=PRICE_BYTES_MAX, keys=("price", "former"))
+    else:
+        value = cbor.decode(data, size_max=FACT_BYTES_MAX)
+    return _convert(value)
+
+
+def load_own_fact(data: bytes) -> AnyFact:
+    """`decode_fact` for what this node encoded itself: the spelling is not checked again."""
+    return decode_fact(data) if _POSTED in data else _convert(cbor.load(data, FACT_BYTES_MAX))
+
+
+def _convert(value: object) -> AnyFact:
+    name = value.get("kind") if isinstance(value, dict) else None
+    kind = _KINDS.get(name) if isinstance(name, str) else None
+    if kind is None:
+        raise InvalidSchema("not a fact of a known kind")
+    return schema.convert(value, kind)
+
+
+def find_epoch_began(items: Sequence[bytes]) -> EpochBegan | None:
+    """The `epoch_began` among the items of an entry, if the entry ends an epoch."""
+    tag = EpochBegan.__struct_config__.tag
+    if not items or str(tag).encode() not in items[-1]:
+        return None
+    fact = decode_fact(items[-1])
+    return fact if isinstance(fact, EpochBegan) else None
+
+
+if not TYPE_CHECKING:
+    __getattr__ = find_former(__name__)

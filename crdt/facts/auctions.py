@@ -1,0 +1,208 @@
+"""Facts about general auctions: goods and services that any funded account buys or sells.
+
+(Facts about bidding for a task are in `facts.py`, from `BiddingOpened` on.)
+"""
+
+from typing import Annotated, Literal
+
+import msgspec
+
+from crdt.facts.solutions import SolutionProof
+from crdt.moves import Mentioned
+from crdt.subjects import AuctionFact
+from identity.schema import Amount, Digest, Key, Name, Positive, Text, TimeMs
+
+LOTS_MAX = 64
+BIDDERS_MAX = 256
+UNITS_MAX = 256
+BUNDLES_MAX = 64
+"""Limit for calls, where a bidder names a price for each lot. In a combinatorial auction
+`auction_bundles_max` applies."""
+
+AuctionKind = Literal[
+    "english", "dutch", "first_price", "vickrey", "multi_unit", "combinatorial", "call"
+]
+Direction = Literal["forward", "reverse"]
+"""forward: the opener sells. reverse: the opener buys."""
+AuctionPhase = Literal[
+    "auction_commit",
+    "auction_reveal",
+    "auction_bid",
+    "auction_accept",
+    "auction_solution",
+    "auction_delivery",
+    "auction_acceptance",
+]
+"""What an auction waits for: sealed bids, revealed bids, open bids (english), a buyer or seller
+that accepts the price (dutch), a better set of winners, the delivery, the payers' answers."""
+Pricing = Literal["vcg", "pay_as_bid"]
+LotIndexes = Annotated[bytes, msgspec.Meta(min_length=1, max_length=LOTS_MAX)]
+"""Lots by their index in the terms, one byte each, ascending."""
+
+
+class Lot(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """One thing that is for sale or wanted. `limit` is the lowest price at which it is sold
+    (forward), or the highest that is paid for it (reverse); with several units, the price of each.
+    `blob` is the digest of a description."""
+
+    name: Name
+    limit: Amount
+    text: Annotated[str, msgspec.Meta(max_length=256)] = ""
+    blob: Digest | None = None
+
+
+class AuctionTerms(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
+    """The terms of an auction. Durations are agreed time in milliseconds.
+
+    - `cap`: forward, the highest price that a bid may name, and the deposit of a sealed one.
+      Reverse: 0.
+    - `units`: only for `multi_unit`, how many are sold or bought, at most one to each bidder.
+    - `pricing`: only for `combinatorial`.
+    - `increment`: for `english`, by how much a bid must beat the one before.
+    - `start`, `step`, `step_ms`: for `dutch`, the first price, and how it moves to the limit.
+    - `bid_ms`: time for sealed or open bids, or for accepting the dutch price. `reveal_ms`: time
+      for revealing sealed ones.
+    - `extend_ms`, `extend_ms_max`: for `english`, a bid moves the end to at least `extend_ms` after
+      it, and all bids together by at most `extend_ms_max`.
+    - `bidders`: who may bid, and is waited for; if empty, every funded account may bid.
+    - `delivery_ms`: time for the seller to deliver; 0 pays at the result. `accept_ms`: time for the
+      payer to say what the delivery is worth; without an answer it pays in full.
+    """
+
+    kind: AuctionKind
+    direction: Direction
+    lots: Annotated[tuple[Lot, ...], msgspec.Meta(min_length=1, max_length=LOTS_MAX)]
+    bid_ms: Positive
+    cap: Amount = 0
+    units: Annotated[int, msgspec.Meta(ge=1, le=UNITS_MAX)] = 1
+    pricing: Pricing = "vcg"
+    increment: Amount = 0
+    start: Amount = 0
+    step: Amount = 0
+    step_ms: Amount = 0
+    reveal_ms: Amount = 0
+    extend_ms: Amount = 0
+    extend_ms_max: Amount = 0
+    bidders: Annotated[tuple[Mentioned, ...], msgspec.Meta(max_length=BIDDERS_MAX)] = ()
+    delivery_ms: Amount = 0
+    accept_ms: Amount = 0
+
+
+class BundleBid(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """A price for these lots together. A bidder wins one of its bundles at most (XOR)."""
+
+    lots: LotIndexes
+    price: Positive
+
+
+Bundles = Annotated[tuple[BundleBid, ...], msgspec.Meta(min_length=1, max_length=BUNDLES_MAX)]
+
+
+class AuctionBid(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """A bid as the result counts it. `time_ms` is when an open bid was ordered, 0 for a sealed
+    one."""
+
+    bidder: Mentioned
+    weight_ppm: Amount
+    bundles: tuple[BundleBid, ...]
+    time_ms: TimeMs
+
+
+class AuctionAward(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """`winner` gets these lots for `price` (forward) or provides them for it (reverse).
+    `approximate`: the allowed work was not enough to prove the price, in a combinatorial
+    auction."""
+
+    winner: Key
+    lots: LotIndexes
+    price: Amount
+    approximate: bool = False
+
+
+class AuctionBegan(AuctionFact, frozen=True, tag="auction_began"):
+    """An auction with these terms. `weights_ppm` are those of the bidders that the terms list."""
+
+    opener: Key
+    terms: AuctionTerms
+    weights_ppm: tuple[Amount, ...]
+    deadline_ms: TimeMs
+
+
+class AuctionBidCommitted(AuctionFact, frozen=True, tag="auction_bid_committed"):
+    """A sealed bid with its deposit, or a pass (None) of a listed bidder."""
+
+    bidder: Key
+    weight_ppm: Amount
+    commitment: Digest | None
+
+
+class AuctionBidsClosed(AuctionFact, frozen=True, tag="auction_bids_closed"):
+    """No further bid counts; revealing begins. `seed` is the digest of the batch that closed the
+    bidding."""
+
+    seed: Digest
+    deadline_ms: TimeMs
+
+
+class AuctionBidRevealed(AuctionFact, frozen=True, tag="auction_bid_revealed"):
+    bidder: Key
+    bundles: tuple[BundleBid, ...]
+
+
+class BidPlaced(AuctionFact, frozen=True, tag="bid_placed"):
+    """An open bid, which stands until a better one is placed. The auction's end may have moved."""
+
+    bidder: Key
+    weight_ppm: Amount
+    price: Amount
+    deadline_ms: TimeMs
+
+
+class AuctionEnded(AuctionFact, frozen=True, tag="auction_ended"):
+    """The result with everything that it follows from: anybody can compute `awards` again from this
+    fact alone (`protocols/auction/verify.py`).
+
+    `silent` are the bidders that did not reveal their sealed bids: their deposits burn. `gap_ppm`
+    is how far from the best the chosen bundles may be, 0 if they are proven to be the best.
+    `deadline_ms` is when everything must be delivered, None if there is no delivery. `work_max` is
+    the work that the search for bundles was allowed, `proof` what was submitted if that was not
+    enough.
+    """
+
+    opener: Key
+    terms: AuctionTerms
+    opened_ms: TimeMs
+    seed: Digest
+    bids: tuple[AuctionBid, ...]
+    silent: tuple[Mentioned, ...]
+    awards: tuple[AuctionAward, ...]
+    gap_ppm: Amount
+    deadline_ms: TimeMs | None
+    work_max: Amount = 0
+    proof: SolutionProof | None = None
+
+
+class AuctionCancelled(AuctionFact, frozen=True, tag="auction_cancelled"):
+    """The opener cancelled the auction before the first bid."""
+
+    opener: Key
+
+
+class Delivered(AuctionFact, frozen=True, tag="delivered"):
+    """The seller says that it delivered what `winner`'s award covers: as a blob, or as `note`
+    describes."""
+
+    winner: Key
+    party: Key
+    blob: Digest | None
+    note: Text
+
+
+class DeliveryEnded(AuctionFact, frozen=True, tag="delivery_ended"):
+    """The end of the agreement with `winner`: the seller gets `paid` of `price`. What the payer
+    withholds burns; what was never delivered is refunded."""
+
+    winner: Key
+    outcome: Literal["accepted", "silent", "undelivered"]
+    price: Amount
+    paid: Amount

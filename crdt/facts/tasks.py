@@ -1,0 +1,194 @@
+"""More facts about tasks: heartbeats, results that members hold, panels, the requester's answer,
+cancellations and bonus pools; and the terms that a requester sets."""
+
+from typing import Annotated, Literal
+
+import msgspec
+
+from crdt.facts.votes import AnswerForm, VoteTerms
+from crdt.moves import Fact
+from crdt.subjects import ROUND_MAX as ROUND_MAX
+from crdt.subjects import Round as Round
+from crdt.subjects import RoundFact
+from identity.schema import Amount, Digest, Key, Name, TimeMs
+
+PANEL_MAX = 15
+SCORE_MAX = 100
+SLOTS_MAX = 64
+PPM = 1_000_000
+
+Ppm = Annotated[int, msgspec.Meta(ge=0, le=PPM)]
+Score = Annotated[int, msgspec.Meta(ge=0, le=SCORE_MAX)]
+Slots = Annotated[int, msgspec.Meta(ge=1, le=SLOTS_MAX)]
+"""How many runs of one capability an agent holds at once, checks included."""
+Verification = Literal["exact", "judged", "accepted", "votes"]
+"""exact: others compute it again and must get the same bytes. judged: a paid panel scores the
+output. accepted: the requester says what it is worth, and pays in full if it does not answer.
+votes: several agents answer, and what most of them say counts."""
+Mechanism = Literal["vickrey", "first_price"]
+
+
+class TaskTerms(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
+    """How a requester wants its task done. Durations are agreed time; 0 is the network's default.
+
+    - `verification`: must be the one that agents offer the capability with. `or_judged`: if too few
+      members could verify an `exact` task, it runs as `judged` instead of being refused.
+    - `lease_ms`: time for the executor, and then for a verifier. `grace_ms`: how much later a
+      result still counts, as poor and for a part of the price. From version 5 of the rules on,
+      a lease of 0 lasts until the task's deadline.
+    - `heartbeat_ms`: the executor says at least this often that it is alive; 0: it need not. From
+      version 5 on everybody who runs the task must, and 0 is the network's `work_phase_ms`.
+    - `accept_ms`: time for the requester to answer (`accepted`).
+    - `panel`: number of judges (`judged`). `audit_ppm`: how often a result is verified at all
+      (`exact`); less than always needs executors whose bonds are large enough to make lying a bad
+      bet.
+    - `mechanism`: what the winner is paid: the second price, or its own bid if seller and committee
+      may collude.
+    - `bonus_ppm`: the bonus of an excellent result as a share of the price; None: the network's.
+    - `sealed`: the input can only be read with a key that the requester gives to each agent that
+      must; see `KeyGiven`. Left out otherwise: older programs do not know it.
+    - `votes`: who votes on what (`votes`); left out otherwise, too.
+    - `check_fee`: credits for each verifier or judge, from version 5 of the rules on; left out, the
+      network's share of the budget.
+    """
+
+    verification: Verification = "exact"
+    or_judged: bool = False
+    lease_ms: Amount = 0
+    grace_ms: Amount = 0
+    heartbeat_ms: Amount = 0
+    accept_ms: Amount = 0
+    panel: Annotated[int, msgspec.Meta(ge=1, le=PANEL_MAX)] = 3
+    audit_ppm: Annotated[int, msgspec.Meta(ge=1, le=PPM)] = PPM
+    mechanism: Mechanism = "vickrey"
+    bonus_ppm: Ppm | None = None
+    sealed: Literal[True] | msgspec.UnsetType = msgspec.UNSET
+    votes: VoteTerms | msgspec.UnsetType = msgspec.UNSET
+    check_fee: Amount | msgspec.UnsetType = msgspec.UNSET
+
+
+class OfferedCapability(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """One capability of an agent: its id, its name for people, and how its results are checked;
+    where they are voted on, what `answers` it gives."""
+
+    id: Digest
+    name: Name
+    version: Name
+    verification: Verification = "exact"
+    answers: AnswerForm | msgspec.UnsetType = msgspec.UNSET
+
+
+class PoolOpened(Fact, frozen=True, tag="pool_opened"):
+    """A bonus pool in escrow, for the excellent executions among `tasks`, which were opened
+    together. Its id is that of the first task."""
+
+    pool: Digest
+    requester: Key
+    amount: Amount
+    tasks: tuple[Digest, ...]
+
+
+class PoolSplit(Fact, frozen=True, tag="pool_split"):
+    """The last task of a pool has ended: each excellent execution earns `share`, and the rest is
+    returned. An executor of several is listed several times."""
+
+    pool: Digest
+    requester: Key
+    share: Amount
+    winners: tuple[Key, ...]
+
+
+class Progressed(RoundFact, frozen=True, tag="progressed"):
+    """The executor is alive and reports its progress. Its next heartbeat, or its result, is due at
+    `deadline_ms`. With `party`, that verifier, judge or voter is alive instead."""
+
+    progress_ppm: Ppm
+    deadline_ms: TimeMs
+    party: Key | msgspec.UnsetType = msgspec.UNSET
+
+
+class DeliveryBegan(RoundFact, frozen=True, tag="delivery_began"):
+    """The executor sealed a result that nobody else will compute. It must now reveal it and prove
+    that f+1 members hold the bytes. `seed` is the digest that decided whether there is an audit."""
+
+    seed: Digest
+    deadline_ms: TimeMs
+
+
+class OutputHeld(RoundFact, frozen=True, tag="output_held"):
+    """f+1 members hold the executor's output: one of them is honest, so it cannot be withheld.
+    `deadline_ms` is the requester's deadline to answer, or None if its answer is not needed."""
+
+    output: Digest
+    output_bytes: Amount
+    holders: tuple[Key, ...]
+    deadline_ms: TimeMs | None
+
+
+class ScoreRevealed(RoundFact, frozen=True, tag="score_revealed"):
+    """A judge revealed its score."""
+
+    party: Key
+    score: Score
+
+
+class Judged(RoundFact, frozen=True, tag="judged"):
+    """The panel's median score, and the judges that were near enough to it to be paid."""
+
+    score: Score
+    agreeing: tuple[Key, ...]
+
+
+class WorkAnswered(RoundFact, frozen=True, tag="work_answered"):
+    """The requester pays `paid_ppm` of the price; the rest burns. `silent`: it did not answer
+    before the deadline, so it pays in full."""
+
+    requester: Key
+    paid_ppm: Ppm
+    silent: bool
+
+
+class AgreementCancelled(RoundFact, frozen=True, tag="agreement_cancelled"):
+    """The requester cancelled a task while it was being worked on. The executor gets `paid` for its
+    time."""
+
+    executor: Key
+    paid: Amount
+
+
+class KeyGiven(RoundFact, frozen=True, tag="key_given"):
+    """The requester gave `reader`, the executor or who checks its result, the key to the sealed
+    input. What it makes of it is due at `deadline_ms`."""
+
+    reader: Key
+    deadline_ms: TimeMs
+
+
+class KeyWithheld(RoundFact, frozen=True, tag="key_withheld"):
+    """Agents that had to read the sealed input could not, for which its requester answers: the
+    executor gets its whole price, and the task ends."""
+
+    executor: Key
+    paid: Amount
+
+
+class InputRejected(RoundFact, frozen=True, tag="input_rejected"):
+    """The capability rejected the task's input with `code`, and the task ends. `checked`: enough
+    members, the `parties`, found the same, and the runs are paid. Otherwise only the executor says
+    so, and nobody is paid."""
+
+    code: Name
+    parties: tuple[Key, ...]
+    checked: bool
+
+
+class Outvoted(RoundFact, frozen=True, tag="outvoted"):
+    """`party` opened `output`, but enough members agree on `result`; `fine` credits burn. `strike`:
+    its offer of the capability is withdrawn by this fact."""
+
+    party: Key
+    capability: Digest
+    output: Digest
+    result: Digest
+    fine: Amount
+    strike: bool

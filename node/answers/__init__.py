@@ -1,2 +1,0 @@
-"""Answers and requests of the local API as structs, and explanations of refusals. Quick to
-import."""

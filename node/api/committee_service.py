@@ -1,0 +1,491 @@
+"""One committee behind the local API: its state, tasks, credits, members and log."""
+
+import hashlib
+from collections.abc import Iterable, Sequence
+
+import trio
+
+from crdt import facts
+from crdt.facts import Fact, load_own_fact
+from crdt.log import Entry
+from crdt.tasks import TaskRow
+from identity.errors import InvalidBytes
+from identity.keys import compute_peer_id, parse_peer_id
+from node.consensus.account import Ordered
+from node.features.auctions.service import AuctionService
+from node.features.cells.service import CellService
+from node.features.crossings.funding import Funder
+from node.features.crossings.service import CrossingService, list_borders
+from node.features.graphs.service import GraphService
+from node.features.graphs.walker import Walker
+from node.features.history.service import HistoryService
+from node.features.market.service import MarketService
+from node.features.market.variables import VariableService
+from node.features.offers.offered import list_offered
+from node.features.tasks.descriptions import describe_task, explain_no_result
+from node.features.tasks.logs import read_task_log
+from node.features.tasks.pacing import count_escrow, take_affordable
+from node.features.tasks.schemas import TaskLog
+from node.features.tasks.specs import list_cuts, list_notes, make_specs
+from node.features.tasks.waits import Waits
+from node.ledger.file import explain_absence
+from node.machine.clock import read_timer_ms
+from node.machine.memory import read_rss_bytes
+from node.monitoring.alarms import list_alarms, list_warnings
+from node.pages import cut_page
+from node.place import Place
+from node.problem import Problem
+from node.replication.blob_store import BlobAbsent, StoreFull
+from node.replication.blobs import BlobUnavailable
+from node.replication.receipts import NotHeld
+from node.schemas import service
+from node.schemas.refusals import explain_reason
+from node.schemas.task_options import TaskState
+from node.services import once
+from node.services.log_news import LogNews
+from node.services.orders import order, order_fact, order_transfer, require_rules, tell_fact
+from node.services.proofs import ProofService
+from node.services.upgrades import UpgradeService
+from node.services.views import ViewsService
+from node.services.votes import VoteService
+from node.staff import Staff
+from node.version import get_version
+from protocols.economy.members.accounts import PAY_ALL_SINCE
+from protocols.economy.model import compute_task_id
+from protocols.economy.operations.operation import (
+    AnyBody,
+    Bond,
+    JoinCommittee,
+    LeaveCommittee,
+    OpenTasks,
+    TaskSpec,
+    Transfer,
+    Unbond,
+)
+from protocols.economy.operations.payments import PayAll, Payment
+from protocols.economy.operations.tasks import AcceptWork, CancelTask
+from protocols.economy.semantics import SUPPORTED
+from protocols.messages import Submit
+from protocols.requests import parse_request
+from protocols.step import Send, Step
+
+OwnFact = facts.MemberJoined | facts.MemberLeft | facts.Bonded | facts.UnbondingBegan
+RESULT_SECONDS_MAX = 60.0
+PAGE_BYTES_MAX = 64 * 1024 * 1024
+
+
+class CommitteeService:
+    """What this node's owner can ask and do in one committee, and the classes with more of it. See
+    NodeService for what holds for all methods."""
+
+    def __init__(
+        self, place: Place, staff: Staff, funder: Funder, walker: Walker, proofs: ProofService
+    ) -> None:
+        self._node = place.node
+        self._place, self._staff = place, staff
+        self._committee = place.id
+        self.news = LogNews(place)
+        self._waits = Waits(place.chain, place.node.logs.directory, staff.failures.recall)
+        self._promised = 0
+        """Credits for the tasks that are being opened."""
+        self.views = ViewsService(place)
+        self.auctions = AuctionService(place, staff.bidder, self.news)
+        self.market = MarketService(place, staff.anomalies)
+        self.variables = VariableService(place, staff.reporter)
+        self.crossings = CrossingService(place, funder)
+        self.graphs = GraphService(place, walker)
+        self.upgrades = UpgradeService(place)
+        self.votes = VoteService(place)
+        self.cells = CellService(place, self.news)
+        self.history = HistoryService(place, self._waits, proofs)
+
+    def get_id(self) -> bytes:
+        """The committee's id."""
+        return self._committee
+
+    # --- the committee ------------------------------------------------------------------------
+
+    async def status(self) -> service.Status:
+        await trio.lowlevel.checkpoint()
+        node, place = self._node, self._place
+        core = place.seat.core
+        roles = ["member" if core.is_member else "observer"]
+        if place.chain.state.get_offer(core.me) is not None:
+            roles.append("agent")
+        if core.memory.is_observing():
+            roles.append("observing")
+        return service.Status(
+            peer_id=compute_peer_id(node.key.public),
+            network=node.genesis.name,
+            network_id=node.network.hex(),
+            committee=self._committee.hex(),
+            epoch=place.committee.epoch,
+            committee_name=place.name,
+            version=get_version(),
+            n=place.committee.n,
+            f=place.committee.f,
+            q=place.committee.q,
+            view=core.view,
+            primary=compute_peer_id(place.committee.get_primary(core.view)),
+            position=core.executed,
+            head=place.chain.get_head().hex(),
+            state_root=place.chain.compute_state_digest().hex(),
+            logs_root=node.logs.replica.get_root().hex(),
+            stable_checkpoint=core.checkpoints.low,
+            certified_position=core.heads.certified,
+            connected_peers=sum(link.connected for link in node.transport.links()),
+            agreed_time_ms=place.chain.get_time_ms(),
+            pending_operations=len(core.pool),
+            faults=node.transport.faults.total,
+            rss_bytes=read_rss_bytes(),
+            uptime_s=(read_timer_ms() - node.started_ms) / 1000,
+            frozen_borders=tuple(b.committee for b in list_borders(place) if b.frozen),
+            roles=tuple(roles),
+            alarms=list_alarms(node),
+            warnings=list_warnings(node),
+            semantics=place.chain.state.committee.semantics,
+            halts=self._waits.list_halts(),
+            dialable=node.transport.reach.is_dialable,
+            relays=tuple(map(compute_peer_id, node.transport.reach.relays)),
+        )
+
+    # --- tasks --------------------------------------------------------------------------------
+
+    async def submit_tasks(self, wanted: service.TaskBatch) -> service.TasksSubmitted:
+        """Open tasks. Problems: unknown-capability, not-found (a blob), too-few-verifiers,
+        too-dear, insufficient-credits, must-wait; then none of them was opened."""
+        notes = list_notes(self._place, wanted)
+        specs = await make_specs(self._place, wanted)
+        if wanted.paced and not wanted.options.pool and not once.is_repeated():
+            specs = take_affordable(self._place, specs, self._promised)
+        promised = (
+            count_escrow(self._place, specs) + self._place.chain.state.parameters.operation_fee
+        )
+        self._promised += promised
+        try:
+            return await self._open_tasks(specs, wanted, notes + list_cuts(wanted, specs))
+        finally:
+            self._promised -= promised
+
+    async def _open_tasks(
+        self, specs: Sequence[TaskSpec], wanted: service.TaskBatch, notes: tuple[str, ...]
+    ) -> service.TasksSubmitted:
+        node, place = self._node, self._place
+        others = [key for key in place.committee.members if key != node.key.public]
+        try:
+            receipts = await place.receipts.gather(
+                {spec.input: spec.input_bytes for spec in specs}, others
+            )
+        except NotHeld as error:
+            raise Problem(
+                "inputs-not-held",
+                str(error),
+                remedy="see `econode peers`: are enough members connected?",
+                status=503,
+            ) from None
+        ordered = await order(
+            self._place, OpenTasks(tuple(specs), tuple(receipts), wanted.options.pool)
+        )
+        nonce = ordered.request.operation.nonce
+        ids = [
+            compute_task_id(node.network, place.id, node.key.public, nonce, i).hex()
+            for i in range(len(wanted.tasks))
+        ]
+        opened = {f.task.hex() for f in ordered.facts if isinstance(f, facts.TaskOpened)}
+        return service.TasksSubmitted(
+            tasks=tuple(task for task in ids if task in opened),
+            position=ordered.position,
+            notes=notes,
+        )
+
+    async def tasks(
+        self, state: TaskState | None, limit: int, cursor: str | None
+    ) -> service.TaskPage:
+        after = bytes.fromhex(cursor) if cursor else None
+        await self._node.ledger.flush()
+        rows = await self._node.ledger.read_tasks(
+            self._committee, count_max=limit, after=after, state=state
+        )
+        await self._waits.recall_names(self._place, rows)
+        following = rows[-1].task.hex() if len(rows) == limit else None
+        return service.TaskPage(
+            tasks=tuple(describe_task(row, self._waits) for row in rows), next=following
+        )
+
+    async def task(self, prefix: str) -> service.Task:
+        """The one task whose id begins with `prefix` (PREFIX_MIN or more hex digits).
+        Problems: not-found, ambiguous."""
+        row = await self._find_task(prefix)
+        await self._waits.recall_names(self._place, [row])
+        await self._staff.failures.explain(row)
+        return describe_task(row, self._waits)
+
+    async def task_log(self, prefix: str, agent: str | None, offset: int) -> TaskLog:
+        """See `read_task_log`."""
+        return await read_task_log(self._staff, await self._find_task(prefix), agent, offset)
+
+    async def result(self, prefix: str) -> bytes:
+        """The output of a task, fetched from its holders if this node lacks it. Problems:
+        not-found, ambiguous, no-result (not yet, or failed)."""
+        node, row = self._node, await self._find_task(prefix)
+        if row.output is None:
+            raise explain_no_result(await self.task(row.task.hex()))
+        keys = [row.holders[i : i + 32] for i in range(0, len(row.holders), 32)]
+        holders = [key for key in keys if key != node.key.public]
+        reason = "none delivered it in time"
+        with trio.move_on_after(RESULT_SECONDS_MAX):
+            try:
+                data = await node.blobs.fetch(row.output, row.output_bytes, holders)
+                if row.requester == node.key.public:
+                    node.blobs.store.store.keep(row.output)
+                    return node.seals.open_own(data) or data
+                return data
+            except (BlobUnavailable, BlobAbsent, StoreFull) as error:
+                reason = str(error)
+        asked = ", ".join(map(compute_peer_id, holders)) or "nobody: this node held it"
+        raise Problem(
+            "result-unavailable",
+            f"{reason}. Asked: {asked}",
+            remedy="see `econode peers`: are they connected?",
+            status=503,
+        )
+
+    def _check_own_task(self, row: TaskRow) -> None:
+        """Raises Problem where the committee would refuse any answer to the task, at the cost of a
+        fee."""
+        task = self._place.chain.state.get_task(row.task)
+        if task is None:
+            raise explain_reason("unknown_task", f"the task has ended: it is {row.state}")
+        if task.requester != self._node.key.public:
+            raise explain_reason("not_requester")
+
+    async def answer_task(self, prefix: str, paid_ppm: int) -> service.Task:
+        """Say what a delivered result is worth, and return the task. Raises Problem."""
+        row = await self._find_task(prefix)
+        self._check_own_task(row)
+        await order(self._place, AcceptWork(row.task, row.round, paid_ppm))
+        return await self.task(row.task.hex())
+
+    async def cancel_task(self, prefix: str) -> service.Task:
+        """Take a task back, and return it. Raises Problem."""
+        row = await self._find_task(prefix)
+        self._check_own_task(row)
+        await order(self._place, CancelTask(row.task))
+        return await self.task(row.task.hex())
+
+    async def capabilities(self) -> service.Capabilities:
+        await trio.lowlevel.checkpoint()
+        return list_offered(self._place.chain.state.offers(), self._node.logs.directory)
+
+    # --- credits ------------------------------------------------------------------------------
+
+    async def stake(
+        self,
+        account: str | None,
+        limit: int = service.ACCOUNTS_PER_PAGE_MAX,
+        cursor: str | None = None,
+    ) -> service.Stake:
+        """All accounts, or one; one that never held credits has zeros."""
+        await trio.lowlevel.checkpoint()
+        view, totals = self._place.chain.state.stake, self._place.chain.state.stake.totals()
+        known = list(view.accounts()) if account is None else [parse_peer_id(account)]
+        keys, following = cut_page(known, bytes.hex, limit, cursor)
+        return service.Stake(
+            position=self._place.chain.get_position(),
+            accounts=tuple(
+                service.Account(
+                    peer_id=compute_peer_id(key),
+                    free=view.get(key, "free"),
+                    bonded=view.get(key, "bonded"),
+                    locked=view.get(key, "locked"),
+                    escrow=view.get(key, "escrow"),
+                    unbondings=tuple(
+                        service.Unbonding(amount=each.amount, due_ms=each.due_ms)
+                        for each in self._place.chain.state.unbondings(key)
+                    ),
+                )
+                for key in keys
+            ),
+            transit=totals["transit"],
+            treasury=totals["treasury"],
+            burned=totals["burned"],
+            minted=totals["minted"],
+            conserved=view.is_conserved(),
+            next=following,
+        )
+
+    async def transfer(self, to: str, amount: int) -> service.Executed:
+        body = Transfer(to=parse_peer_id(to), amount=amount)
+        return _tell_paid(await order_transfer(self._place, body), body)
+
+    async def pay_all(self, payments: Sequence[service.Transfer]) -> service.Executed:
+        """Problems: rules-too-old, insufficient-credits, unknown-account, too-many-accounts."""
+        require_rules(self._place, PAY_ALL_SINCE, "an account pays several at once")
+        me = self._node.key.public
+        body = PayAll(tuple(Payment(parse_peer_id(each.to), each.amount) for each in payments))
+        return await order_fact(
+            self._place, body, lambda fact: isinstance(fact, facts.PaidAll) and fact.account == me
+        )
+
+    async def members(self) -> service.Members:
+        await trio.lowlevel.checkpoint()
+        node, state, now = self._node, self._place.chain.state, self._place.committee
+        connected = {link.peer for link in node.transport.links() if link.connected}
+        addresses = {peer.public_key: peer.multiaddr for peer in reversed(node.list_peers())}
+        votes = sorted(state.votes().items())
+        return service.Members(
+            epoch=now.epoch,
+            start=now.start,
+            n=now.n,
+            f=now.f,
+            q=now.q,
+            members=tuple(
+                service.CommitteeMember(
+                    peer_id=compute_peer_id(key),
+                    address=addresses.get(key, ""),
+                    bonded=state.stake.get(key, "bonded"),
+                    connected=key in connected or key == node.key.public,
+                    clock_ahead_ms=self._place.seat.core.clock.get_ahead_ms(key),
+                    votes=tuple(
+                        service.MemberVote(
+                            voter=compute_peer_id(voter),
+                            successor=None if successor is None else compute_peer_id(successor),
+                        )
+                        for (voter, member), successor in votes
+                        if member == key
+                    ),
+                )
+                for key in now.members
+            ),
+        )
+
+    async def join_committee(self, bond: int | None) -> service.Executed:
+        """Become a member. Problems: already-member, banned, bond-too-small, committee-full,
+        epoch-full, insufficient-credits."""
+        node, state = self._node, self._place.chain.state
+        if bond is None:
+            bonded = state.get_standing_bond(node.key.public)
+            bond = max(0, state.parameters.member_bond_min - bonded)
+        body = JoinCommittee(bond=bond, semantics=SUPPORTED)
+        return await self._order_own(body, facts.MemberJoined)
+
+    async def leave_committee(self) -> service.Executed:
+        """End the membership. Problems: not-a-member, members-needed, epoch-full."""
+        return await self._order_own(LeaveCommittee(), facts.MemberLeft)
+
+    async def bond(self, amount: int) -> service.Executed:
+        """Bond free credits. Problems: banned, insufficient-credits."""
+        return await self._order_own(Bond(amount=amount), facts.Bonded)
+
+    async def unbond(self, amount: int) -> service.Executed:
+        """Begin to take a bond back. Problems: bond-needed, insufficient-bond,
+        too-many-unbondings."""
+        return await self._order_own(Unbond(amount=amount), facts.UnbondingBegan)
+
+    async def _order_own(self, body: AnyBody, kind: type[OwnFact]) -> service.Executed:
+        """Have an operation executed, and tell the fact of this kind about this account."""
+        me = self._node.key.public
+        return await order_fact(
+            self._place, body, lambda fact: isinstance(fact, kind) and fact.account == me
+        )
+
+    # --- the log ------------------------------------------------------------------------------
+
+    async def facts(self, position: int, limit: int) -> service.LogPage:
+        """At most `limit` entries from `position` on; none when that one does not exist yet."""
+        batches = await self._node.ledger.read_batches(
+            self._committee, position, count_max=limit, bytes_max=PAGE_BYTES_MAX
+        )
+        entries = tuple(
+            self._describe_entry(batch.entry, map(load_own_fact, batch.entry.items))
+            for batch in batches
+        )
+        gaps = await self._node.ledger.read_gaps(self._committee)
+        return service.LogPage(
+            entries=entries,
+            next=entries[-1].position + 1 if entries else position,
+            not_held=service.choose_gaps(gaps, position, entries, limit),
+        )
+
+    def _describe_entry(self, entry: Entry, held: Iterable[Fact]) -> service.LogEntry:
+        header = entry.header
+        return service.LogEntry(
+            position=header.position,
+            time_ms=header.time_ms,
+            hash=header.hash().hex(),
+            certified=header.position <= self._place.seat.core.heads.certified,
+            facts=tuple(map(service.describe_fact, held)),
+        )
+
+    async def wait_facts(self, position: int, limit: int) -> service.LogPage:
+        """Like `facts`, but waits until there is an entry at `position`."""
+        while True:
+            more = self.news.get_next()
+            if (last := self.news.last) is not None and last.position == position:
+                entry = self._describe_entry(last.entry, last.facts)
+                return service.LogPage(entries=(entry,), next=position + 1, not_held=())
+            if position <= self._place.chain.get_position():
+                await self._node.ledger.flush()
+                page = await self.facts(position, limit)
+                if page.entries:  # else it stands in a gap, and nothing behind that yet
+                    return page
+            await more.wait()
+
+    async def submit_operation(self, statement: bytes) -> service.Accepted:
+        """Take in a signed operation as it is, without waiting for its execution. Problems:
+        invalid-operation, not-admitted (no funds, or a nonce that is used or too far ahead)."""
+        await trio.lowlevel.checkpoint()
+        node = self._node
+        self._check_operation(statement)
+        hop = Submit(committee=self._committee, operations=(statement,))
+
+        def submit(now_ms: int) -> Step:
+            step = node.driver.router.handle(node.key.public, hop, now_ms)
+            step.sends.append(Send(None, hop))
+            return step
+
+        node.driver.post(submit)
+        return service.Accepted(operation=hashlib.sha256(statement).hexdigest())
+
+    def _check_operation(self, statement: bytes) -> None:
+        """Raise Problem at once for what every member would silently refuse."""
+        node, place = self._node, self._place
+        try:
+            request, parsed = parse_request(statement, place.committee)
+            parsed.check(node.network)
+        except InvalidBytes as error:
+            raise Problem("invalid-operation", str(error)) from None
+        obstacle = place.chain.admit(request.signer, request.operation)
+        if obstacle is not None:
+            raise Problem(
+                "not-admitted",
+                f"no member would order it: {obstacle.replace('_', ' ')}",
+                remedy="see the account with `econode stake show`; nonces count from 1, in order",
+                status=409,
+            )
+
+    # --- small ones ---------------------------------------------------------------------------
+
+    async def _find_task(self, prefix: str) -> TaskRow:
+        """As of the position that `status` tells, or later: who asks for that first, then for the
+        task, and then follows the log from there, misses nothing."""
+        await self._node.ledger.flush()
+        rows = await self._node.ledger.find_tasks(self._committee, prefix)
+        if not rows:
+            state = await self._node.ledger.get_begin(self._committee)
+            begin = None if state is None else state.position
+            known = "`econode task list` shows those there are"
+            raise explain_absence(begin, "task", prefix, known)
+        if len(rows) > 1:
+            raise Problem(
+                "ambiguous", f"several tasks begin with {prefix}", remedy="give more digits"
+            )
+        return rows[0]
+
+
+def _tell_paid(ordered: Ordered, transfer: Transfer) -> service.Executed:
+    request = ordered.request
+    # An earlier release joined transfers into a `pay_all`, and a repeated request may find one.
+    kind = facts.PaidAll if isinstance(request.operation.body, PayAll) else facts.Paid
+    move = facts.Move(request.signer, "free", transfer.to, "free", transfer.amount)
+    return tell_fact(ordered, lambda fact: isinstance(fact, kind) and move in fact.moves)

@@ -1,0 +1,101 @@
+"""The dashboard's files, and the routes that only the dashboard uses.
+
+The files hold nothing of the node, so they need no token; the page gets one from its owner
+(`econode dashboard`) and sends it with each request. The content security policy lets it load and
+request nothing from anywhere else.
+"""
+
+import base64
+import hashlib
+import re
+from pathlib import Path
+
+from fastapi import Request, Response
+
+import node
+from node.api.bodies import AddRoute, answer, give_bytes
+from node.api.checks import CommitteeName, Prefix
+from node.api.node_service import NodeService
+from node.problem import not_found
+from node.schemas.proofs import ProofChecked
+from protocols.genesis import MAIN_COMMITTEE
+
+_TYPES = {
+    ".html": "text/html; charset=utf-8",
+    ".css": "text/css; charset=utf-8",
+    ".js": "text/javascript; charset=utf-8",
+}
+_POLICY = (
+    "default-src 'none'; script-src 'self' {inline}; style-src 'self' 'unsafe-inline'; "
+    "img-src data:; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
+)
+PAGE = "/"
+FILES = "/dashboard/"
+_INDEX = "index.html"
+_INLINE = re.compile(rb"<script>(.*?)</script>", re.DOTALL)
+
+
+def is_file(path: str) -> bool:
+    """True for paths that give the page and its files, which anybody on this machine may have."""
+    return path in (PAGE, FILES.rstrip("/")) or path.startswith(FILES)
+
+
+class DashboardRoutes:
+    """Handlers over `node`; `add` registers them."""
+
+    def __init__(self, service: NodeService) -> None:
+        self._node = service
+        folder = Path(node.__file__).parent / "dashboard"
+        self._files = {
+            path.name: (path.read_bytes(), _TYPES[path.suffix])
+            for path in sorted(folder.iterdir())
+            if path.suffix in _TYPES
+        }
+        inline = " ".join(map(_name_script, _INLINE.findall(self._files[_INDEX][0])))
+        self._headers = {
+            "content-security-policy": _POLICY.format(inline=inline),
+            "referrer-policy": "no-referrer",
+            "cache-control": "no-cache",
+        }
+
+    def add(self, route: AddRoute) -> None:
+        route("GET", PAGE, self._page, bytes, media=_TYPES[".html"])
+        route("GET", FILES + "{name}", self._file, bytes)
+        route("GET", "/v1/tasks/{prefix}/proof", self._prove_task, bytes, problems=(409,))
+        route("POST", "/v1/proofs/verify", self._check_proof, ProofChecked, body=bytes)
+
+    async def _page(self, request: Request) -> Response:
+        """The dashboard, for a browser."""
+        return self._give(_INDEX, request)
+
+    async def _file(self, name: str, request: Request) -> Response:
+        """A file of the dashboard."""
+        if name == _INDEX:  # what it names is found from its own address alone
+            return Response(status_code=307, headers={"location": "../"})
+        return self._give(name, request)
+
+    def _give(self, name: str, request: Request) -> Response:
+        if name not in self._files:
+            raise not_found("file", name, "the dashboard is at /")
+        data, kind = self._files[name]
+        headers = self._headers | {"etag": f'"{hashlib.sha256(data).hexdigest()[:32]}"'}
+        if headers["etag"] in request.headers.get("if-none-match", ""):  # a proxy may weaken it
+            return Response(status_code=304, headers=headers)
+        return Response(data, media_type=kind, headers=headers)
+
+    async def _prove_task(
+        self, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE
+    ) -> Response:
+        """A light proof of how a task ended, as `econode ledger prove` writes it."""
+        committee_id = self._node.at(committee).get_id()
+        data = await self._node.proofs.of_task(committee_id, prefix.lower())
+        return give_bytes(data)
+
+    async def _check_proof(self, request: Request) -> Response:
+        """What a light proof (body: its bytes) proves to whoever trusts this node's genesis."""
+        return answer(await self._node.proofs.check(await request.body()))
+
+
+def _name_script(text: bytes) -> str:
+    """How a policy names a script that stands in the page itself."""
+    return f"'sha256-{base64.b64encode(hashlib.sha256(text).digest()).decode()}'"

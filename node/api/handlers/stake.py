@@ -1,0 +1,140 @@
+"""The local API's routes about credits and members."""
+
+from typing import Annotated
+
+import msgspec
+from fastapi import Query, Request, Response
+
+from node.api.bodies import AddRoute, answer, parse
+from node.api.checks import (
+    PAGE_MAX,
+    CommitteeName,
+    Cursor,
+    Limit,
+    PeerId,
+    Proof,
+    check_peer,
+    invalid,
+)
+from node.api.node_service import NodeService
+from node.pages import cut_page
+from node.schemas import service
+from node.schemas import views as service_views
+from node.schemas.views import STAKE_FACTS_PER_PAGE_MAX
+from protocols.genesis import MAIN_COMMITTEE
+
+
+class StakeRoutes:
+    """Handlers over `node`; `add` registers them."""
+
+    def __init__(self, node: NodeService) -> None:
+        self._node = node
+
+    def add(self, route: AddRoute) -> None:
+        done = service.Executed
+        route("GET", "/v1/stake", self._stake, service.Stake, problems=(409,))
+        route("GET", "/v1/stake/facts", self._facts, service_views.StakeFacts)
+        route("POST", "/v1/transfers", self._transfer, done, body=service.Transfer)
+        route("POST", "/v1/payments", self._pay_all, done, body=service.Payments)
+        route("POST", "/v1/bonds", self._bond, done, body=service.Bond)
+        route("POST", "/v1/unbondings", self._unbond, done, body=service.Bond)
+        route("GET", "/v1/members", self._members, service.Members, problems=(409,))
+        route("POST", "/v1/members/join", self._join, done, body=service.Join)
+        route("POST", "/v1/members/leave", self._leave, done)
+        route("POST", "/v1/members/votes", self._vote, done, body=service.Vote)
+
+    async def _stake(
+        self,
+        account: PeerId | None = None,
+        limit: Limit = PAGE_MAX,
+        cursor: Cursor = None,
+        proof: Proof = False,
+        committee: CommitteeName = MAIN_COMMITTEE,
+    ) -> Response:
+        """Credits of all accounts, or of one; one that never held credits has zeros. With `proof`:
+        those of one in the newest certified state."""
+        if account is not None:
+            check_peer("account", account)
+        if proof:
+            if account is None:
+                raise invalid("account", "given with proof")
+            committee_id = self._node.at(committee).get_id()
+            return answer(await self._node.proofs.prove(committee_id, "account", account))
+        return answer(await self._node.at(committee).stake(account, limit, cursor))
+
+    async def _facts(
+        self,
+        account: PeerId,
+        limit: Annotated[int, Query(ge=1, le=STAKE_FACTS_PER_PAGE_MAX)] = 20,
+        cursor: Cursor = None,
+        committee: CommitteeName = MAIN_COMMITTEE,
+    ) -> Response:
+        """Facts that name an account or move its credits, newest first, each with its proof."""
+        check_peer("account", account)
+        return answer(await self._node.at(committee).views.stake_facts(account, limit, cursor))
+
+    async def _transfer(
+        self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
+    ) -> Response:
+        """Pay credits to another account; answers once it is executed."""
+        transfer = parse(await request.body(), service.Transfer)
+        check_peer("to", transfer.to)
+        return answer(await self._node.at(committee).transfer(transfer.to, transfer.amount))
+
+    async def _pay_all(
+        self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
+    ) -> Response:
+        """Pay several accounts at once, or none of them; answers once it is executed."""
+        wanted = parse(await request.body(), service.Payments)
+        for index, payment in enumerate(wanted.payments):
+            check_peer(f"payments[{index}].to", payment.to)
+        return answer(await self._node.at(committee).pay_all(wanted.payments))
+
+    async def _bond(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
+        """Bond credits; answers once it is executed."""
+        bond = parse(await request.body(), service.Bond)
+        return answer(await self._node.at(committee).bond(bond.amount))
+
+    async def _unbond(
+        self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
+    ) -> Response:
+        """Begin to take a bond back; answers once that is executed."""
+        bond = parse(await request.body(), service.Bond)
+        return answer(await self._node.at(committee).unbond(bond.amount))
+
+    async def _members(
+        self,
+        limit: Limit = PAGE_MAX,
+        cursor: Cursor = None,
+        proof: Proof = False,
+        committee: CommitteeName = MAIN_COMMITTEE,
+    ) -> Response:
+        """The committee now. With `proof`: the members of the newest certified entry's epoch."""
+        if proof:
+            committee_id = self._node.at(committee).get_id()
+            return answer(await self._node.proofs.prove(committee_id, "members", ""))
+        found = await self._node.at(committee).members()
+        page, following = cut_page(found.members, lambda each: each.peer_id, limit, cursor)
+        return answer(msgspec.structs.replace(found, members=page, next=following))
+
+    async def _join(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
+        """Become a member of the committee; answers once it is executed."""
+        join = parse(await request.body(), service.Join)
+        if join.replaces is not None:
+            check_peer("replaces", join.replaces)
+            if join.bond is not None:
+                raise invalid("bond", "left out with replaces")
+            return answer(await self._node.at(committee).votes.take_place(join.replaces))
+        return answer(await self._node.at(committee).join_committee(join.bond))
+
+    async def _leave(self, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
+        """End this node's membership; answers once it is executed."""
+        return answer(await self._node.at(committee).leave_committee())
+
+    async def _vote(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
+        """Vote about another member, as a member; answers once it is executed."""
+        vote = parse(await request.body(), service.Vote)
+        check_peer("member", vote.member)
+        if vote.successor is not None:
+            check_peer("successor", vote.successor)
+        return answer(await self._node.at(committee).votes.vote(vote.member, vote.successor))

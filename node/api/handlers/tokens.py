@@ -1,0 +1,79 @@
+"""The local API's routes about its tokens: for the owner alone."""
+
+from collections.abc import Callable
+from typing import Annotated
+
+from fastapi import Path, Request, Response
+
+from node.api.bodies import AddRoute, answer, parse
+from node.api.checks import PAGE_MAX, Cursor, Limit
+from node.api.node_service import NodeService
+from node.grants.records import Grant
+from node.machine.clock import read_clock_ms
+from node.pages import cut_page
+from node.problem import Problem
+from node.schemas.tokens import Token, TokenMade, TokenOrder, Tokens
+
+TokenName = Annotated[str, Path(min_length=1, max_length=64, description="As it was given.")]
+
+
+class TokenRoutes:
+    """Handlers over `node`; `add` registers them. `end_streams` ends the event streams of a
+    token."""
+
+    def __init__(self, node: NodeService, end_streams: Callable[[Grant], None]) -> None:
+        self._node, self._end_streams = node, end_streams
+
+    def add(self, route: AddRoute) -> None:
+        route("POST", "/v1/tokens", self._make, TokenMade, body=TokenOrder)
+        route("GET", "/v1/tokens", self._list, Tokens, problems=(409,))
+        route("DELETE", "/v1/tokens/{name}", self._revoke, Token)
+
+    async def _make(self, request: Request) -> Response:
+        """Make a token for a program or a person (body: TokenOrder). A repetition with the same
+        Idempotency-Key gets the secret again until the node stops, and `done-already` after it."""
+        order = parse(await request.body(), TokenOrder)
+        _check(order)
+        secret, grant = await self._node.grants.make(order)
+        return answer(TokenMade(secret=secret, token=_describe(grant)))
+
+    async def _list(self, limit: Limit = PAGE_MAX, cursor: Cursor = None) -> Response:
+        """Tokens that were not revoked, by name, with what each has spent."""
+        found = [_describe(grant) for grant in self._node.grants.list()]
+        page, following = cut_page(found, lambda each: each.name, limit, cursor)
+        return answer(Tokens(tokens=page, next=following))
+
+    async def _revoke(self, name: TokenName) -> Response:
+        """End a token at once, and its event streams. What it has begun goes on."""
+        grant = await self._node.grants.revoke(name)
+        self._end_streams(grant)
+        return answer(_describe(grant))
+
+
+def _check(order: TokenOrder) -> None:
+    """Raise Problem for a limit that means nothing."""
+    if order.limit is not None and order.may == "read":
+        raise Problem(
+            "invalid-request",
+            "a token that may only read spends nothing, so it has no limit",
+            where="limit",
+            remedy="leave the limit out, or let it `trade` or `operate`",
+        )
+    if order.limit is None and order.period is not None:
+        raise Problem("invalid-request", "a period needs a limit", where="period")
+
+
+def _describe(grant: Grant) -> Token:
+    return Token(
+        name=grant.name,
+        may=grant.may,
+        limit=grant.limit,
+        period=grant.period,
+        spent=grant.spent,
+        reserved=grant.reserved,
+        created_ms=grant.created_ms,
+        began_ms=grant.began_ms,
+        expires_ms=grant.expires_ms,
+        used_ms=grant.used_ms,
+        expired=grant.has_expired(read_clock_ms()),
+    )

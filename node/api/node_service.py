@@ -1,0 +1,261 @@
+"""The whole node behind the local API; `at` gives the service of one committee."""
+
+from collections.abc import Sequence
+
+import trio
+
+from crdt import facts
+from crdt.facts import Fact
+from identity.keys import compute_peer_id, parse_peer_id
+from node.api.committee_service import CommitteeService
+from node.features.actors.deployments import DeploymentService
+from node.features.actors.service import ActorService
+from node.features.ask.service import AskService
+from node.features.data.service import DataService
+from node.features.evidence.service import EvidenceService
+from node.features.invitations.service import InvitationService
+from node.features.offers.service import OfferService
+from node.ledger.kept_answers import AnswerStore
+from node.monitoring.versions import list_outdated
+from node.node import Node
+from node.opener import PLACES_MAX
+from node.place import Place
+from node.problem import Problem, not_found
+from node.replication.blob_store import BlobError, StoreFull
+from node.schemas import service
+from node.services.orders import order
+from node.services.proofs import ProofService
+from protocols.economy.model import Formed, Proposal
+from protocols.economy.operations.operation import ConsentCommittee, FormCommittee
+from protocols.genesis import compute_formed_id
+
+
+class NodeService:
+    """What this node's owner can ask and do; the local API serves it. Every method, here and in the
+    classes that this one gives, may raise `node.problem.Problem`, and may be cancelled.
+
+    Methods that change something return when the change is ordered and executed, except where
+    they say otherwise; cancelling them does not undo what was sent.
+    """
+
+    def __init__(self, node: Node, stop: trio.Event) -> None:
+        self._node = node
+        self._stop = stop
+        self._committees: dict[bytes, CommitteeService] = {}
+        self.proofs = ProofService(node.home.ledger_path, node.genesis, self._settle)
+        self.evidence = EvidenceService(node)
+        self.data = DataService(node.logs, node.key.public)
+        """Application data, in the logs of peers."""
+        self.ask = AskService(node, self.at)
+        """Tasks whose terms the node chooses."""
+        self.offers = OfferService(node)
+        """Capabilities that other programs of the owner lend."""
+        self.kept_answers = AnswerStore(node.ledger, lambda: (x.id for x in node.grants.list()))
+        """Answers to requests with an idempotency key."""
+        self.grants = node.grants
+        """Tokens of the local API."""
+        self.hooks = node.hooks
+        """Where events are sent."""
+        self.invitations = InvitationService(node)
+        """Credits for newcomers."""
+        self.actors = ActorService(node, node.actors)
+        self.deployments = DeploymentService(node, node.actors, self.actors)
+
+    @property
+    def peer_id(self) -> str:
+        return compute_peer_id(self._node.key.public)
+
+    def at(self, committee: str) -> CommitteeService:
+        """The node in the committee of that name or id. Problem: not-found."""
+        place = self._find(committee)
+        if place.id not in self._committees:
+            self._committees[place.id] = CommitteeService(
+                place,
+                self._node.staff[place.id],
+                self._node.funder,
+                self._node.walker,
+                self.proofs,
+            )
+        return self._committees[place.id]
+
+    async def _settle(self, committee: bytes) -> None:
+        await self.at(committee.hex()).news.settle()
+
+    def _find(self, committee: str) -> Place:
+        for place in self._node.places.values():
+            if committee in (place.name, place.id.hex()):
+                return place
+        raise not_found(
+            "committee",
+            committee,
+            "`econode committee list` shows those there are; this node takes part in those it is "
+            "a member of and those in [committees] follow",
+        )
+
+    async def peers(self) -> service.Peers:
+        await trio.lowlevel.checkpoint()
+        return service.Peers(
+            peers=tuple(
+                service.Peer(
+                    peer_id=compute_peer_id(link.peer),
+                    address=link.multiaddr,
+                    connected=link.connected,
+                    rtt_ms=link.rtt_ms,
+                    frames_in=link.frames_in,
+                    frames_out=link.frames_out,
+                    bytes_in=link.bytes_in,
+                    bytes_out=link.bytes_out,
+                    dropped=link.drops,
+                    last_error=link.last_error,
+                )
+                for link in self._node.transport.links()
+            )
+        )
+
+    async def metrics(self) -> bytes:
+        """Metrics in the text format of Prometheus."""
+        await trio.lowlevel.checkpoint()
+        return self._node.telemetry.render()
+
+    async def list_missing(self) -> list[str]:
+        """What keeps the node from taking part now, in words; nothing when it does."""
+        await trio.lowlevel.checkpoint()
+        linked = {link.peer for link in self._node.transport.links() if link.connected}
+        linked.add(self._node.key.public)
+        missing = []
+        for place in self._node.places.values():
+            committee, seat = place.committee, place.seat
+            up = len(linked.intersection(committee.members))
+            if up < committee.q:
+                missing.append(f"{place.name}: {up} members linked, {committee.q} are a quorum")
+            elif not seat.catch_up.has_heard():
+                missing.append(f"{place.name}: asking how far the others are")
+            if seat.catch_up.is_behind():
+                missing.append(f"{place.name}: catching up from position {seat.core.executed}")
+            if seat.core.is_member and seat.core.memory.is_observing():
+                missing.append(f"{place.name}: observing until a quorum has passed it")
+            elif seat.core.is_member and not seat.core.memory.may_sign():
+                missing.append(f"{place.name}: asking the others what it voted before")
+        missing += list_outdated(self._node.places.values())
+        return missing
+
+    async def shutdown(self) -> None:
+        """Begin to stop the node, as SIGTERM does. Returns at once."""
+        await trio.lowlevel.checkpoint()
+        self._stop.set()
+
+    async def put_blob(self, data: bytes, sealed: bool = False) -> service.BlobStored:
+        """Keep `data` (at most BLOB_BYTES_MAX) as the input of tasks to come; `sealed`, so that
+        only the agents that work on them can read it."""
+        return (await self.put_blobs([data], sealed)).blobs[0]
+
+    async def put_blobs(self, blobs: Sequence[bytes], sealed: bool = False) -> service.BlobsStored:
+        """`put_blob` for several."""
+        if sealed:
+            blobs = [self._node.seals.seal(data) for data in blobs]
+        try:
+            digests = await self._node.blobs.store.put_all(blobs)
+        except (BlobError, StoreFull) as error:
+            raise Problem("blob-refused", str(error), status=413) from None
+        stored = (
+            service.BlobStored(digest=digest.hex(), size_bytes=len(data))
+            for digest, data in zip(digests, blobs, strict=True)
+        )
+        return service.BlobsStored(blobs=tuple(stored))
+
+    # --- committees ---------------------------------------------------------------------------
+
+    async def committees(self) -> service.Committees:
+        await trio.lowlevel.checkpoint()
+        found: list[service.Committee] = []
+        for place in self._node.places.values():
+            state = place.chain.state
+            if place is self._node.main:
+                found.append(self._describe_main(place))
+            found += [self._describe_formed(place, formed) for formed in state.formed()]
+            found += [self._describe_proposal(place, proposal) for proposal in state.proposals()]
+        return service.Committees(committees=tuple(found))
+
+    async def form_committee(self, parent: str, terms: service.FormRequest) -> service.Executed:
+        """Propose a committee in the standing one called `parent`. Problems: not-found, and the
+        reasons in docs/protocol-operations.md with - for _."""
+        place = self._find(parent)
+        members = tuple(parse_peer_id(peer) for peer in terms.members)
+        body = FormCommittee(terms.name, members, terms.bond, terms.free, terms.duration_ms)
+        ordered = await order(place, body)
+        id_ = compute_formed_id(self._node.network, place.id, ordered.request.digest)
+        return _describe(ordered.request.digest, ordered.position, ordered.facts, id_)
+
+    async def consent_committee(self, parent: str, committee: str) -> service.Executed:
+        """Consent to a proposal of `parent`, by its id. The fact is the committee_formed when
+        this was the last consent."""
+        if len(self._node.places) >= PLACES_MAX:
+            raise Problem(
+                "too-many-committees",
+                f"this node takes part in {PLACES_MAX} committees already",
+                remedy="let another node, with a key of its own, be a member",
+                status=409,
+            )
+        id_ = bytes.fromhex(committee)
+        ordered = await order(self._find(parent), ConsentCommittee(id_))
+        return _describe(ordered.request.digest, ordered.position, ordered.facts, id_)
+
+    def _describe_main(self, main: Place) -> service.Committee:
+        members = self._node.genesis.members
+        return service.Committee(
+            name=main.name,
+            id=main.id.hex(),
+            parent=None,
+            state="standing",
+            members=tuple(map(compute_peer_id, main.committee.members)),
+            bond=None if len({m.bond for m in members}) > 1 else members[0].bond,
+            free=None if len({m.free for m in members}) > 1 else members[0].free,
+            created_ms=self._node.genesis.created_ms,
+            role=_get_role(main, main.committee.is_member(self._node.key.public)),
+        )
+
+    def _describe_formed(self, parent: Place, formed: Formed) -> service.Committee:
+        place = self._node.places.get(formed.committee)
+        members = formed.members if place is None else place.committee.members
+        return service.Committee(
+            name=parent.name_child(formed.name),
+            id=formed.committee.hex(),
+            parent=parent.name,
+            state="standing",
+            members=tuple(map(compute_peer_id, members)),
+            bond=formed.bond,
+            free=formed.free,
+            created_ms=formed.created_ms,
+            role=_get_role(place, self._node.key.public in members),
+        )
+
+    def _describe_proposal(self, parent: Place, proposal: Proposal) -> service.Committee:
+        return service.Committee(
+            name=parent.name_child(proposal.name),
+            id=proposal.committee.hex(),
+            parent=parent.name,
+            state="proposed",
+            members=tuple(map(compute_peer_id, proposal.members)),
+            bond=proposal.bond,
+            free=proposal.free,
+            consented=tuple(map(compute_peer_id, proposal.consented)),
+            deadline_ms=proposal.deadline_ms,
+            role="named" if self._node.key.public in proposal.members else "none",
+        )
+
+
+def _get_role(place: Place | None, is_member: bool) -> service.CommitteeRole:
+    if place is None:
+        return "none"
+    return "member" if is_member else "observer"
+
+
+def _describe(
+    operation: bytes, position: int, found: tuple[Fact, ...], committee: bytes
+) -> service.Executed:
+    """The last of an entry's facts that is about the formation of `committee`."""
+    kinds = facts.CommitteeProposed | facts.CommitteeConsented | facts.CommitteeFormed
+    fact = [f for f in found if isinstance(f, kinds) and f.committee == committee][-1]
+    return service.Executed(
+        operation=operation.hex(), position=position, fact=service.describe_fact(fact)
+    )

@@ -1,1 +1,0 @@
-"""Care of a home: backup, restore, prune, doctor, support bundle."""

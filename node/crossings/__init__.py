@@ -1,2 +1,0 @@
-"""Credits between committees: transfers, checks of borders, and tasks paid from another
-committee."""

@@ -1,0 +1,29 @@
+"""The node's features, one folder each. CONTRIBUTING.md shows how to add one."""
+
+from importlib import import_module
+from importlib.util import find_spec
+from types import ModuleType
+
+FEATURES = (
+    "tasks",
+    "offers",
+    "auctions",
+    "market",
+    "actors",
+    "cells",
+    "data",
+    "ask",
+    "evidence",
+    "graphs",
+    "crossings",
+    "hooks",
+    "invitations",
+    "history",
+)
+"""Names of the folders, in the order in which they start. A feature may import earlier ones."""
+
+
+def import_from_features(module: str) -> list[ModuleType]:
+    """The module of this name, such as `routes`, of each feature that has one, in order."""
+    names = (f"{__name__}.{feature}.{module}" for feature in FEATURES)
+    return [import_module(name) for name in names if find_spec(name)]

@@ -1,0 +1,1 @@
+"""Actors: stateful programs that are replicated on several hosts."""

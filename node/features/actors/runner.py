@@ -1,0 +1,201 @@
+"""Runs actors' messages in workers: one process for each deployment, while it has work.
+
+When a worker ends or hangs, nobody knows which message did it. Each suspect then runs again in a
+process of its own, and fails only if that happens there, too.
+"""
+
+import sys
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import asdict, dataclass, field
+from functools import partial
+from itertools import count
+from pathlib import Path
+from secrets import token_hex
+
+import msgspec
+import trio
+
+import node
+from node.features.actors import pipe
+from node.links.framing import FrameSplitter, FrameViolation
+from node.work.executor import Limits
+from node.work.worker_process import WorkerEnded, WorkerProcess
+from protocols.actors.records import Effect, Letter, Run
+
+IDLE_S = 60.0
+GRACE_S = 3.0
+"""Beyond a message's time: the worker itself ends methods that only wait."""
+LOOK_S = 1.0
+ALONE_MAX = 2
+_MAIN = (
+    "import sys; sys.path.insert(0, sys.argv[1]); sys.path.append(sys.argv[2])\n"
+    "from node.features.actors.worker import Worker; Worker(float(sys.argv[3])).serve()"
+)
+
+Replied = Callable[[bool, bytes], None]
+"""Gets whether a call is done, and its reply or the reason."""
+AskOther = Callable[[Run, Letter, Replied], None]
+"""Calls an actor for a run."""
+
+
+@dataclass(slots=True)
+class Job:
+    run: Run
+    programs: dict[bytes, bytes]
+    then: Callable[[Effect], None]
+    began_at: float = 0.0
+
+
+@dataclass(slots=True, eq=False)
+class _Shift:
+    """One life of a worker."""
+
+    is_alone: bool
+    jobs: dict[int, Job] = field(default_factory=dict)
+    programs: set[bytes] = field(default_factory=set)
+    unsent: list[bytes] = field(default_factory=list)
+    news: trio.Event = field(default_factory=trio.Event)
+    used_at: float = 0.0
+    end: str = ""
+    """How the process ended, if it did so by itself."""
+    idle: WorkerProcess | None = None
+    """The process, while the task that writes to it waits for `news`."""
+
+    def flush(self) -> None:
+        if self.idle is not None:
+            rest = self.idle.send_now(b"".join(self.unsent))
+            self.unsent = [rest] if rest else []
+        if self.unsent:
+            self.news.set()
+
+    def reply(self, number: int, is_done: bool, value: bytes) -> None:
+        self.unsent.append(pipe.frame(pipe.Reply(number, is_done, value)))
+
+
+class Runner:
+    """Its workers end with `nursery`. They get jobs and replies at the next `flush`. `on_told`
+    is called after a series of calls of `ask_other` and of jobs' `then`."""
+
+    def __init__(
+        self,
+        nursery: trio.Nursery,
+        limits: Limits,
+        scratch: Path,
+        ask_other: AskOther,
+        on_told: Callable[[], None],
+    ) -> None:
+        self._nursery, self._limits, self._scratch = nursery, limits, scratch
+        self._ask_other, self._on_told = ask_other, on_told
+        self._shifts: dict[tuple[bytes, str], _Shift] = {}
+        self._working: set[_Shift] = set()
+        self._alone = trio.CapacityLimiter(ALONE_MAX)
+        self._numbers = count()
+
+    def start(self, job: Job) -> None:
+        name = (job.run.actor.owner, job.run.actor.name)
+        if name not in self._shifts:
+            self._shifts[name] = _Shift(is_alone=False)
+            self._nursery.start_soon(self._run_shared, name)
+        self._give(self._shifts[name], job)
+
+    def flush(self) -> None:
+        for shift in self._working:
+            if shift.unsent:
+                shift.flush()
+
+    async def run_alone(self, job: Job) -> None:
+        async with self._alone:
+            shift = _Shift(is_alone=True)
+            self._give(shift, job)
+            await self._run(shift)
+        if shift.jobs:
+            self._fail(shift, job)
+        self._on_told()
+
+    async def _run_shared(self, name: tuple[bytes, str]) -> None:
+        shift = self._shifts[name]
+        await self._run(shift)
+        del self._shifts[name]
+        for job in shift.jobs.values():
+            if not shift.end and not self._is_late(job):
+                self.start(job)
+            elif not shift.end and len(shift.jobs) == 1:
+                self._fail(shift, job)
+            else:
+                self._nursery.start_soon(self.run_alone, job)
+        self._on_told()
+
+    def _fail(self, shift: _Shift, job: Job) -> None:
+        ended = f"its process ended: {shift.end}".encode()
+        job.then(Effect("failed", ended if shift.end else pipe.tell_late(self._limits.wall_s)))
+
+    def _give(self, shift: _Shift, job: Job) -> None:
+        number = next(self._numbers)
+        shift.jobs[number] = job
+        shift.used_at = job.began_at = trio.current_time()
+        lacking = {id_: text for id_, text in job.programs.items() if id_ not in shift.programs}
+        shift.programs.update(lacking)
+        shift.unsent.append(pipe.frame(pipe.Start(number, job.run, lacking)))
+
+    def _is_late(self, job: Job) -> bool:
+        return trio.current_time() - job.began_at > self._limits.wall_s + GRACE_S
+
+    async def _run(self, shift: _Shift) -> None:
+        """Until the worker has nothing to do, hangs or ends."""
+        folders = (str(Path(node.__file__).parent.parent), str(self._scratch.parent))
+        argv = [sys.executable, "-I", "-c", _MAIN, *folders, str(self._limits.wall_s)]
+        limits = {**asdict(self._limits), "cpu_s": 1 << 30}  # which would count all messages
+        try:
+            process = await WorkerProcess.start(self._scratch / token_hex(8), limits, argv=argv)
+        except OSError as error:
+            while shift.jobs:
+                _, job = shift.jobs.popitem()
+                job.then(Effect("unavailable", f"no process can be started: {error}".encode()))
+            return
+        self._working.add(shift)
+        try:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._write, shift, process)
+                nursery.start_soon(self._read, shift, process, nursery)
+                while not self._is_over(shift):
+                    await trio.sleep(LOOK_S)
+                nursery.cancel_scope.cancel()
+        finally:
+            self._working.remove(shift)
+            await process.close()
+
+    def _is_over(self, shift: _Shift) -> bool:
+        oldest = next(iter(shift.jobs.values()), None)
+        return self._is_late(oldest) if oldest else trio.current_time() - shift.used_at > IDLE_S
+
+    async def _write(self, shift: _Shift, process: WorkerProcess) -> None:
+        with suppress(trio.BrokenResourceError):  # the reader learns why
+            while True:
+                while not shift.unsent:
+                    shift.idle, shift.news = process, trio.Event()
+                    await shift.news.wait()
+                data, shift.unsent, shift.idle = b"".join(shift.unsent), [], None
+                await process.send(data)
+
+    async def _read(self, shift: _Shift, process: WorkerProcess, nursery: trio.Nursery) -> None:
+        splitter = FrameSplitter()
+        try:
+            while shift.jobs or not shift.is_alone:
+                for told in map(pipe.read_of_worker, splitter.feed(await process.receive())):
+                    if isinstance(told, pipe.Ask):
+                        self._answer(shift, told)
+                    elif job := shift.jobs.pop(told.number, None):
+                        job.then(told.effect)
+                self._on_told()
+        except (WorkerEnded, FrameViolation, msgspec.DecodeError, ValueError) as error:
+            shift.end = str(error)
+        nursery.cancel_scope.cancel()
+
+    def _answer(self, shift: _Shift, ask: pipe.Ask) -> None:
+        if job := shift.jobs.get(ask.run):
+            self._ask_other(job.run, ask.letter, partial(shift.reply, ask.number))
+        else:
+            shift.reply(ask.number, False, b"the method that made this call has ended")
+        if shift.unsent:  # refused at once
+            shift.flush()

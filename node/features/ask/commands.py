@@ -1,0 +1,207 @@
+"""econode ask: has work done, and leaves it to a table of rules how."""
+
+import os
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Literal
+
+import typer
+
+from node.commands.common import (
+    MAIN,
+    HomeOption,
+    JsonOption,
+    OutputOption,
+    hint,
+    open_client,
+    open_home,
+    shorten,
+    show,
+    show_bytes,
+)
+from node.commands.reading import read_id
+from node.features.tasks.commands.inputs import find_files, read_file
+from node.features.tasks.commands.outcomes import DONE, show_result
+from node.features.tasks.commands.prices import tell_prices
+from node.features.tasks.commands.verdicts import (
+    AMOUNT_MAX,
+    DeadlineOption,
+    QuestionsOption,
+    SealedOption,
+    read_deadline,
+)
+from node.features.tasks.commands.wait import tell_goes_on, tell_unsure, wait
+from node.problem import Problem
+from node.text.shell import render_command
+
+if TYPE_CHECKING:
+    from node.client.client import NodeClient
+    from node.features.ask.schemas import Asked, AskOrder
+    from node.schemas.service import Task
+
+CapabilityArgument = Annotated[
+    str | None, typer.Argument(metavar="CAPABILITY", help="What is to be done.")
+]
+TextArgument = Annotated[str | None, typer.Argument(metavar="TEXT", help="The input.")]
+InputOption = Annotated[
+    Path | None,
+    typer.Option("--input", metavar="FILE", help="A file instead of TEXT; - for standard input."),
+]
+TotalOption = Annotated[
+    int | None,
+    typer.Option(
+        min=1, max=AMOUNT_MAX, help="Credits it may cost in all, checks included. [what agents ask]"
+    ),
+]
+StakesOption = Annotated[
+    Literal["low", "normal", "high"],
+    typer.Option(metavar="LEVEL", help="The harm of a wrong result: low, normal or high."),
+]
+OnlyOption = Annotated[
+    str | None,
+    typer.Option(metavar="NAME", help="Only in this committee. [any of this node]", parser=read_id),
+]
+PlanOption = Annotated[bool, typer.Option("--plan", help="Only tell the choice; pay nothing.")]
+RulesOption = Annotated[bool, typer.Option("--rules", help="Only print the table of rules.")]
+
+
+def ask(
+    capability: CapabilityArgument = None,
+    text: TextArgument = None,
+    file: InputOption = None,
+    budget: TotalOption = None,
+    stakes: StakesOption = "normal",
+    deadline: DeadlineOption = None,
+    questions: QuestionsOption = 1,
+    sealed: SealedOption = False,
+    plan: PlanOption = False,
+    rules: RulesOption = False,
+    output: OutputOption = None,
+    committee: OnlyOption = None,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Have work done; the node chooses how.
+
+    A table of rules chooses how the result is checked, by how many agents, the auction and the
+    committee. One line on standard error tells the choice; the result goes to standard output.
+    ask.toml in the node's home replaces the table.
+
+    \b
+    Example:
+      econode ask word-count "to be or not to be"
+      econode ask mood --input letter.txt --stakes high --budget 300 --plan
+      econode ask --rules
+    """
+    from msgspec.structs import replace
+
+    from node.features.ask.schemas import AskOrder, AskPlan, AskPlanOrder
+
+    if rules == (capability is not None):
+        raise typer.BadParameter("give either a CAPABILITY or --rules")
+    if capability is None:
+        _show_rules(home, output, json)
+        return
+    if plan and output is not None:
+        raise typer.BadParameter("--plan gives no result for --output")
+    terms = (budget, read_deadline(deadline), stakes, questions)
+    data = b"" if plan and text is None and file is None else _read_input(text, file, questions)
+    with open_client(home) as client:
+        if plan:
+            wanted = AskPlanOrder(capability, *terms, len(data), sealed)
+            found = client.change("POST", "/v1/ask/plan", AskPlan, wanted, committee=committee)
+            show(found, json, lambda: [found.why])
+            hint(tell_prices(found.asks, found.recent, len(data)), json)
+            return
+        _check_output(output)
+        order = AskOrder(capability, client.put_blob(data, sealed).digest, *terms)
+        asked, task = _attempt(client, order, committee, json)
+        if task.state == "failed":
+            try:
+                asked, task = _attempt(client, replace(order, after=task.id), committee, json)
+            except Problem as problem:
+                if problem.type not in ("no-second-attempt", "no-rule-fits"):
+                    raise
+        _show_end(client.at(asked.plan.committee), asked, task, output, home, json)
+
+
+def _show_rules(flag: Path | None, output: Path | None, json: bool) -> None:
+    from node.home.ask_rules import load_rules, render_rules
+
+    home = open_home(flag)
+    home.check_initialised()
+    rules, path = load_rules(home.ask_path), home.ask_path
+    if output is not None:
+        show_bytes({}, "\n".join([*render_rules(rules), ""]).encode(), output, json)
+        return
+    show({"rules": rules}, json, lambda: render_rules(rules))
+    copy = render_command("ask", "--rules", "--out", path, home=flag)
+    hint(f"from {path}" if path.exists() else f"built in; to change them, begin with: {copy}", json)
+
+
+def _read_input(text: str | None, file: Path | None, questions: int) -> bytes:
+    if text is not None and file is None:
+        return os.fsencode(text)
+    if text is not None or file is None:
+        raise typer.BadParameter("give the input either as TEXT or by --input FILE")
+    if str(file) == "-":
+        return sys.stdin.buffer.read()
+    return read_file(find_files([file], None, 0, False)[0], questions)
+
+
+def _check_output(output: Path | None) -> None:
+    """Before anything is paid."""
+    if output is None:
+        return
+    if output.is_dir() or not os.access(output if output.exists() else output.parent, os.W_OK):
+        remedy = "name a file in a folder that you may write to; nothing was paid"
+        raise Problem("unwritable", "cannot write there", where=str(output), remedy=remedy)
+
+
+def _attempt(
+    client: "NodeClient", order: "AskOrder", committee: str | None, json: bool
+) -> "tuple[Asked, Task]":
+    """Have a task opened, tell how, and wait for its end or its delivery."""
+    from node.features.ask.schemas import Asked
+
+    try:
+        asked = client.change("POST", "/v1/ask", Asked, order, committee=committee)
+    except KeyboardInterrupt:
+        tell_unsure()
+        raise
+    hint("no result; once more, " * bool(order.after) + asked.plan.why, json)
+    there = client.at(asked.plan.committee)
+    if committee is None and there.committee != MAIN:
+        hint(f"commands about this task need --committee {there.committee}", json)
+    try:
+        wait(there, {asked.task}, asked.position)
+    except KeyboardInterrupt:
+        tell_goes_on([asked.task], json)
+        raise
+    return asked, there.task(asked.task)
+
+
+def _show_end(
+    client: "NodeClient",
+    asked: "Asked",
+    task: "Task",
+    output: Path | None,
+    home: Path | None,
+    json: bool,
+) -> None:
+    """The result. Raises Problem where there is none."""
+    if task.state not in DONE:
+        shown = render_command("task show", shorten(task.id), home=home, committee=client.committee)
+        remedy = f"see it: {shown}"
+        if "invalid_answers" in (task.reason or ""):
+            remedy = "--questions must say how many questions the input holds"
+        detail = f"task {shorten(task.id)} gave no result: {task.reason or task.state}"
+        raise Problem("task-failed", detail, remedy=remedy)
+    if output is None and not json and sys.stdout.isatty():
+        show_result(client, task)  # a stranger's bytes must not steer the terminal
+    else:
+        show_bytes({"task": task, "plan": asked.plan}, client.result(task.id), output, json)
+
+
+def register(root: typer.Typer) -> None:
+    root.command("ask")(ask)

@@ -1,0 +1,40 @@
+"""The local API's routes where the node chooses how a task is done."""
+
+from typing import Annotated
+
+from fastapi import Query, Request, Response
+
+from node.api.bodies import AddRoute, answer, parse
+from node.api.checks import COMMITTEE_CHARS_MAX
+from node.api.node_service import NodeService
+from node.features.ask.schemas import Asked, AskOrder, AskPlan, AskPlanOrder
+
+AnyCommittee = Annotated[
+    str | None,
+    Query(
+        min_length=1,
+        max_length=COMMITTEE_CHARS_MAX,
+        description="The committee's name, or its id; without it the node chooses.",
+    ),
+]
+
+
+class AskRoutes:
+    """Handlers over `node`; `add` registers them."""
+
+    def __init__(self, node: NodeService) -> None:
+        self._node = node
+
+    def add(self, route: AddRoute) -> None:
+        route("POST", "/v1/ask", self._submit, Asked, body=AskOrder)
+        route("POST", "/v1/ask/plan", self._plan, AskPlan, body=AskPlanOrder)
+
+    async def _submit(self, request: Request, committee: AnyCommittee = None) -> Response:
+        """Open a task whose mode, agents, auction and committee the node's rules choose."""
+        wanted = parse(await request.body(), AskOrder)
+        return answer(await self._node.ask.submit(wanted, committee))
+
+    async def _plan(self, request: Request, committee: AnyCommittee = None) -> Response:
+        """What the node's rules would choose, and why. Nothing is paid."""
+        wanted = parse(await request.body(), AskPlanOrder)
+        return answer(await self._node.ask.plan(wanted, committee))

@@ -1,0 +1,180 @@
+"""`ask` behind the local API: gathers what the rules look at, and opens the task they choose."""
+
+from collections import Counter
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+
+import trio
+from msgspec import UNSET
+from msgspec.structs import replace
+
+from crdt.facts import OfferedCapability, TaskTerms
+from identity.schema import U63_MAX
+from node.agents.supply import gather_supply, quote_task
+from node.api.committee_service import CommitteeService
+from node.features.ask.schemas import Asked, AskOrder, AskPlan, AskPlanOrder
+from node.features.tasks.capability_names import choose_capability, list_names
+from node.features.tasks.specs import is_sealed_here
+from node.home.ask_rules import load_rules
+from node.ledger.history import read_cost, read_own_tasks
+from node.place import Means, Place
+from node.problem import Problem, not_found
+from node.schemas.service import TaskBatch, TaskRequest
+from node.schemas.task_options import VERIFICATIONS, TaskOptions
+from protocols.agents.leases import DURATION_MS
+from protocols.agents.quotes import Wanted
+from protocols.agents.strategies import compute_ask
+from protocols.ask.choice import Request, Unfit, Way, choose
+from protocols.ask.past import deserves_another, select_recent
+from protocols.ask.words import explain
+from protocols.economy.state import EconomyState
+
+
+class AskService:
+    """See NodeService for what holds for all methods. `committee` None: any that this node takes
+    part in. Problems: not-found, unknown-capability, invalid-rules, no-rule-fits,
+    no-second-attempt."""
+
+    def __init__(self, node: Means, at: Callable[[str], CommitteeService]) -> None:
+        self._node, self._at = node, at
+
+    async def plan(self, wanted: AskPlanOrder, committee: str | None) -> AskPlan:
+        """What `submit` would choose now."""
+        return await self._choose(wanted, committee, wanted.input_bytes, wanted.sealed)
+
+    async def submit(self, wanted: AskOrder, committee: str | None) -> Asked:
+        """Choose, and open the task as any other: a token's limit holds for it."""
+        if wanted.after is not None:
+            wanted = await self._deduct(wanted, wanted.after)
+        digest, store = bytes.fromhex(wanted.input), self._node.blobs.store.store
+        if not store.has(digest):
+            raise not_found("blob", wanted.input, "put the input first (PUT /v1/blobs)")
+        size, sealed = store.size(digest), await is_sealed_here(self._node.main, digest)
+        plan = await self._choose(wanted, committee, size, sealed)
+        batch = TaskBatch(
+            tasks=(TaskRequest(capability=plan.capability, input=wanted.input),),
+            budget=plan.budget,
+            duration_ms=wanted.duration_ms,
+            options=plan.options,
+        )
+        done = await self._at(plan.committee).submit_tasks(batch)
+        return Asked(task=done.tasks[0], position=done.position, plan=plan)
+
+    async def _deduct(self, wanted: AskOrder, task: str) -> AskOrder:
+        """The request with what the task of its first attempt left."""
+        node = self._node
+        await node.ledger.flush()
+        for place in list(node.places.values()):
+            for row in await node.ledger.find_tasks(place.id, task):
+                cost = await trio.to_thread.run_sync(
+                    read_cost, node.home.ledger_path, place.id, row
+                )
+                cost += place.chain.state.parameters.operation_fee
+                budget = None if wanted.budget is None else wanted.budget - cost
+                left_ms = row.deadline_ms - place.estimate_agreed_ms()
+                is_own = row.requester == node.key.public
+                if (
+                    is_own
+                    and deserves_another(row)
+                    and left_ms > 0
+                    and (budget is None or budget > 0)
+                ):
+                    return replace(wanted, budget=budget, duration_ms=left_ms)
+        raise Problem(
+            "no-second-attempt",
+            f"{task[:16]} is no task of this node that nobody took or could repeat, or it left "
+            "no credits or no time",
+            where="after",
+            remedy="ask anew, without `after`",
+            status=409,
+        )
+
+    async def _choose(
+        self, wanted: AskOrder | AskPlanOrder, committee: str | None, size: int, sealed: bool
+    ) -> AskPlan:
+        node = self._node
+        rules = await trio.to_thread.run_sync(load_rules, node.home.ask_path)
+        places = list(node.places.values())
+        if committee is not None:
+            places = [node.places[self._at(committee).get_id()]]
+        await node.ledger.flush()
+        named = wanted.capability
+        ways = [way for place in places for way in await self._list_ways(place, named, size)]
+        if not ways:
+            raise _explain_absence(places, wanted.capability)
+        limits = (wanted.budget or U63_MAX, wanted.duration_ms or DURATION_MS)
+        asked = (*limits, size, wanted.stakes, wanted.questions, sealed, wanted.budget is None)
+        try:
+            choice, against = choose(rules, Request(node.key.public, *asked), ways)
+        except Unfit as unfit:
+            raise Problem(
+                "no-rule-fits",
+                f"no rule fits this request for {wanted.capability!r}; {unfit}",
+                remedy="change the request, or the rules (`econode ask --rules`); nothing was paid",
+                status=409,
+            ) from None
+        supply = choice.way.get_supply()
+        if wanted.budget is None:  # the node's own limit holds, as for any task
+            place = next(each for each in places if each.name == choice.way.committee)
+            quote_task(place, supply, Wanted(size, replace(choice.terms, check_fee=UNSET)))
+        return AskPlan(
+            why=explain(choice, against),
+            rule=choice.rule.name,
+            committee=choice.way.committee,
+            capability=choice.way.offered.id.hex(),
+            budget=choice.budget,
+            options=_make_options(choice.terms),
+            most=choice.most,
+            expected=choice.expected,
+            asks=tuple(supply.list_asks(size)),
+            recent=tuple(supply.recent),
+        )
+
+    async def _list_ways(self, place: Place, named: str, size: int) -> list[Way]:
+        node, me = self._node, self._node.key.public
+        offered = list_offered(place.chain.state, named)
+        if not offered:
+            return []
+        rows = await trio.to_thread.run_sync(read_own_tasks, node.home.ledger_path, place.id, me)
+        ways = []
+        for item in offered:
+            supply = await gather_supply(place, item.id, item.verification)
+            agents = dict.fromkeys(
+                place.chain.state.books.list_eligible(item.id, me, item.verification), 0
+            )
+            for each in supply.sellers:
+                agents[each.key] = each.hint if each.cost is None else compute_ask(each.cost, size)
+            past = select_recent(rows, item.id, place.estimate_agreed_ms())
+            ways.append(Way(place.name, place.chain.state, item, agents, past, supply))
+        return ways
+
+
+def list_offered(state: EconomyState, named: str) -> list[OfferedCapability]:
+    """In each mode, what most agents offer as `named`."""
+    found = []
+    for mode in VERIFICATIONS:
+        with suppress(Problem):  # nobody offers it in this mode
+            meant = (choose_capability(state, named, mode).id, mode)
+            items = (item for _, offer in state.offers() for item in offer)
+            alike = Counter(item for item in items if (item.id, item.verification) == meant)
+            found.append(alike.most_common(1)[0][0])
+    return found
+
+
+def _make_options(terms: TaskTerms) -> TaskOptions:
+    options = TaskOptions(
+        verification=terms.verification,
+        panel=terms.panel,
+        mechanism=terms.mechanism,
+        check_fee=None if terms.check_fee is UNSET else terms.check_fee,
+    )
+    if votes := terms.votes:
+        options = replace(options, questions=votes.questions, weights=votes.weights)
+        return replace(options, votes=votes.seats, votes_max=votes.seats_max)
+    return options
+
+
+def _explain_absence(places: Sequence[Place], named: str) -> Problem:
+    names = sorted({name for place in places for name in list_names(place.chain.state).values()})
+    remedy = f"offered now: {', '.join(names) or 'nothing'}"
+    return Problem("unknown-capability", f"no agent offers {named!r}", remedy=remedy, status=404)

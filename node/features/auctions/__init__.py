@@ -1,0 +1,1 @@
+"""General auctions: opening them, bidding, solving bundles and delivering goods."""

@@ -1,0 +1,97 @@
+"""How lots are written: --lot NAME[:LIMIT] to open them, --bundle NAME[,NAME]:PRICE to bid.
+
+The number behind the last colon is the limit; a name may hold colons before it. Several lots are
+several --lot. What could be read in two ways is refused with both spellings.
+"""
+
+import re
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+import typer
+
+from node.text.json_text import can_be_seen
+from node.text.quantities import Unclear, read_whole, tidy
+from node.text.shell import quote
+
+if TYPE_CHECKING:
+    from node.features.auctions.schemas import AuctionBundle, AuctionLot
+
+NAME_CHARS_MAX = 64
+_CLOCK = re.compile(r"(?:^|.*\s)(?:[01]?[0-9]|2[0-3]):[0-5][0-9]")
+_SEVERAL = re.compile(r":\s*[0-9][0-9 '._]*,|(?<![0-9]),\S|,[^\s0-9]")
+_NUMBER = re.compile(r"[-+0-9 '.,_]*")
+
+
+def parse_lots(texts: Sequence[str], text: str) -> "tuple[AuctionLot, ...]":
+    """The lots of --lot, the first one described by `text`. A usage error for what is none."""
+    from node.features.auctions.schemas import AuctionLot
+
+    lots = []
+    for number, item in enumerate(texts):
+        name, limit = _split_lot(item)
+        lots.append(AuctionLot(name=name, limit=limit, text=text if number == 0 else ""))
+    return tuple(lots)
+
+
+def _split_lot(item: str) -> tuple[str, int]:
+    name, colon, limit = item.rpartition(":")
+    if _SEVERAL.search(name if _NUMBER.fullmatch(tidy(limit)) else item):
+        options = " ".join(f"--lot {quote(part.strip())}" for part in item.split(","))
+        raise typer.BadParameter(f"{item!r} looks like several lots: write {options}")
+    if _CLOCK.fullmatch(item.strip()):
+        time, priced = quote(f"{item.strip()}:0"), quote(f"{name.strip()}: {limit.strip()}")
+        raise typer.BadParameter(
+            f"{item!r} ends with a time or with a limit: write {time} for the time, {priced} for a "
+            f"limit of {limit.strip()}"
+        )
+    return (_check_name(name), _read_price(limit, item, 0)) if colon else (_check_name(item), 0)
+
+
+def parse_bundle(text: str) -> tuple[str, int]:
+    """The names, still together, and the price of --bundle. A usage error for what is none."""
+    names, colon, price = text.rpartition(":")
+    if not colon or not names.strip():
+        raise typer.BadParameter(f"{text!r} is not LOT[,LOT]:PRICE")
+    return names, _read_price(price, text, 1)
+
+
+def name_bundle(names: str, price: int, known: Sequence[str]) -> "AuctionBundle":
+    """The bundle of these names, told apart by the lots that the auction has: others may have
+    named theirs with commas."""
+    from node.features.auctions.schemas import AuctionBundle
+
+    lots = _split_names(names.strip(), sorted(known, key=len, reverse=True))
+    return AuctionBundle(
+        lots=tuple(lots or (_check_name(name) for name in names.split(","))), price=price
+    )
+
+
+def _split_names(text: str, known: Sequence[str]) -> list[str] | None:
+    for name in known:
+        rest = text.removeprefix(name).lstrip()
+        if not text.startswith(name) or (rest and not rest.startswith(",")):
+            continue
+        if not rest:
+            return [name]
+        others = _split_names(rest[1:].lstrip(), known)
+        if others is not None:
+            return [name, *others]
+    return None
+
+
+def _check_name(text: str) -> str:
+    name = text.strip()
+    if not 1 <= len(name) <= NAME_CHARS_MAX or not can_be_seen(name):
+        raise typer.BadParameter(
+            f"{text!r}: a lot's name has 1 to {NAME_CHARS_MAX} characters that can be seen"
+        )
+    return name
+
+
+def _read_price(price: str, where: str, least: int) -> int:
+    try:
+        return read_whole(price, least)
+    except Unclear as error:
+        shown = "" if tidy(price) == tidy(where) else f"{where!r}: "
+        raise typer.BadParameter(f"{shown}{error}") from None

@@ -1,0 +1,138 @@
+"""The local API's routes about general auctions."""
+
+from typing import Annotated
+
+from fastapi import Query, Request, Response
+from msgspec.structs import replace
+
+from node.api.bodies import AddRoute, answer, give_bytes, parse
+from node.api.checks import CommitteeName, HexCursor, PeerId, Prefix, Proof, check_peer
+from node.api.node_service import NodeService
+from node.api.rights import includes
+from node.features.auctions import schemas
+from node.grants.purse import ASKER
+from protocols.genesis import MAIN_COMMITTEE
+
+
+class AuctionRoutes:
+    """Handlers over `node`; `add` registers them."""
+
+    def __init__(self, node: NodeService) -> None:
+        self._node = node
+
+    def add(self, route: AddRoute) -> None:
+        route(
+            "POST", "/v1/tasks/plan", self._plan_tasks, schemas.TaskPlan, body=schemas.TaskPlanOrder
+        )
+        route("POST", "/v1/auctions", self._open, schemas.AuctionOpened, body=schemas.AuctionOrder)
+        route("GET", "/v1/auctions", self._list, schemas.AuctionPage)
+        route("GET", "/v1/auctions/{prefix}", self._show, schemas.Auction)
+        route(
+            "POST",
+            "/v1/auctions/{prefix}/bids",
+            self._bid,
+            schemas.AuctionBidDone,
+            body=schemas.AuctionBidOrder,
+        )
+        route("POST", "/v1/auctions/{prefix}/cancel", self._cancel, schemas.AuctionSummary)
+        route(
+            "POST",
+            "/v1/auctions/{prefix}/deliveries",
+            self._deliver,
+            schemas.AuctionAward,
+            body=schemas.AuctionDeliverOrder,
+        )
+        route(
+            "POST",
+            "/v1/auctions/{prefix}/acceptances",
+            self._accept,
+            schemas.AuctionAward,
+            body=schemas.AuctionAcceptOrder,
+        )
+        route("GET", "/v1/auctions/{prefix}/result", self._result, bytes, problems=(409,))
+        route("GET", "/v1/auctions/{prefix}/certificate", self._certificate, bytes, problems=(409,))
+
+    async def _open(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
+        """Open an auction (body: AuctionOrder); answers once it is executed."""
+        wanted = parse(await request.body(), schemas.AuctionOrder)
+        return answer(await self._node.at(committee).auctions.open(wanted))
+
+    async def _list(
+        self,
+        state: schemas.AuctionState | None = None,
+        mine: bool = False,
+        limit: Annotated[int, Query(ge=1, le=schemas.AUCTIONS_PER_PAGE_MAX)] = 100,
+        cursor: HexCursor = None,
+        committee: CommitteeName = MAIN_COMMITTEE,
+    ) -> Response:
+        """General auctions, by id."""
+        found = await self._node.at(committee).auctions.list(state, mine, limit, cursor)
+        return answer(found)
+
+    async def _show(
+        self, prefix: Prefix, proof: Proof = False, committee: CommitteeName = MAIN_COMMITTEE
+    ) -> Response:
+        """All of an auction; `own` bids only for a token that may trade. With `proof`: the last
+        facts about it."""
+        found = await self._node.at(committee).auctions.show(prefix.lower())
+        if proof:
+            committee_id, id_ = self._node.at(committee).get_id(), found.summary.id
+            return answer(await self._node.proofs.prove(committee_id, "auction", id_))
+        asker = ASKER.get()
+        if asker is not None and not includes(asker.grant.may, "trade"):
+            found = replace(found, own=())  # sealed bids are secret
+        return answer(found)
+
+    async def _bid(
+        self, request: Request, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE
+    ) -> Response:
+        """Bid (body: AuctionBidOrder); answers once it is executed. The node opens what it seals
+        when the time has come, also after a restart."""
+        wanted = parse(await request.body(), schemas.AuctionBidOrder)
+        auctions = self._node.at(committee).auctions
+        return answer(await auctions.bid(prefix.lower(), wanted))
+
+    async def _cancel(self, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
+        """Take back an auction that nobody has bid in."""
+        return answer(await self._node.at(committee).auctions.cancel(prefix.lower()))
+
+    async def _deliver(
+        self, request: Request, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE
+    ) -> Response:
+        """Say that what was sold was delivered (body: AuctionDeliverOrder)."""
+        wanted = parse(await request.body(), schemas.AuctionDeliverOrder)
+        auctions = self._node.at(committee).auctions
+        return answer(await auctions.deliver(prefix.lower(), wanted))
+
+    async def _accept(
+        self, request: Request, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE
+    ) -> Response:
+        """Say what a delivery is worth (body: AuctionAcceptOrder)."""
+        wanted = parse(await request.body(), schemas.AuctionAcceptOrder)
+        auctions = self._node.at(committee).auctions
+        return answer(await auctions.accept(prefix.lower(), wanted))
+
+    async def _result(
+        self,
+        prefix: Prefix,
+        winner: PeerId | None = None,
+        committee: CommitteeName = MAIN_COMMITTEE,
+    ) -> Response:
+        """The file that was delivered, as raw bytes; with several winners say whose."""
+        if winner is not None:
+            check_peer("winner", winner)
+        return give_bytes(await self._node.at(committee).auctions.result(prefix.lower(), winner))
+
+    async def _certificate(
+        self, prefix: Prefix, wait: bool = False, committee: CommitteeName = MAIN_COMMITTEE
+    ) -> Response:
+        """The result with all that proves it, as raw bytes; `wait` until it is certified."""
+        data = await self._node.at(committee).auctions.certificate(prefix.lower(), wait)
+        return give_bytes(data)
+
+    async def _plan_tasks(
+        self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
+    ) -> Response:
+        """What tasks would cost and need (body: TaskPlanOrder). Nothing is submitted."""
+        wanted = parse(await request.body(), schemas.TaskPlanOrder)
+        return answer(await self._node.at(committee).auctions.plan_tasks(wanted))

@@ -1,0 +1,250 @@
+"""econode cell get, set, delete, list, watch, allow, deny: small named values that a committee
+orders."""
+
+import os
+import re
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from node.commands.common import (
+    MAIN,
+    CommitteeOption,
+    HomeOption,
+    JsonOption,
+    hint,
+    make_app,
+    open_client,
+    parse_duration,
+    render_pairs,
+    render_table,
+    shorten,
+    show,
+)
+from node.commands.reading import read_peer
+from node.problem import not_found
+from node.text.quantities import render_duration
+
+if TYPE_CHECKING:
+    from node.features.cells.schemas import Cell
+
+REVISION_MAX = (1 << 63) - 1
+
+app = make_app("Small values that all agree on, by name.")
+
+CellArgument = Annotated[
+    str,
+    typer.Argument(metavar="NAME", help="Of this node, or PEERID/NAME of another.", parser=str),
+]
+ExpectOption = Annotated[
+    int | None,
+    typer.Option(min=0, max=REVISION_MAX, help="Only if it has this revision; 0: none yet."),
+]
+WriterArgument = Annotated[
+    str, typer.Argument(metavar="PEERID", help="The account.", parser=read_peer)
+]
+
+
+def split_name(text: str) -> tuple[str | None, str]:
+    """The owner, where one is named, and the cell's name. A usage error for what is none."""
+    first, slash, rest = text.partition("/")
+    is_foreign = slash and first.startswith("12D3Koo")
+    try:
+        owner, name = (read_peer(first), rest) if is_foreign else (None, text)
+    except ValueError as error:
+        raise typer.BadParameter(str(error), param_hint="NAME") from None
+    if not re.fullmatch("[A-Za-z0-9][A-Za-z0-9._/-]{0,63}", name):
+        raise typer.BadParameter(
+            f"{name!r} is no name of a cell: 1 to 64 of A-Z a-z 0-9 . _ - /, and first one of the "
+            "letters or digits",
+            param_hint="NAME",
+        )
+    return owner, name
+
+
+@app.command("set")
+def set_cell(
+    name: CellArgument,
+    value: Annotated[
+        str, typer.Argument(metavar="VALUE", help="Text, at most 4096 bytes.", parser=str)
+    ],
+    expect: ExpectOption = None,
+    lasts: Annotated[str | None, typer.Option(metavar="TIME", help="It ends then. [never]")] = None,
+    committee: CommitteeOption = MAIN,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Write a value.
+
+    Every node of the committee holds it then. Credits are locked for it, one for each byte and 256,
+    until it is written over, deleted or over. With --expect nobody's change is lost: it fails if
+    another one came first.
+
+    \b
+    Example:
+      econode cell set limits/speed 80
+      econode cell set leader "$(hostname)" --expect 0 --lasts 30s
+    """
+    owner, path = split_name(name)
+    lasts_ms = parse_duration(lasts) if lasts else 0
+    with open_client(home, committee) as client:
+        done = client.cells.write(path, os.fsencode(value), owner, expect, lasts_ms)
+    pairs = [("written", done.name), ("revision", done.revision), ("log position", done.position)]
+    show(done, json, lambda: render_pairs(pairs))
+
+
+@app.command("get")
+def get_cell(
+    name: CellArgument,
+    committee: CommitteeOption = MAIN,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Show a value.
+
+    \b
+    Example:
+      econode cell get limits/speed
+    """
+    owner, path = split_name(name)
+    with open_client(home, committee) as client:
+        found = client.cells.get(path, owner)
+    if not found.revision:
+        remedy = "`econode cell list` shows this node's; another one's is PEERID/NAME"
+        raise not_found("cell", name, remedy)
+    show(found, json, lambda: render_pairs(_describe(found)))
+
+
+@app.command("delete")
+def delete_cell(
+    name: CellArgument,
+    expect: ExpectOption = None,
+    committee: CommitteeOption = MAIN,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Delete a value. The credits that were locked for it are free again.
+
+    \b
+    Example:
+      econode cell delete limits/speed
+    """
+    owner, path = split_name(name)
+    with open_client(home, committee) as client:
+        done = client.cells.delete(path, owner, expect)
+    pairs = [("deleted", done.name), ("log position", done.position)]
+    show(done, json, lambda: render_pairs(pairs))
+
+
+@app.command("list")
+def list_cells(
+    owner: Annotated[
+        str | None,
+        typer.Option(metavar="PEERID", help="Whose. [this node's]", parser=read_peer),
+    ] = None,
+    committee: CommitteeOption = MAIN,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """List the cells of an account, and who may write them beside it.
+
+    \b
+    Example:
+      econode cell list
+    """
+    with open_client(home, committee) as client:
+        found = client.cells.list(owner)
+    rows = [
+        (cell.name, cell.revision, shorten(cell.holder, 16), _render_left(cell), _render(cell))
+        for cell in found.cells
+    ]
+    head = ("name", "revision", "by", "lasts", "value")
+    lines = render_table(head, rows) if rows else ["no cell"]
+    lines += [f"{writer} may write them, too" for writer in found.writers]
+    show(found, json, lambda: lines)
+
+
+@app.command("watch")
+def watch_cell(
+    name: CellArgument,
+    committee: CommitteeOption = MAIN,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Show a value, and again whenever it changes, until Ctrl-C.
+
+    \b
+    Example:
+      econode cell watch limits/speed
+    """
+    owner, path = split_name(name)
+    revision = None
+    with open_client(home, committee) as client:
+        while True:
+            found = client.cells.get(path, owner, revision)
+            if found.revision != revision:
+                revision = found.revision
+                lines = [f"revision {revision}: {_render(found)}" if revision else "there is none"]
+                show(found, json, partial(list, lines))
+
+
+@app.command("allow")
+def allow_writer(
+    writer: WriterArgument,
+    committee: CommitteeOption = MAIN,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Let another account write them, too: your other machine's, say.
+
+    \b
+    Example:
+      econode cell allow 12D3KooW…
+    """
+    _name_writer(writer, True, committee, home, json)
+    hint("there it writes PEERID/NAME, with this node's PeerId: econode id", json)
+
+
+@app.command("deny")
+def deny_writer(
+    writer: WriterArgument,
+    committee: CommitteeOption = MAIN,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Let an account write them no longer.
+
+    \b
+    Example:
+      econode cell deny 12D3KooW…
+    """
+    _name_writer(writer, False, committee, home, json)
+
+
+def _name_writer(
+    writer: str, may_write: bool, committee: str, home: Path | None, json: bool
+) -> None:
+    with open_client(home, committee) as client:
+        done = client.cells.name_writer(writer, may_write)
+    pairs = [("writer", writer), ("may write", "yes" if may_write else "no")]
+    show(done, json, lambda: render_pairs([*pairs, ("log position", done.position)]))
+
+
+def _describe(cell: "Cell") -> list[tuple[str, object]]:
+    return [
+        ("value", _render(cell)),
+        ("revision", cell.revision),
+        ("owner", cell.owner),
+        ("written by", cell.holder),
+        ("lasts", _render_left(cell)),
+    ]
+
+
+def _render(cell: "Cell") -> str:
+    return f"(base64) {cell.base64}" if cell.text is None else cell.text
+
+
+def _render_left(cell: "Cell") -> str:
+    return "until deleted" if cell.left_ms is None else render_duration(cell.left_ms)

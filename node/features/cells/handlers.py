@@ -1,0 +1,123 @@
+"""The local API's routes about cells."""
+
+from typing import Annotated
+
+import msgspec
+from fastapi import Query, Request, Response
+from pydantic import BeforeValidator
+
+from crdt.facts.cells import NAME_CHARS_MAX, NAME_PATTERN, VALUE_BYTES_MAX
+from identity.schema import U63_MAX
+from node.api.bodies import AddRoute, answer, parse
+from node.api.checks import (
+    PAGE_MAX,
+    CommitteeName,
+    Cursor,
+    Limit,
+    PeerId,
+    Proof,
+    check_digits,
+    check_peer,
+    invalid,
+)
+from node.api.node_service import NodeService
+from node.features.cells import schemas
+from node.pages import cut_page
+from node.schemas.service import Executed
+from protocols.genesis import MAIN_COMMITTEE
+
+WAIT_S_MAX = 30
+LASTS_MS_MAX = 366 * 24 * 3600 * 1000
+
+_Name = Annotated[
+    str,
+    Query(max_length=NAME_CHARS_MAX, pattern=f"{NAME_PATTERN}$", description="The cell's name."),
+]
+_Revision = Annotated[
+    int | None,
+    Query(ge=0, le=U63_MAX, description="The cell's present revision; 0: there is none."),
+    BeforeValidator(check_digits),
+]
+
+
+class CellRoutes:
+    """Handlers over `node`; `add` registers them."""
+
+    def __init__(self, node: NodeService) -> None:
+        self._node = node
+
+    def add(self, route: AddRoute) -> None:
+        route("GET", "/v1/cells", self._list, schemas.Cells, problems=(409,))
+        route("GET", "/v1/cells/value", self._get, schemas.Cell)
+        route("PUT", "/v1/cells/value", self._write, schemas.CellWritten, body=bytes)
+        route("DELETE", "/v1/cells/value", self._delete, schemas.CellWritten)
+        route("POST", "/v1/cells/writers", self._name, Executed, body=schemas.CellWriter)
+
+    async def _list(
+        self,
+        owner: PeerId | None = None,
+        limit: Limit = PAGE_MAX,
+        cursor: Cursor = None,
+        committee: CommitteeName = MAIN_COMMITTEE,
+    ) -> Response:
+        """Cells of an account, without `owner` of this node, and who may write them."""
+        found = await self._node.at(committee).cells.list(_check(owner))
+        page, following = cut_page(found.cells, lambda cell: cell.name, limit, cursor)
+        return answer(msgspec.structs.replace(found, cells=page, next=following))
+
+    async def _get(
+        self,
+        name: _Name,
+        owner: PeerId | None = None,
+        changed_from: _Revision = None,
+        seconds: Annotated[int, Query(ge=0, le=WAIT_S_MAX), BeforeValidator(check_digits)] = 20,
+        proof: Proof = False,
+        committee: CommitteeName = MAIN_COMMITTEE,
+    ) -> Response:
+        """What a cell holds. With `changed_from` once its revision is another, or after so many
+        `seconds`. With `proof`: its last change."""
+        at = self._node.at(committee)
+        found = await at.cells.get(_check(owner), name, changed_from, seconds)
+        if proof:
+            id_ = f"{found.owner}/{name}"
+            return answer(await self._node.proofs.prove(at.get_id(), "cell", id_))
+        return answer(found)
+
+    async def _write(
+        self,
+        request: Request,
+        name: _Name,
+        owner: PeerId | None = None,
+        expected: _Revision = None,
+        lasts_ms: Annotated[int, Query(ge=0, le=LASTS_MS_MAX), BeforeValidator(check_digits)] = 0,
+        committee: CommitteeName = MAIN_COMMITTEE,
+    ) -> Response:
+        """Write a value (body: its bytes). With `expected` only where the cell has that revision.
+        The cell ends after `lasts_ms` unless it is written again; 0: never."""
+        value = await request.body()
+        if len(value) > VALUE_BYTES_MAX:
+            raise invalid("the value", f"at most {VALUE_BYTES_MAX} bytes")
+        cells = self._node.at(committee).cells
+        return answer(await cells.write(_check(owner), name, value, expected, lasts_ms))
+
+    async def _delete(
+        self,
+        name: _Name,
+        owner: PeerId | None = None,
+        expected: _Revision = None,
+        committee: CommitteeName = MAIN_COMMITTEE,
+    ) -> Response:
+        """Delete a cell. With `expected` only where it has that revision."""
+        cells = self._node.at(committee).cells
+        return answer(await cells.write(_check(owner), name, None, expected))
+
+    async def _name(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
+        """Let an account write this node's cells, or no longer."""
+        wanted = parse(await request.body(), schemas.CellWriter)
+        check_peer("writer", wanted.writer)
+        cells = self._node.at(committee).cells
+        return answer(await cells.name_writer(wanted.writer, wanted.may_write))
+
+
+def _check(owner: str | None) -> str | None:
+    return None if owner is None else check_peer("owner", owner)

@@ -1,0 +1,146 @@
+"""Cells of one committee behind the local API."""
+
+import base64
+from collections.abc import Iterable
+
+import trio
+
+from crdt.facts import CellEnded, CellWritten, Fact, WriterNamed
+from identity.keys import compute_peer_id, parse_peer_id
+from node.features.actors.registry import PREFIX as ACTORS_PREFIX
+from node.features.cells import schemas
+from node.grants.purse import ASKER
+from node.grants.words import explain_right
+from node.place import Place
+from node.schemas.refusals import explain_reason
+from node.schemas.service import Executed
+from node.services.log_news import LogNews
+from node.services.orders import order, order_fact, require_rules
+from protocols.economy.cells.rules import NAMES, PREPAID, SINCE
+from protocols.economy.cells.store import Cell
+from protocols.economy.operations.cells import NameWriter, WriteCell
+from protocols.economy.semantics import WORK_SINCE
+
+
+class CellService:
+    """See NodeService for what holds for all methods. An owner of None is this node."""
+
+    def __init__(self, place: Place, news: LogNews) -> None:
+        self._place, self._news = place, news
+        self._me = place.node.key.public
+
+    async def list(self, owner: str | None) -> schemas.Cells:
+        await trio.lowlevel.checkpoint()
+        state, key = self._place.chain.state, self._parse(owner)
+        return schemas.Cells(
+            owner=compute_peer_id(key),
+            cells=tuple(
+                self._describe(cell)
+                for cell in state.books.cells
+                if cell.owner == key and not cell.is_over(state.time_ms)
+            ),
+            writers=tuple(
+                compute_peer_id(writer)
+                for owner_key, writer in sorted(state.books.cells.writers)
+                if owner_key == key
+            ),
+        )
+
+    async def get(
+        self, owner: str | None, name: str, changed_from: int | None, seconds: float
+    ) -> schemas.Cell:
+        """What the cell holds; with `changed_from` once its revision is another, or after
+        `seconds`."""
+        await trio.lowlevel.checkpoint()
+        key = self._parse(owner)
+        with trio.move_on_after(seconds if changed_from is not None else 0):
+            while self._get_revision(key, name) == changed_from:
+                await self._news.get_next().wait()
+        cell = self._find(key, name)
+        if cell is not None:
+            return self._describe(cell)
+        return schemas.Cell(
+            owner=compute_peer_id(key),
+            name=name,
+            revision=0,
+            base64=None,
+            text=None,
+            holder=None,
+            left_ms=None,
+        )
+
+    async def write(
+        self,
+        owner: str | None,
+        name: str,
+        value: bytes | None,
+        expected: int | None = None,
+        lasts_ms: int = 0,
+    ) -> schemas.CellWritten:
+        """Write a value or (None) delete the cell; see the operation `write_cell`. Problems:
+        rules-too-old, and the reasons in docs/protocol-operations.md with - for _."""
+        require_rules(self._place, SINCE, "accounts write cells")
+        if name.startswith(ACTORS_PREFIX):
+            raise explain_reason("reserved_cell")
+        key, asker = self._parse(owner), ASKER.get()
+        if asker is not None and key == self._me and name.startswith((NAMES, PREPAID)):
+            raise explain_right(asker.grant, "owner")
+        if name.startswith(PREPAID) and value is None and self._find(key, name):
+            # Before, hosts count the next payment against the calls that the deleted ones bought.
+            require_rules(self._place, WORK_SINCE, "prepaid/ cells can be deleted without loss")
+        ordered = await order(self._place, WriteCell(key, name, value, expected, lasts_ms))
+        return schemas.CellWritten(
+            owner=compute_peer_id(key),
+            name=name,
+            revision=self._find_revision(ordered.facts, (key, name), value),
+            position=ordered.position,
+        )
+
+    async def name_writer(self, writer: str, may_write: bool) -> Executed:
+        """Problems: as `write`."""
+        require_rules(self._place, SINCE, "accounts write cells")
+        return await order_fact(
+            self._place,
+            NameWriter(parse_peer_id(writer), may_write),
+            lambda fact: isinstance(fact, WriterNamed) and fact.account == self._me,
+        )
+
+    def _find_revision(
+        self, facts: Iterable[Fact], cell: tuple[bytes, str], value: bytes | None
+    ) -> int:
+        """The facts are those of a batch, in which this node may have written other values too."""
+        found = 0
+        for fact in facts:
+            is_ours = isinstance(fact, CellWritten) and fact.value == value
+            if is_ours or (isinstance(fact, CellEnded) and value is None):
+                assert isinstance(fact, CellWritten | CellEnded)
+                if (fact.account, fact.owner, fact.name) == (self._me, *cell):
+                    found = fact.revision
+        return found
+
+    def _parse(self, owner: str | None) -> bytes:
+        return self._me if owner is None else parse_peer_id(owner)
+
+    def _find(self, owner: bytes, name: str) -> Cell | None:
+        state = self._place.chain.state
+        return state.books.cells.get(owner, name, state.time_ms)
+
+    def _get_revision(self, owner: bytes, name: str) -> int:
+        cell = self._find(owner, name)
+        return 0 if cell is None else cell.revision
+
+    def _describe(self, cell: Cell) -> schemas.Cell:
+        try:
+            text = cell.value.decode()
+        except UnicodeDecodeError:
+            text = None
+        left_ms = max(0, cell.ends_ms - self._place.estimate_agreed_ms()) if cell.ends_ms else None
+        return schemas.Cell(
+            owner=compute_peer_id(cell.owner),
+            name=cell.name,
+            revision=cell.revision,
+            base64=base64.b64encode(cell.value).decode(),
+            text=text,
+            holder=compute_peer_id(cell.holder),
+            left_ms=left_ms,
+        )

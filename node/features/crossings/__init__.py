@@ -1,0 +1,1 @@
+"""Cross-committee transfers, and tasks that are paid from another committee."""

@@ -1,0 +1,71 @@
+"""Reopens a stale border by this node's own statement (`protocols/economy/members/reopenings.py`).
+
+The node states what its own copy of the neighbour's log shows. It does so only on request: after a
+long absence its peers may have shown it a false log, and only people can know whom to trust.
+"""
+
+from node.features.crossings.border_state import REOPENING_SINCE, is_closed
+from node.features.crossings.schemas import Reopened, Reopening
+from node.grants import purse
+from node.place import Place
+from node.problem import Problem
+from node.schemas.refusals import Rejection, explain_reason, explain_refusal
+from protocols.economy.operations.borders import ReopenBorder
+
+
+async def reopen(place: Place, other: Place) -> Reopened:
+    """State the members of each side in the log of the other, where that is needed and this node is
+    a member. Raises Problem."""
+    sides = [(here, there) for here, there in ((place, other), (other, place))]
+    closed = [(here, there) for here, there in sides if is_closed(here, there)]
+    if not closed:
+        detail = f"the border between {place.name} and {other.name} is not stale"
+        raise explain_reason("nothing_new", detail)
+    mine = [(here, there) for here, there in closed if here.seat.core.is_member]
+    if not mine:
+        names = " and ".join(here.name for here, _ in closed)
+        raise explain_reason("not_a_member", f"only members of {names} can open it")
+    for here, there in mine:
+        _check_sight(here, there)
+    return Reopened(borders=tuple([await _vouch(here, there) for here, there in mine]))
+
+
+def _check_sight(here: Place, there: Place) -> None:
+    """Raises Problem where this node cannot vouch for the neighbour."""
+    if here.committee.semantics < REOPENING_SINCE:
+        version = here.committee.semantics
+        raise Problem(
+            "semantics-missing",
+            f"{here.name} follows version {version} of the rules, which has no way back",
+            remedy=f"upgrade it to version {REOPENING_SINCE} first: econode upgrade status",
+            status=409,
+        )
+    if there.committee.semantics > here.committee.semantics:
+        raise explain_reason("newer_semantics")
+    if there.seat.catch_up.is_behind() or there.seat.is_halted:
+        raise Problem(
+            "not-current",
+            f"this node does not have the whole log of {there.name} yet",
+            remedy="wait until it has caught up: econode status",
+            status=503,
+        )
+
+
+async def _vouch(here: Place, there: Place) -> Reopening:
+    now = there.committee
+    body = ReopenBorder(there.id, now.epoch, now.start, now.members)
+    ordered = await purse.submit(here, body)
+    try:
+        await ordered.wait()
+    except Rejection as refused:
+        if refused.reason != "already_consented":
+            raise explain_refusal(refused) from None
+    told = [each for each in here.chain.state.vouched() if each.committee == there.id]
+    return Reopening(
+        committee=here.name,
+        neighbour=there.name,
+        epoch=now.epoch,
+        open=not is_closed(here, there),
+        words=len(told),
+        needed=here.committee.q,
+    )

@@ -1,0 +1,90 @@
+"""Whether credits can cross a border now, and what people must do where they cannot.
+
+The ordered rules refuse what leaves over a border that they know to be closed; they cannot know
+what the other side believes. A node sees both sides, so it refuses before anything is signed.
+"""
+
+from collections.abc import Iterable
+
+from node.place import Place
+from node.problem import Problem
+from node.schemas.refusals import explain_reason
+
+DAY_MS = 24 * 3_600_000
+REOPENING_SINCE = 2
+"""The version of the semantics that can open a stale border again."""
+WARN_SHARE = 2
+"""People are warned once half of `unbonding_ms` has gone by: nodes renew after a third."""
+
+
+def find_obstacle(source: Place, target: Place) -> Problem | None:
+    """Why credits that left `source` now would not arrive in `target`; None where they would."""
+    for place, other in ((source, target), (target, source)):
+        border = place.chain.state.get_border(other.id)
+        if border is None or border.frozen:
+            detail = f"{other.name} contradicted itself, so {place.name} has frozen that border"
+            return explain_reason("frozen", detail)
+    if source.committee.semantics > target.committee.semantics:
+        return explain_reason(
+            "newer_semantics",
+            f"{source.name} follows version {source.committee.semantics} of the rules, and "
+            f"{target.name} takes nothing from there before it has upgraded, too",
+        )
+    if is_closed(target, source):
+        return _explain_closed(target, source)
+    if source.committee.semantics >= REOPENING_SINCE and is_closed(source, target):
+        return _explain_closed(source, target)
+    return None
+
+
+def is_shut(source: Place, target: Place) -> bool:
+    """True while credits should wait: people can reopen this border, or upgrade a committee."""
+    obstacle = find_obstacle(source, target)
+    return obstacle is not None and obstacle.type != "frozen"
+
+
+def is_closed(place: Place, other: Place) -> bool:
+    """True when what `place` knows of the members of `other` is too old to believe them
+    anything."""
+    return compute_left_ms(place, other) < 0
+
+
+def compute_left_ms(place: Place, other: Place) -> int:
+    """How long `place` still accepts what comes from `other`, if nobody renews the border."""
+    border, state = place.chain.state.get_border(other.id), place.chain.state
+    assert border is not None
+    return border.time_ms + state.parameters.unbonding_ms - place.estimate_agreed_ms()
+
+
+def list_closing(places: Iterable[Place]) -> list[str]:
+    """Borders that are closed, or will soon be although nodes should have renewed them."""
+    known, found = {place.id: place for place in places}, []
+    for place in known.values():
+        for border in place.chain.state.borders():
+            other = known.get(border.committee)
+            if other is None or border.frozen:
+                continue
+            left_ms = compute_left_ms(place, other)
+            if left_ms < 0:
+                problem = _explain_closed(place, other)
+                found.append(f"{problem.detail}; {problem.remedy}")
+            elif left_ms < place.chain.state.parameters.unbonding_ms // WARN_SHARE:
+                found.append(
+                    f"the border from {other.name} to {place.name} closes in "
+                    f"{left_ms / DAY_MS:.1f} days unless it is renewed; a node that takes part in "
+                    f"both must run, with credits for a fee in each"
+                )
+    return found
+
+
+def _explain_closed(place: Place, other: Place) -> Problem:
+    command = f"econode committee reopen {other.name} --committee {place.name}"
+    remedy = f"a quorum of the members of {place.name} opens it again: {command}"
+    if place.committee.semantics < REOPENING_SINCE:
+        remedy = f"upgrade {place.name} first (econode upgrade status); then {remedy}"
+    days = place.chain.state.parameters.unbonding_ms / DAY_MS
+    detail = (
+        f"{place.name} has seen no new certificate of {other.name} for more than {days:.1f} days, "
+        "and takes nothing from there"
+    )
+    return explain_reason("stale_border", detail, remedy)

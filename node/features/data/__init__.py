@@ -1,0 +1,1 @@
+"""Application data: values that each peer publishes in its own signed log."""

@@ -1,0 +1,95 @@
+"""Answers of the local API about application data: values in peers' logs (see
+docs/application-data.md)."""
+
+from collections.abc import Iterable, Iterator
+
+from node.schemas.answer import Answer
+
+VALUES_PER_PAGE_MAX = 256
+VALUES_PAGE_BYTES_MAX = 1 << 20
+"""Values of one page; the first one is given whatever its size."""
+KEYS_PER_PAGE_MAX = 500
+
+
+class DataWritten(Answer, frozen=True):
+    """A change stands in this node's own log, in the entry at `position`."""
+
+    peer_id: str
+    namespace: str
+    key: str
+    position: int
+
+
+class DataValue(Answer, frozen=True):
+    """What `peer_id` says under a key, by the entry at `position` of its log; `time_ms` is that
+    entry's time, which its author claims. `text` is the value where it is UTF-8, else None.
+    Frozen: the author forked its log later, and nothing that it says from there on counts."""
+
+    peer_id: str
+    namespace: str
+    key: str
+    base64: str
+    text: str | None
+    size_bytes: int
+    position: int
+    time_ms: int
+    frozen: bool
+
+
+class DataPage(Answer, frozen=True):
+    """Values of one key, by peer; `next` is the cursor of the next page, None at the end."""
+
+    values: tuple[DataValue, ...]
+    next: str | None
+
+
+class DataKey(Answer, frozen=True):
+    """A key that a peer has set, without its value."""
+
+    peer_id: str
+    key: str
+    size_bytes: int
+    position: int
+    time_ms: int
+
+
+class DataKeys(Answer, frozen=True):
+    """Keys of one namespace, by peer and key."""
+
+    namespace: str
+    keys: tuple[DataKey, ...]
+    next: str | None
+
+
+class DataChange(Answer, frozen=True):
+    """One event of a watch. First comes a change for each value that is there, then one with
+    `ready` and nothing else; from then on a change for whatever becomes of the key, with `value`
+    None where it was removed. Of changes that come faster than they are read the last is shown."""
+
+    peer_id: str | None = None
+    value: DataValue | None = None
+    ready: bool = False
+
+
+def sift_changes(
+    changes: Iterable[DataChange], shown: dict[str, DataValue]
+) -> Iterator[DataChange]:
+    """The changes of a new stream that differ from the values `shown` by the stream before it. A
+    stream begins with all present values: those that it has not named when it is ready are gone."""
+    missing = set(shown)
+    for change in changes:
+        if change.ready:
+            for peer in sorted(missing):
+                del shown[peer]
+                yield DataChange(peer_id=peer)
+            missing.clear()
+            yield change
+            continue
+        peer = change.peer_id or ""
+        missing.discard(peer)
+        if change.value is None:
+            if shown.pop(peer, None) is not None:
+                yield change
+        elif shown.get(peer) != change.value:
+            shown[peer] = change.value
+            yield change

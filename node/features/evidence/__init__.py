@@ -1,0 +1,1 @@
+"""Evidence: listing, submitting and verifying proofs of misbehaviour."""

@@ -1,0 +1,1 @@
+"""Graphs: jobs of several tasks that depend on one another's results."""

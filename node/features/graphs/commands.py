@@ -1,0 +1,354 @@
+"""econode task submit --graph, and econode graph: jobs of several tasks."""
+
+import time
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from node.commands.common import (
+    MAIN,
+    CommitteeOption,
+    CursorOption,
+    HomeOption,
+    JsonOption,
+    OutputOption,
+    hint,
+    hint_check,
+    hint_next,
+    make_app,
+    open_client,
+    render_pairs,
+    render_table,
+    shorten,
+    show,
+    show_bytes,
+)
+from node.commands.reading import read_id
+from node.features.tasks.commands.wait import Progress
+from node.machine.local_time import tell_day
+from node.problem import Problem
+
+if TYPE_CHECKING:
+    from econode.graphs import Named
+    from node.client.client import NodeClient
+    from node.features.graphs.schemas import GraphShown, GraphStep
+
+GRAPH_BYTES_MAX = 256 * 1024
+LOOK_S = 0.5
+ENDED = ("done", "failed", "cancelled")
+WITH_GRAPH = ("graph", "wait", "out", "force", "committee", "home", "json")
+"""Options of `task submit` that go with --graph."""
+
+GraphArgument = Annotated[
+    str,
+    typer.Argument(
+        metavar="ID", help="A graph's id, or its first digits (at least 4).", parser=read_id
+    ),
+]
+
+app = make_app("Jobs of several tasks.")
+
+
+# --- econode task submit --graph ---------------------------------------------------------------
+
+
+def submit_graph(
+    context: typer.Context,
+    path: Path,
+    wait: bool,
+    out: Path | None,
+    force: bool,
+    committee: str,
+    home: Path | None,
+    json: bool,
+) -> None:
+    """Have the node walk the graph in a file, and perhaps wait for its results."""
+    from econode.graphs import list_files
+    from node.text.outputs import OutputFolder
+    from protocols.graphs.graph import read_graph
+
+    _check_alone(context)
+    folder = None if out is None else OutputFolder(out, replaces=force)
+    with _explained(path) as graph:
+        last = read_graph(graph).list_final()
+        if folder is not None:
+            for name in last:
+                folder.check(Path(name))
+        named = list(list_files(graph, path.parent))
+        with open_client(home, committee) as client:
+            begun = _submit(client, graph, named)
+            if not wait and folder is None:
+                show(begun, json, lambda: _render_head(begun))
+                hint(f"see how far it is: econode graph show {shorten(begun.id)}", json)
+                return
+            ended = _follow(client, begun, json)
+            results = last if ended.state == "done" else []
+            if folder is not None:
+                for name in results:
+                    folder.write(Path(name), client.graphs.result(ended.id, name))
+            elif len(results) == 1 and not json:
+                show_bytes({}, client.graphs.result(ended.id, results[0]), None, False)
+                return
+    _end(ended, json)
+
+
+def _submit(client: "NodeClient", graph: dict[str, Any], named: "list[Named]") -> "GraphShown":
+    """Put the files that it names, then the graph."""
+    from node.features.graphs.schemas import GraphOrder
+    from protocols.graphs.graph import File
+
+    files: dict[str, list[File]] = {}
+    with client.together():
+        for each in named:
+            digest = client.put_blob(each.read()).digest
+            files.setdefault(each.mention, []).append(File(name=each.name, digest=digest))
+        found = {key: tuple(dict.fromkeys(value)) for key, value in files.items()}
+        return client.graphs.submit(GraphOrder(graph=graph, files=found))
+
+
+def _check_alone(context: typer.Context) -> None:
+    """Raise BadParameter for options that the graph's file says instead."""
+    for name in context.params:
+        source = context.get_parameter_source(name)
+        if source is not None and source.name == "COMMANDLINE" and name not in WITH_GRAPH:
+            option = "--" + name.replace("_", "-")
+            raise typer.BadParameter(f"{option} does not go with --graph: say it in the file")
+
+
+@contextmanager
+def _explained(path: Path) -> Iterator[dict[str, Any]]:
+    """What the graph's file says. Raises Problem, with the line of what is wrong in it."""
+    from econode.errors import Error
+    from econode.graphs import make_plain
+    from node.home.config_file import parse_toml
+    from node.text.files import read_text
+    from protocols.graphs.graph import GraphError
+
+    try:
+        text = read_text(path, GRAPH_BYTES_MAX)
+    except OSError as error:
+        raise Problem("no-file", f"cannot read: {error.strerror}", where=str(path)) from None
+    graph = parse_toml(path, text)
+    try:
+        yield make_plain(graph)
+    except (Error, GraphError) as error:
+        kind = error.type if isinstance(error, Error) else "invalid-graph"
+        where = _place(path, text, error.where)
+        raise Problem(kind, error.detail, where=where, remedy=error.remedy) from None
+    except Problem as problem:
+        if problem.type == "invalid-graph" or problem.where.startswith("step."):
+            problem.where = _place(path, text, problem.where)
+        raise
+
+
+def _place(path: Path, text: str, where: str) -> str:
+    """The line of a key such as step.count.from, or of what is around it."""
+    from node.home.config_lines import find_line
+
+    line = find_line(text, tuple(where.split(".")))
+    return f"{path}{'' if line is None else f', line {line}'}: {where}".removesuffix(": ")
+
+
+# --- econode graph -----------------------------------------------------------------------------
+
+
+@app.command("list")
+def list_graphs(
+    limit: Annotated[int, typer.Option(min=1, max=100, help="How many to show at most.")] = 100,
+    cursor: CursorOption = None,
+    committee: CommitteeOption = MAIN,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """List this node's graphs, the newest first.
+
+    \b
+    Example:
+      econode graph list
+    """
+    with open_client(home, committee) as client:
+        page = client.graphs.list(limit, cursor)
+    head = ("graph", "name", "state", "tasks", "paid", "budget", "begun")
+    rows = [
+        (
+            *(shorten(each.id), each.name, each.state, f"{each.done} of {each.tasks}"),
+            *(each.paid, each.budget, tell_day(each.created_ms)),
+        )
+        for each in page.graphs
+    ]
+    show(page, json, lambda: render_table(head, rows) if rows else ["no graphs"])
+    if page.next is not None:
+        hint_next("--cursor", page.next, json)
+
+
+@app.command("show")
+def show_graph(
+    graph: GraphArgument,
+    wait: Annotated[bool, typer.Option("--wait", help="Wait until it has ended.")] = False,
+    tasks: Annotated[bool, typer.Option("--tasks", help="Show each task.")] = False,
+    committee: CommitteeOption = MAIN,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Show a graph as a tree, each step below one that it takes from.
+
+    With --wait it ends with 1 if the graph failed.
+
+    \b
+    Example:
+      econode graph show 3f9a
+    """
+    with open_client(home, committee) as client:
+        found = client.graphs.show(graph)
+        if wait:
+            found = _follow(client, found, json)
+    if wait:
+        _end(found, json, tasks)
+    else:
+        show(found, json, lambda: render_graph(found, tasks))
+
+
+@app.command("result")
+def result(
+    graph: GraphArgument,
+    step: Annotated[
+        str | None,
+        typer.Option(metavar="NAME", help="A step. [the last one]", show_default=False),
+    ] = None,
+    output: OutputOption = None,
+    committee: CommitteeOption = MAIN,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Fetch what a step gave: of several tasks one after the other, of a script what it printed.
+
+    \b
+    Example:
+      econode graph result 3f9a --step count
+    """
+    with open_client(home, committee) as client:
+        found = client.graphs.show(graph)
+        data = client.graphs.result(found.id, step)
+    show_bytes({"id": found.id}, data, output, json)
+
+
+@app.command("receipt")
+def receipt(
+    graph: GraphArgument,
+    out: Annotated[Path, typer.Option("--out", metavar="FILE", help="Where to write it.")] = Path(
+        "graph.json"
+    ),
+    committee: CommitteeOption = MAIN,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Write a file that proves which tasks made the results, from what, and for how much.
+
+    It holds what passed between the steps.
+
+    \b
+    Example:
+      econode graph receipt 3f9a --out graph.json
+    """
+    from node.text.outputs import write_output
+
+    with open_client(home, committee) as client:
+        data = client.graphs.receipt(client.graphs.show(graph).id)
+    write_output(out, data + b"\n")
+    found = {"file": str(out), "bytes": len(data)}
+    show(found, json, lambda: render_pairs(list(found.items())))
+    hint_check("proof verify", out, home, json)
+
+
+@app.command("cancel")
+def cancel(
+    graph: GraphArgument,
+    committee: CommitteeOption = MAIN,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Begin no more tasks of a graph, and take back those under way.
+
+    What that costs depends on how far each is, as with `econode task cancel`.
+
+    \b
+    Example:
+      econode graph cancel 3f9a
+    """
+    with open_client(home, committee) as client:
+        found = client.graphs.cancel(client.graphs.show(graph).id)
+    show(found, json, lambda: _render_head(found))
+
+
+# --- shown -------------------------------------------------------------------------------------
+
+
+def _follow(client: "NodeClient", begun: "GraphShown", json: bool) -> "GraphShown":
+    """Wait until it has ended, and say how far it is."""
+    found, told = begun, ""
+    try:
+        with Progress("walking", 0) as progress:
+            while (found := client.graphs.show(begun.id)).state not in ENDED:
+                progress.tell(f"{found.done} of {found.tasks} tasks, {found.paid} credits")
+                if found.waiting not in ("", told):
+                    told = found.waiting
+                    hint(f"waiting: {told}", json)
+                time.sleep(LOOK_S)
+    except KeyboardInterrupt:
+        name = shorten(begun.id)
+        hint(f"graph {name} goes on without you; see it: econode graph show {name}", json)
+        raise
+    return found
+
+
+def _end(ended: "GraphShown", json: bool, with_tasks: bool = False) -> None:
+    show(ended, json, lambda: render_graph(ended, with_tasks))
+    if ended.state != "done":
+        raise typer.Exit(1)
+
+
+def _render_head(graph: "GraphShown") -> list[str]:
+    parts = [f"graph {shorten(graph.id)}", graph.name, graph.state]
+    parts.append(f"{graph.paid} paid, {graph.budget} at most")
+    lines = ["  ".join(part for part in parts if part)]
+    lines += [f"  {text}" for text in (graph.reason, graph.waiting) if text]
+    return lines
+
+
+def render_graph(graph: "GraphShown", with_tasks: bool = False) -> list[str]:
+    """Its steps as a tree: each stands below the last step that it takes from."""
+    rows: list[tuple[Any, ...]] = []
+
+    def add(steps: "list[GraphStep]", indent: str) -> None:
+        for index, step in enumerate(steps):
+            is_last = index == len(steps) - 1
+            below = indent + ("   " if is_last else "│  ")
+            branch = indent + ("└─ " if is_last else "├─ ")
+            others = f" (and {', '.join(step.sources[:-1])})" if step.sources[1:] else ""
+            only = shorten(step.tasks[0].id) if len(step.tasks) == 1 else ""
+            paid = sum(task.paid for task in step.tasks) if step.tasks else ""
+            name = f"{branch}{step.name}{others}"
+            work = step.capability + " (unchecked)" * (step.verification == "accepted")
+            rows.append((name, work, _tell_state(step), paid, only))
+            for number, task in enumerate(step.tasks if with_tasks and not only else (), 1):
+                state = task.state + (f": {task.reason}" if task.reason else "")
+                rows.append((f"{below}{number}", "", state, task.paid, shorten(task.id)))
+            add([each for each in graph.steps if each.sources[-1:] == (step.name,)], below)
+
+    add([step for step in graph.steps if not step.sources], "")
+    return [*_render_head(graph), *render_table(("step", "runs", "state", "paid", "task"), rows)]
+
+
+def _tell_state(step: "GraphStep") -> str:
+    counts = Counter(task.state for task in step.tasks)
+    if len(counts) <= 1 and len(step.tasks) <= 1:
+        return next(iter(counts), "waiting")
+    return ", ".join(f"{count} {state}" for state, count in sorted(counts.items()))
+
+
+def register(root: typer.Typer) -> None:
+    root.add_typer(app, name="graph")

@@ -1,0 +1,247 @@
+"""Opens tasks of graphs: makes their inputs, has members hold them, and pays once."""
+
+import contextlib
+from collections.abc import Callable, Iterable, Sequence
+
+import trio
+from msgspec.structs import astuple
+
+from crdt.facts import TaskTerms, Verification
+from econode.fuel import RATES
+from identity.errors import EconodeError
+from node.agents.supply import gather_supply, quote_task, read_supply
+from node.consensus.account import Ordered
+from node.features.graphs.run import Run
+from node.grants import purse
+from node.grants.book import GrantBook
+from node.grants.purse import ASKER, Asker
+from node.ledger.graph_notes import Work
+from node.place import Means, Place
+from node.problem import Problem
+from node.replication.blob_store import BlobError, StoreFull
+from node.replication.receipts import NotHeld
+from node.schemas.refusals import Rejection, explain_refusal
+from node.services import once
+from node.services.once import Begun
+from protocols.agents.quotes import Quote, Supply, Wanted, cut_budget, make_quote
+from protocols.economy.model import compute_task_id
+from protocols.economy.operations.operation import BLOB_BYTES_MAX, OpenTasks, TaskSpec
+from protocols.economy.task_terms import compute_escrow
+from protocols.graphs.graph import GraphError, Step
+from protocols.graphs.inputs import Place as At
+from protocols.graphs.walk import FEES, Opening
+from protocols.requests import parse_request
+
+PAUSE_SECONDS = 2.0
+"""Between two attempts to open tasks that could not be opened."""
+ACCEPT_MS = 60_000
+"""The node answers at once for results that nobody checks. If it is away, silence pays by then."""
+
+
+class TaskOpener:
+    """`wake` is called when something has changed."""
+
+    def __init__(self, node: Means, grants: GrantBook, wake: Callable[[], None]) -> None:
+        self._node, self._grants, self._wake = node, grants, wake
+
+    def take(self, run: Run, place: Place) -> list[At]:
+        """What can be opened now, for `open`."""
+        if trio.current_time() < run.paused_until:
+            return []
+        state = place.chain.state
+        free = state.stake.get(self._node.key.public, "free")
+        free -= sum(item.held for _, item in run.walk.list_items() if item.state == "taken")
+        costs = {name: self._estimate(run, place, name) for name in run.order.works}
+        run.walk.widen(costs, state.parameters.operation_fee)
+        taken = run.walk.take(costs, state.parameters.operation_fee, free)
+        if run.walk.lacking > free:
+            run.wait(f"the next task needs {run.walk.lacking} free credits in {place.name}")
+            run.supplies.clear()  # prices may fall meanwhile
+        return taken
+
+    def _estimate(self, run: Run, place: Place, name: str) -> int:
+        """The escrow of the step's next task, if its input is no larger than those before."""
+        work, state = run.order.works[name], place.chain.state
+        if name not in run.supplies:
+            run.supplies[name] = read_supply(
+                state, self._node.logs.directory, self._node.key.public, *astuple(work)
+            )
+        step = run.order.job.graph.step[name]
+        wanted = make_wanted(step, work, run.sizes.get(name, 1))
+        quote = cut_budget(state, self._node.key.public, run.supplies[name], wanted)
+        return compute_cost(place, step, work.verification, quote)
+
+    async def open(self, run: Run, place: Place, pack: Sequence[At]) -> None:
+        """Open what was taken, and learn what became of it."""
+        try:
+            grant = run.order.grant
+            asker = None if grant is None else Asker(self._grants, self._grants.get(grant))
+            ASKER.set(asker)  # of this task alone
+            await self._open(run, place, pack)
+        except GraphError as error:
+            run.walk.put_back(pack)
+            run.walk.stop(f"{error.where}: {error.detail}".removeprefix(": "))
+        except (Problem, NotHeld, StoreFull, BlobError) as error:
+            run.walk.put_back(pack)
+            run.paused_until = trio.current_time() + PAUSE_SECONDS
+            run.wait(str(error))
+        self._wake()
+
+    async def _open(self, run: Run, place: Place, pack: Sequence[At]) -> None:
+        """Whatever it raises was raised before anything was signed."""
+        inputs = await self._make_inputs(run, pack)
+        others = [key for key in place.committee.members if key != self._node.key.public]
+        opening: Opening | None = None
+        try:
+            specs = await self._make_specs(run, place, pack, inputs)
+            if specs is None:
+                run.walk.put_back(pack)
+                return
+            receipts = await place.receipts.gather(dict(inputs), others)
+            if run.walk.state != "running":
+                run.walk.put_back(pack)
+                return
+
+            async def keep(ordered: Ordered) -> None:
+                nonlocal opening
+                fee = place.chain.state.parameters.operation_fee
+                position = place.chain.get_position()
+                opening = Opening(ordered.request.data, position, fee, tuple(pack))
+                run.walk.sign(opening, [digest for digest, _ in inputs])
+                run.keep()
+                await self._node.ledger.flush()
+
+            ordered = await purse.submit(place, OpenTasks(tuple(specs), tuple(receipts)), keep)
+            assert opening is not None
+            await self._learn(run, place, opening, ordered)
+        finally:
+            self._unpin(digest for digest, _ in inputs)
+
+    async def _make_specs(
+        self, run: Run, place: Place, pack: Sequence[At], inputs: Sequence[tuple[bytes, int]]
+    ) -> list[TaskSpec] | None:
+        """The tasks at today's prices. None if one needs more credits than were held for it: the
+        next estimate knows better. Raises GraphError."""
+        for name in {name for name, _ in pack}:
+            run.supplies[name] = await gather_supply(place, *astuple(run.order.works[name]))
+        rules, specs, is_held = place.chain.state.parameters, [], True
+        for at, (digest, size) in zip(pack, inputs, strict=True):
+            name, work = at[0], run.order.works[at[0]]
+            run.sizes[name] = max(size, run.sizes.get(name, 0))
+            wanted = make_wanted(run.order.job.graph.step[name], work, size)
+            try:
+                quote = quote_task(place, run.supplies[name], wanted)
+            except Problem as problem:
+                raise GraphError(f"{problem.detail}; {problem.remedy}", f"step.{name}") from None
+            terms = (quote.budget, quote.duration_ms, quote.terms)
+            specs.append(TaskSpec(work.capability, digest, size, *terms))
+            escrow = compute_escrow(rules, place.committee.n, quote.budget, quote.terms)
+            is_held &= escrow + FEES * rules.operation_fee <= run.walk.get(at).held
+        return specs if is_held else None
+
+    async def recall(self, run: Run, place: Place, opening: Opening, begun: Begun) -> None:
+        """Learn what became of an operation that the node did not see executed."""
+        try:
+            ordered = await once.recall(place, begun)
+        except Problem:  # the log is not held there: a task that was opened may be known still
+            self._note_opened(run, place, opening)
+            return
+        if ordered is None:
+            run.walk.lose(opening)
+            self._wake()
+        else:
+            await self._learn(run, place, opening, ordered)
+
+    async def _learn(self, run: Run, place: Place, opening: Opening, ordered: Ordered) -> None:
+        try:
+            await ordered.wait()
+        except Rejection as refused:
+            problem = explain_refusal(refused)
+            if problem.type in ("insufficient-credits", "too-many-tasks"):
+                run.walk.defer(opening)
+                run.paused_until = trio.current_time() + PAUSE_SECONDS
+                run.wait(problem.detail)
+            else:
+                run.walk.refuse(opening, problem.detail)
+            run.keep()
+            self._wake()
+        except EconodeError:  # another operation took its nonce, or it was executed unseen
+            begun = Begun(place.id, opening.position, opening.statement)
+            await self.recall(run, place, opening, begun)
+        else:
+            self._note_opened(run, place, opening)
+
+    def _note_opened(self, run: Run, place: Place, opening: Opening) -> None:
+        nonce = parse_request(opening.statement, place.committee)[0].operation.nonce
+        network, me = self._node.network, self._node.key.public
+        tasks = [
+            compute_task_id(network, place.id, me, nonce, index)
+            for index in range(len(opening.places))
+        ]
+        run.walk.open(opening, tasks, place.chain.get_position())
+        run.waiting = ""
+        run.keep()
+        self._wake()
+
+    async def _make_inputs(self, run: Run, pack: Sequence[At]) -> list[tuple[bytes, int]]:
+        """Digest and size of each input, which is in the store, and pinned. Raises GraphError,
+        BlobError and StoreFull."""
+        contents, made = dict[bytes, bytes](), list[bytes]()
+        for at in pack:
+            whole = run.inputs.find_whole(at)
+            needed = run.inputs.list_blobs(at) if whole is None else {whole}
+            known = {digest: contents[digest] for digest in needed & contents.keys()}
+            contents = known | await run.read(needed - known.keys())
+            data = contents[whole] if whole else run.inputs.make(at, contents)
+            if len(data) > BLOB_BYTES_MAX:
+                detail = f"the input has {len(data)} bytes, at most {BLOB_BYTES_MAX}"
+                raise GraphError(detail, f"step.{at[0]}")
+            made.append(data)
+        return await self._put_all(made)
+
+    async def _put_all(self, inputs: Sequence[bytes]) -> list[tuple[bytes, int]]:
+        """All at once: each waits for the disk."""
+        found: dict[int, bytes] = {}
+        failures: list[EconodeError] = []
+
+        async def put(index: int) -> None:
+            try:
+                found[index] = await self._node.blobs.store.put(inputs[index], pin=True)
+            except (BlobError, StoreFull) as error:
+                failures.append(error)
+
+        async with trio.open_nursery() as nursery:
+            for index in range(len(inputs)):
+                nursery.start_soon(put, index)
+        if failures:
+            self._unpin(found.values())
+            raise failures[0]
+        return [(found[index], len(data)) for index, data in enumerate(inputs)]
+
+    def _unpin(self, digests: Iterable[bytes]) -> None:
+        for digest in digests:
+            with contextlib.suppress(BlobError):
+                self._node.blobs.store.store.unpin(digest)
+
+
+def make_wanted(step: Step, work: Work, input_bytes: int) -> Wanted:
+    """The terms that a step names for a task with such an input."""
+    duration_ms = None if step.seconds is None else step.seconds * 1_000
+    return Wanted(input_bytes, make_terms(step, work.verification), step.budget, duration_ms)
+
+
+def compute_cost(
+    place: Place, step: Step, verification: Verification, quote: Quote | None = None
+) -> int:
+    """What one task of the step can cost now at most, without fees: more members check more.
+    Without a `quote` no seller's prices are known."""
+    state, work = place.chain.state, Work(b"", verification)
+    quote = quote or make_quote(state, Supply(()), make_wanted(step, work, 0))
+    return compute_escrow(state.parameters, place.committee.n, quote.budget, quote.terms)
+
+
+def make_terms(step: Step, verification: Verification) -> TaskTerms:
+    """The terms of a step's tasks."""
+    lease_ms = 1_000 * RATES[step.name_work()].compute_lease_s(step.fuel) if step.script else 0
+    accept_ms = ACCEPT_MS if verification == "accepted" else 0
+    return TaskTerms(verification=verification, accept_ms=accept_ms, lease_ms=lease_ms)

@@ -1,0 +1,132 @@
+"""Takes the results of a graph's tasks, and says what a requester must say of them meanwhile."""
+
+from collections.abc import Callable
+from contextlib import suppress
+
+import trio
+
+from crdt.tasks import ENDED_STATES, REJECTED, TaskRow
+from identity.errors import EconodeError
+from node.consensus.account import Ordered
+from node.features.graphs.run import Run
+from node.grants import purse
+from node.grants.book import GrantBook
+from node.ledger.file import open_readonly
+from node.ledger.history import read_paid
+from node.place import Means, Place
+from node.problem import Problem
+from protocols.economy.members.fees import SINCE
+from protocols.economy.operations.tasks import AcceptWork, CancelTask
+from protocols.genesis import PPM
+from protocols.graphs.graph import GraphError
+from protocols.graphs.inputs import Place as At
+from protocols.graphs.inputs import read_printed
+from protocols.graphs.walk import Item
+
+ATTEMPTS = 10
+"""To fetch a result from its holders, a minute each at most."""
+PAUSE_SECONDS = 2.0
+TAKEN_BACK_UNTIL = ("queued", "bid_commit", "bid_reveal", "lease")
+"""Stages in which the committee lets a requester take its task back."""
+
+
+class ResultTaker:
+    """`wake` is called when something has changed."""
+
+    def __init__(
+        self, node: Means, wake: Callable[[], None], grants: GrantBook | None = None
+    ) -> None:
+        self._node, self._wake, self._grants = node, wake, grants
+
+    def has_ended(self, place: Place, item: Item) -> bool:
+        chain = place.chain
+        return chain.get_position() >= item.opened and chain.state.get_task(item.task) is None
+
+    def choose_word(self, run: Run, place: Place, item: Item) -> AcceptWork | CancelTask | None:
+        """What is to be said of an open task now, if anything."""
+        task = place.chain.state.get_task(item.task)
+        if task is None or item.is_asked:
+            return None
+        if task.stage == "acceptance":
+            return AcceptWork(task.task, task.round, PPM)
+        if run.state.progress.is_cancelled and task.stage in TAKEN_BACK_UNTIL:
+            return CancelTask(task.task)
+        return None
+
+    async def say(self, run: Run, place: Place, at: At, word: AcceptWork | CancelTask) -> None:
+        """Say it once, also over a restart. If it is lost, the task ends without it."""
+        fee = place.chain.state.parameters.operation_fee
+        run.keep()
+        await self._node.ledger.flush()
+        try:
+            ordered = await self._submit(run, place, word)
+            await ordered.wait()
+        except EconodeError:
+            return  # it came too late
+        if isinstance(word, AcceptWork) and place.committee.semantics >= SINCE:
+            run.walk.refund(at, fee)
+
+    async def _submit(self, run: Run, place: Place, word: AcceptWork | CancelTask) -> Ordered:
+        """The fee of a cancellation counts against the graph's token. Where that has ended or has
+        nothing left, the task is taken back all the same, which costs the account least."""
+        if isinstance(word, CancelTask) and self._grants and run.order.grant is not None:
+            with suppress(Problem):
+                asker = purse.Asker(self._grants, self._grants.get(run.order.grant))
+                before = purse.ASKER.set(asker)
+                try:
+                    return await purse.submit(place, word)
+                finally:
+                    purse.ASKER.reset(before)
+        return await purse.submit(place, word)
+
+    async def take(self, run: Run, place: Place, at: At) -> None:
+        """Note how a task has ended."""
+        item = run.walk.get(at)
+        await place.flush()
+        row = await self._node.ledger.get_task(place.id, item.task)
+        if row is None or row.state not in ENDED_STATES:
+            reason = "this node fetched a state across its end: see the log of another node"
+            run.walk.fail(at, max(item.held, 0), reason, is_final=True)
+        else:
+            paid = await trio.to_thread.run_sync(self._read_paid, place.id, row)
+            data = await self._fetch(run, row)
+            fault = _find_fault(run, at, row, data)
+            if fault is None and row.output is not None:
+                run.walk.end(at, paid, row.output)
+            else:
+                # A script, or a rejection, is the same wherever it runs, and who cancelled a task
+                # wants no other.
+                is_final = row.state in ("settled", "cancelled") or row.reason.startswith(REJECTED)
+                run.walk.fail(at, paid, fault or "it has no result", is_final=is_final)
+        run.ending.discard(at)
+        run.keep()
+        self._wake()
+
+    def _read_paid(self, committee: bytes, row: TaskRow) -> int:
+        with open_readonly(self._node.home.ledger_path) as connection:
+            return read_paid(connection, committee, [row])[row.task]
+
+    async def _fetch(self, run: Run, row: TaskRow) -> bytes | None:
+        if row.state != "settled":
+            return None
+        for _ in range(ATTEMPTS):
+            data = await run.fetch(row)
+            if data is not None:
+                return data
+            await trio.sleep(PAUSE_SECONDS)
+        return None
+
+
+def _find_fault(run: Run, at: At, row: TaskRow, data: bytes | None) -> str | None:
+    """Why there is no result that counts; None where there is one."""
+    if row.state != "settled":
+        return row.reason or f"it was {row.state}"
+    if data is None:
+        return "nobody who holds its result gives it"
+    if run.order.job.graph.step[at[0]].script:
+        try:
+            _, code, errors = read_printed(data)
+        except GraphError as error:
+            return error.detail
+        return f"the script ended with {code}: {errors}" if code else None
+    return None

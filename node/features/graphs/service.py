@@ -1,0 +1,286 @@
+"""Graphs of tasks behind the local API."""
+
+from collections.abc import Callable
+from functools import partial
+
+import msgspec
+import trio
+
+from node.agents.supply import gather_supply, quote_task
+from node.consensus.driver import read_clock_ms
+from node.features.graphs.opener import compute_cost, make_wanted
+from node.features.graphs.receipts import make_receipt
+from node.features.graphs.run import Run
+from node.features.graphs.schemas import (
+    GraphOrder,
+    Graphs,
+    GraphShown,
+    GraphStep,
+    GraphTask,
+)
+from node.features.graphs.walker import Walker
+from node.features.tasks.capability_names import choose_capability
+from node.grants.purse import ASKER
+from node.ledger.graph_notes import Order, State, Work
+from node.place import Place
+from node.problem import Problem, not_found
+from node.schemas.refusals import explain_reason
+from node.services import once
+from node.services.orders import explained
+from protocols.agents.quotes import Quote
+from protocols.agents.task_plan import make_demand, plan_tasks
+from protocols.economy.task_terms import check_terms
+from protocols.graphs.graph import GraphError, Step, choose_budget, count_most, read_graph
+from protocols.graphs.inputs import Job, join, read_piece
+from protocols.graphs.receipt import BLOB_BYTES_MAX, Receipt, list_blobs
+from protocols.graphs.walk import FEES, Walk
+
+LEFT = "the node came back from a backup: `econode task list` shows what was done since"
+"""A graph that was under way then is not walked on."""
+CERTIFIED_LOOKS = 20
+CERTIFIED_PAUSE_SECONDS = 0.25
+CHECKED_LATER = ("insufficient_credits", "too_many_tasks")
+"""Obstacles that say something of a moment, or that the whole is checked for."""
+
+
+class GraphService:
+    """The graphs of this node's owner in one committee. See NodeService for what holds for all
+    methods."""
+
+    def __init__(self, place: Place, walker: Walker) -> None:
+        self._place, self._walker = place, walker
+
+    async def submit(self, wanted: GraphOrder) -> GraphShown:
+        """Returns once the graph is stored; the node then walks it, also after a restart. Problems:
+        invalid-graph, not-found (a blob), unknown-capability, those of tasks, insufficient-credits,
+        too-many-graphs."""
+        try:
+            graph = read_graph(wanted.graph)
+            counts = count_most(graph, wanted.files)
+            quoted = {name: await self._quote(name, step) for name, step in graph.step.items()}
+            works = {name: work for name, (work, _) in quoted.items()}
+            fee = self._place.chain.state.parameters.operation_fee
+            costs = {
+                name: compute_cost(self._place, graph.step[name], work.verification, quote)
+                + fee * (FEES + graph.step[name].retries)
+                for name, (work, quote) in quoted.items()
+            }
+            budget = choose_budget(graph, counts, costs)
+        except GraphError as error:
+            raise Problem(
+                "invalid-graph", error.detail, where=error.where, remedy=error.remedy
+            ) from None
+        self._check_means(max(costs.values()), sum(counts[name] * costs[name] for name in costs))
+        for file in (file for found in wanted.files.values() for file in found):
+            if not self._place.node.blobs.store.store.has(bytes.fromhex(file.digest)):
+                remedy = "put its content first (PUT /v1/blobs)"
+                raise not_found("blob", file.digest, remedy)
+        job, id_ = Job(graph, dict(wanted.files)), once.name_request(b"econode/graph")
+        for order, state in await self._walker.store.find(id_.hex()):
+            if order.job != job:
+                detail = "this Idempotency-Key was used for another graph"
+                raise Problem("key-reused", detail, where="Idempotency-Key", status=422)
+            return self._describe(order, state)
+        asker = ASKER.get()
+        order = Order(
+            id=id_,
+            committee=self._place.id,
+            job=job,
+            works=works,
+            created_ms=read_clock_ms(),
+            grant=None if asker is None else asker.grant.id,
+        )
+        run = await self._walker.begin(order, budget)
+        return self._describe(run.order, run.state)
+
+    async def _quote(self, name: str, step: Step) -> tuple[Work, Quote]:
+        """The step's work, and its quote for a small input. Raises Problem where its tasks
+        would be refused."""
+        place, where = self._place, f"step.{name}"
+        state, me = place.chain.state, place.node.key.public
+        try:
+            chosen = choose_capability(state, step.name_work(), step.verification, me)
+            work = Work(chosen.id, chosen.verification)
+            supply = await gather_supply(place, chosen.id, chosen.verification)
+            quote = quote_task(place, supply, make_wanted(step, work, 1))
+            with explained():
+                check_terms(state.parameters, quote.terms, quote.duration_ms, quote.budget)
+            plan = plan_tasks(place.chain.state, me, make_demand(chosen.id, 1, quote))
+            obstacles = [each for each in plan.obstacles if each not in CHECKED_LATER]
+            if not plan.bidders:
+                obstacles.append("not_offered")
+            if obstacles:
+                raise explain_reason(obstacles[0])
+        except Problem as problem:
+            problem.where = f"{where}.capability" if step.capability else where
+            raise
+        return work, quote
+
+    def _check_means(self, dearest: int, needed: int) -> None:
+        """Raise Problem where the account has less than the `dearest` task puts aside, or the token
+        less than the whole graph can cost. Tasks are opened as credits become free."""
+        place, asker = self._place, ASKER.get()
+        stake, me = place.chain.state.stake, place.node.key.public
+        owned = stake.get(me, "free") + stake.get(me, "escrow")
+        if dearest > owned:
+            raise Problem(
+                "insufficient-credits",
+                f"one task can cost {dearest} credits, and the account has {owned} in {place.name}",
+                remedy="have credits sent to this account, or see `econode stake show`",
+                status=409,
+            )
+        if asker is not None:
+            asker.book.reserve(asker.grant, needed)
+            asker.book.release(asker.grant, needed)  # each operation is held against the limit
+
+    async def list(self, limit: int, cursor: str | None) -> Graphs:
+        """The newest first."""
+        before = int(cursor) if cursor else None
+        await self._place.node.ledger.flush()
+        found, following = await self._walker.store.read_page(limit, before)
+        shown = [self._describe(*each) for each in found if each[0].committee == self._place.id]
+        return Graphs(graphs=tuple(shown), next=None if following is None else str(following))
+
+    async def show(self, prefix: str) -> GraphShown:
+        """The one whose id begins with `prefix`. Problems: not-found, ambiguous."""
+        order, state = await self._find(prefix)
+        walk = _open_walk(order, state)
+        steps = tuple(
+            GraphStep(
+                name=name,
+                capability=order.job.graph.step[name].name_work(),
+                sources=order.job.graph.step[name].list_sources(),
+                tasks=_describe_items(walk, name),
+                verification=order.works[name].verification,
+            )
+            for name in order.job.graph.list_order()
+        )
+        return msgspec.structs.replace(self._describe(order, state), steps=steps)
+
+    async def result(self, prefix: str, step: str | None) -> bytes:
+        """What a step gave, as steps behind it get it; without a name the last one. Problems:
+        not-found, ambiguous, no-result."""
+        order, state = await self._find(prefix)
+        graph, walk = order.job.graph, _open_walk(order, state)
+        final = graph.list_final()
+        if step is None and len(final) != 1:
+            detail = f"{len(final)} steps give final results"
+            remedy = f"name one of them: {', '.join(final)}"
+            raise Problem("ambiguous", detail, where="step", remedy=remedy)
+        name = final[0] if step is None else step
+        if name not in graph.step:
+            raise not_found("step", name, f"the steps are: {', '.join(graph.step)}")
+        if not walk.has_ended(name):
+            detail = f"step {name} has no result: the graph is {walk.state}"
+            remedy = "`econode graph show` tells how far it is"
+            raise Problem("no-result", detail, remedy=remedy, status=409)
+        run = Run(self._place.node, self._walker.store, order, state)
+        pieces = run.inputs.list_results(name)
+        try:
+            contents = await run.read({piece.digest for piece in pieces})
+        except GraphError as error:
+            raise Problem("result-unavailable", error.detail, status=503) from None
+        finally:
+            run.unpin_all()
+        return join([read_piece(piece, contents) for piece in pieces])
+
+    async def receipt(self, prefix: str) -> bytes:
+        """What `econode proof verify` checks without a node. Problems: not-found, ambiguous,
+        no-result, not-certified, not-held, not-provable, too-large."""
+        order, state = await self._find(prefix)
+        walk, place = _open_walk(order, state), self._place
+        if walk.state != "done":
+            detail = f"the graph has no results: it is {walk.state}"
+            raise Problem("no-result", detail, status=409)
+        if place.id != place.node.main_id:
+            detail = "only what the founding committee decided is proven from the genesis"
+            raise Problem("not-provable", detail, status=409)
+        run = Run(place.node, self._walker.store, order, state)
+        items = state.progress.items
+        counts = {name: len(found) for name, found in items.items()}
+        try:
+            contents = await run.read(list_blobs(order.job, run.inputs, counts))
+        except GraphError as error:
+            raise Problem("result-unavailable", error.detail, status=503) from None
+        finally:
+            run.unpin_all()
+        if sum(map(len, contents.values())) > BLOB_BYTES_MAX:
+            detail = f"more than {BLOB_BYTES_MAX} bytes passed between the steps"
+            remedy = "prove each task: econode proof get result TASK"
+            raise Problem("too-large", detail, remedy=remedy, status=409)
+        where = (place.node.home.ledger_path, place.node.network, place.id)
+        make = partial(make_receipt, *where, order.job, items, contents.values())
+        return msgspec.json.encode(await self._make_certified(make))
+
+    async def _make_certified(self, make: Callable[[], Receipt]) -> Receipt:
+        """A quorum signs what has just ended within a moment."""
+        for _ in range(CERTIFIED_LOOKS):
+            try:
+                return await trio.to_thread.run_sync(make)
+            except Problem as problem:
+                if problem.type != "not-certified":
+                    raise
+            await trio.sleep(CERTIFIED_PAUSE_SECONDS)
+        return await trio.to_thread.run_sync(make)
+
+    async def cancel(self, prefix: str) -> GraphShown:
+        """Begin nothing more, and take back the tasks that can be. Problems: not-found, ambiguous,
+        graph-ended."""
+        order, state = await self._find(prefix)
+        run = self._walker.get(order.id)
+        if run is None:
+            detail = f"the graph has ended: it is {self._describe(order, state).state}"
+            raise Problem("graph-ended", detail, remedy="nothing is left to do", status=409)
+        await self._walker.cancel(run)
+        return self._describe(run.order, run.state)
+
+    async def _find(self, prefix: str) -> tuple[Order, State]:
+        await self._place.node.ledger.flush()
+        found = await self._walker.store.find(prefix)
+        if not found or found[0][0].committee != self._place.id:
+            raise not_found("graph", prefix, "`econode graph list` shows those there are")
+        if len(found) > 1:
+            detail = f"several graphs begin with {prefix}"
+            raise Problem("ambiguous", detail, remedy="give more digits")
+        run = self._walker.get(found[0][0].id)
+        return found[0] if run is None else (run.order, run.state)
+
+    def _describe(self, order: Order, state: State) -> GraphShown:
+        run, walk = self._walker.get(order.id), _open_walk(order, state)
+        items = [item for _, item in walk.list_items()]
+        progress = state.progress
+        is_left = run is None and state.ended_ms is None
+        return GraphShown(
+            id=order.id.hex(),
+            name=order.job.graph.name,
+            state="failed" if is_left else walk.state,
+            committee=self._place.name,
+            budget=progress.budget,
+            paid=progress.spent,
+            held=walk.held,
+            tasks=len(items),
+            done=sum(item.state == "done" for item in items),
+            created_ms=order.created_ms,
+            ended_ms=state.ended_ms,
+            reason=LEFT if is_left else progress.failure,
+            waiting="" if run is None else run.waiting,
+        )
+
+
+def _open_walk(order: Order, state: State) -> Walk:
+    return Walk(order.job.graph, {}, state.progress)
+
+
+def _describe_items(walk: Walk, name: str) -> tuple[GraphTask, ...]:
+    return tuple(
+        GraphTask(
+            state=item.state,
+            tries=item.tries,
+            paid=item.paid,
+            id=item.task.hex() or None,
+            input=item.input.hex() or None,
+            output=item.output.hex() or None,
+            reason=item.reason,
+        )
+        for item in walk.progress.items.get(name, ())
+    )

@@ -1,0 +1,213 @@
+"""Walks graphs of tasks: opens what is ready, takes results, and goes on after a restart.
+
+A signed operation is noted before it is sent, as fundings do: after a restart the log tells what
+became of it, so no task is opened twice. protocols/graphs/walk.py decides which tasks may be
+opened, and what follows when one fails.
+"""
+
+import logging
+
+import trio
+
+from crdt.facts import OutputHeld, TaskEnded
+from identity.errors import InvalidBytes
+from node.consensus.driver import read_clock_ms
+from node.features.graphs.opener import TaskOpener
+from node.features.graphs.results import ResultTaker
+from node.features.graphs.run import Run
+from node.grants.book import GrantBook
+from node.ledger.graph_notes import GraphStore, Order, State
+from node.logger.lines import about
+from node.place import Means, Place
+from node.problem import Problem
+from node.services.once import Begun
+from node.text.causes import name_cause
+from protocols.economy.operations.operation import ITEMS_MAX
+from protocols.graphs.graph import GraphError
+from protocols.graphs.walk import Progress
+from protocols.requests import parse_request
+from protocols.step import Certified, Executed, Transferred
+
+logger = logging.getLogger("econode.graphs")
+
+OPEN_MAX = 64
+"""Graphs of one node that are under way at once."""
+LOOK_SECONDS = 1.0
+"""Longest time between two looks at a graph."""
+PATIENCE_SECONDS = 600.0
+"""A graph whose next tasks cannot be opened for so long ends."""
+
+
+class Walker:
+    """A driver's listener in every committee; `run` walks."""
+
+    def __init__(self, node: Means, grants: GrantBook) -> None:
+        self._node = node
+        self.store = GraphStore(node.ledger)
+        self._runs: dict[bytes, Run] = {}
+        self._started: set[bytes] = set()
+        self._news = trio.Event()
+        self._opener = TaskOpener(node, grants, self._wake)
+        self._results = ResultTaker(node, self._wake, grants)
+
+    # --- the driver's listener ----------------------------------------------------------------
+
+    def on_executed(self, executed: Executed) -> None:
+        if self._runs and any(isinstance(f, TaskEnded | OutputHeld) for f in executed.facts):
+            self._wake()
+
+    def on_transferred(self, transferred: Transferred) -> None:
+        self._wake()
+
+    def on_certified(self, certified: Certified) -> None:
+        """Nothing to do: what is executed counts."""
+
+    def _wake(self) -> None:
+        self._news.set()
+        self._news = trio.Event()
+
+    # --- what others ask ----------------------------------------------------------------------
+
+    def get(self, id_: bytes) -> Run | None:
+        """The graph as it stands now, if it is under way."""
+        return self._runs.get(id_)
+
+    async def begin(self, order: Order, budget: int) -> Run:
+        """Returns once it is noted. Raises Problem."""
+        if len(self._runs) >= OPEN_MAX:
+            raise Problem(
+                "too-many-graphs",
+                f"{OPEN_MAX} graphs of this node are under way",
+                remedy="wait until one has ended, or cancel one: econode graph list",
+                status=409,
+            )
+        run = Run(self._node, self.store, order, State(Progress(budget)))
+        run.pin_all()
+        self.store.begin(order, run.state)
+        self._runs[order.id] = run
+        await self._node.ledger.flush()
+        self._wake()
+        return run
+
+    async def cancel(self, run: Run) -> None:
+        """Begin nothing more, and take back what can be taken back."""
+        run.walk.cancel()
+        run.keep()
+        await self._node.ledger.flush()
+        self._wake()
+
+    # --- walking ------------------------------------------------------------------------------
+
+    async def load(self) -> None:
+        """Take up what was under way, before anything else is signed. Raises LedgerError."""
+        pending = []
+        for found in await self.store.read_open():
+            if found is None:
+                logger.error("a note of a graph is damaged", extra=about("graph_note_damaged"))
+                continue
+            run = Run(self._node, self.store, *found)
+            run.walk.resume()
+            self._runs[run.order.id] = run
+            run.pin_all()
+            place = self._node.places.get(run.order.committee)
+            if place is not None:
+                pending += [(place, each.statement) for each in run.state.progress.openings]
+        for place, statement in sorted(pending, key=lambda each: _get_nonce(*each)):
+            place.account.resume(statement)
+
+    async def run(self) -> None:
+        """Walk until cancelled. A graph that fails raises an alarm and is taken up again, while
+        the others go on. Raises LedgerError."""
+        self._started.clear()
+        contain = self._node.ledger.troubles.contain
+        async with trio.open_nursery() as nursery:
+            while True:
+                news = self._news
+                for id_ in self._runs.keys() - self._started:
+                    self._started.add(id_)
+                    nursery.start_soon(contain, self._take_up, self._runs[id_])
+                await news.wait()
+
+    async def _take_up(self, run: Run) -> None:
+        """Walk as after a restart: what an earlier walk had begun has ended with that walk."""
+        run.walk.resume()
+        run.ending.clear()
+        run.waiting = ""
+        try:
+            await self._walk(run)
+        except Exception as error:  # the graph stays open, and shows why it waits
+            run.wait(f"a fault of this node: {name_cause(error)}")
+            logger.error("%s", run.waiting, extra=about("graph_fault", graph=run.order.id))
+            raise
+
+    async def _walk(self, run: Run) -> None:
+        while run.order.committee not in self._node.places:
+            await trio.sleep(LOOK_SECONDS)
+        place = self._node.places[run.order.committee]
+        async with trio.open_nursery() as nursery:
+            for opening in run.state.progress.openings:
+                begun = Begun(place.id, opening.position, opening.statement)
+                nursery.start_soon(self._opener.recall, run, place, opening, begun)
+            while not run.has_ended:
+                news = self._news
+                await self._look(run, place, nursery)
+                with trio.move_on_after(LOOK_SECONDS):
+                    await news.wait()
+        await self._finish(run)
+
+    async def _look(self, run: Run, place: Place, nursery: trio.Nursery) -> None:
+        """Begin whatever can be done now."""
+        for at, item in list(run.walk.list_items()):
+            if item.state == "open" and at not in run.ending:
+                if self._results.has_ended(place, item):
+                    run.ending.add(at)
+                    nursery.start_soon(self._results.take, run, place, at)
+                elif word := self._results.choose_word(run, place, item):
+                    run.walk.ask(at, place.chain.state.parameters.operation_fee)
+                    nursery.start_soon(self._results.say, run, place, at, word)
+        try:
+            await self._count(run)
+        except GraphError as error:
+            run.walk.stop(f"{error.where}: {error.detail}".removeprefix(": "))
+        taken = self._opener.take(run, place)
+        for start in range(0, len(taken), ITEMS_MAX):
+            pack = taken[start : start + ITEMS_MAX]
+            nursery.start_soon(self._opener.open, run, place, pack)
+        is_held = run.walk.lacking and any(
+            task.requester == self._node.key.public
+            for task in place.chain.state.books.tasks.values()
+        )
+        if run.walk.is_working() or is_held:  # tasks under way give credits back
+            run.waiting_since = trio.current_time()
+        elif run.waiting and trio.current_time() - run.waiting_since > PATIENCE_SECONDS:
+            run.walk.stop(run.waiting)
+
+    async def _count(self, run: Run) -> None:
+        """Make tasks of the lists that are there. Raises GraphError."""
+        while lists := run.walk.grow():
+            for name in lists:
+                contents = await run.read(run.inputs.list_blobs((name, 0)))
+                run.walk.set_count(name, len(run.inputs.take_apart(name, contents)))
+
+    async def _finish(self, run: Run) -> None:
+        run.state.ended_ms = read_clock_ms()
+        run.waiting = ""
+        run.keep()
+        await self._node.ledger.flush()
+        run.unpin_all()
+        del self._runs[run.order.id]
+        self._started.discard(run.order.id)
+        logger.info(
+            "graph %s: %s %s",
+            run.order.id.hex()[:8],
+            run.walk.state,
+            run.state.progress.failure,
+            extra=about("graph_ended", graph=run.order.id, state=run.walk.state),
+        )
+
+
+def _get_nonce(place: Place, statement: bytes) -> int:
+    try:
+        return parse_request(statement, place.committee)[0].operation.nonce
+    except InvalidBytes:
+        return 0

@@ -1,0 +1,1 @@
+"""History: the newest tasks and auctions, and the log entries about each."""

@@ -1,0 +1,115 @@
+"""The past of one committee behind the local API, over the ledger."""
+
+from collections.abc import Collection
+from functools import partial
+from itertools import islice
+
+import trio
+from msgspec.structs import replace
+
+from crdt.auctions import AuctionRow
+from crdt.facts import decode_fact
+from crdt.tasks import TaskRow
+from identity.keys import compute_peer_id
+from node.features.auctions.descriptions import describe_summary
+from node.features.auctions.schemas import AuctionState
+from node.features.history import schemas
+from node.features.tasks.descriptions import describe_task
+from node.features.tasks.waits import Waits
+from node.ledger.history import Newest, Row, find_ids, read_newest
+from node.pages import is_hex
+from node.place import Place
+from node.schemas.facts import describe_fact
+from node.schemas.task_options import TaskState
+from node.services.fact_pages import read_fact_page
+from node.services.proofs import ProofService
+
+
+class HistoryService:
+    """The past of one committee. See NodeService for what holds for all methods. Pages have at
+    most HISTORY_PER_PAGE_MAX items; a cursor is the `next` of the page before."""
+
+    def __init__(self, place: Place, waits: Waits, proofs: ProofService) -> None:
+        self._place, self._node, self._waits, self._proofs = place, place.node, waits, proofs
+
+    async def tasks(
+        self, states: Collection[TaskState], limit: int, cursor: str | None, mine: bool = False
+    ) -> schemas.TaskHistory:
+        """`mine`: opened by this node's account."""
+        found = await self._read(TaskRow, states, limit, cursor, mine)
+        await self._waits.recall_names(self._place, found.rows)
+        tasks = tuple(
+            replace(describe_task(row, self._waits), paid=found.paid.get(row.task))
+            for row in found.rows
+        )
+        return schemas.TaskHistory(counts=found.counts, tasks=tasks, next=found.next)
+
+    async def auctions(
+        self, state: AuctionState | None, limit: int, cursor: str | None, mine: bool = False
+    ) -> schemas.AuctionHistory:
+        """`mine`: opened by this node's account."""
+        states = () if state is None else (state,)
+        found = await self._read(AuctionRow, states, limit, cursor, mine)
+        auctions = tuple(
+            replace(describe_summary(row), paid=found.paid.get(row.auction)) for row in found.rows
+        )
+        return schemas.AuctionHistory(counts=found.counts, auctions=auctions, next=found.next)
+
+    async def _read(
+        self,
+        kind: type[Row],
+        states: Collection[str],
+        limit: int,
+        cursor: str | None,
+        mine: bool,
+    ) -> Newest[Row]:
+        await self._node.ledger.flush()
+        path, committee = self._node.home.ledger_path, self._place.id
+        opener = self._node.key.public if mine else None
+        read = partial(read_newest, path, committee, kind, states=states, opener=opener)
+        return await trio.to_thread.run_sync(partial(read, limit=limit, before=cursor))
+
+    async def story(self, subject: bytes, limit: int, cursor: str | None) -> schemas.Story:
+        """All that happened to it; nothing where nothing is known."""
+        await self._node.ledger.flush()
+        rows, following = await read_fact_page(self._place, limit, cursor, about=subject)
+        certified = self._place.seat.core.heads.certified
+        facts = tuple(
+            schemas.StoryFact(
+                position=row.position,
+                item=row.item,
+                time_ms=row.time_ms,
+                certified=row.position <= certified,
+                fact=describe_fact(decode_fact(row.data)),
+            )
+            for row in rows
+        )
+        return schemas.Story(id=subject.hex(), facts=facts, next=following)
+
+    async def find(self, text: str) -> schemas.Found:
+        """Tasks and auctions whose id begins with `text`, variables of that name, and accounts
+        whose PeerId ends with it."""
+        await self._node.ledger.flush()
+        found: list[schemas.FoundThing] = []
+        if is_hex(text.lower()):
+            tasks, auctions = await trio.to_thread.run_sync(self._find_ids, text.lower())
+            found += [schemas.FoundThing(kind="task", id=id_.hex()) for id_ in tasks]
+            found += [schemas.FoundThing(kind="auction", id=id_.hex()) for id_ in auctions]
+        state = self._place.chain.state
+        if any(variable.terms.name == text for variable in state.variables()):
+            found.append(schemas.FoundThing(kind="variable", id=text))
+        peers = map(compute_peer_id, state.stake.accounts())
+        accounts = (peer for peer in peers if peer.endswith(text))
+        for peer in islice(accounts, schemas.FOUND_MAX):
+            found.append(schemas.FoundThing(kind="account", id=peer))
+        return schemas.Found(found=tuple(found))
+
+    def _find_ids(self, prefix: str) -> tuple[list[bytes], list[bytes]]:
+        where = (self._node.home.ledger_path, self._place.id)
+        tasks = find_ids(*where, TaskRow, prefix, schemas.FOUND_MAX)
+        return tasks, find_ids(*where, AuctionRow, prefix, schemas.FOUND_MAX)
+
+    async def prove_entry(self, position: int) -> bytes:
+        """A light proof of all facts of an entry, as `econode ledger prove --position` writes it.
+        Problems: not-found, not-certified, epoch-not-held."""
+        return await self._proofs.of_entry(self._place.id, position)

@@ -1,0 +1,194 @@
+"""All hooks: added and removed by the owner, who alone says where this node sends events."""
+
+import contextlib
+import logging
+import re
+import secrets
+import sqlite3
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from copy import copy
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import trio
+
+from node.features.hooks.courier import Courier, FindLog
+from node.features.hooks.post import spell_secret
+from node.features.hooks.records import Target
+from node.features.hooks.schemas import Hook, HookOrder
+from node.features.hooks.store import HookStore
+from node.home.capability import is_http_url
+from node.logger.lines import about
+from node.machine.clock import read_clock_ms
+from node.machine.disk_words import explain
+from node.problem import Problem, not_found
+from node.text.redact import hide_secrets, show_url
+
+logger = logging.getLogger("econode.hooks")
+
+HOOKS_MAX = 32
+SECRET_BYTES = 32
+
+
+class HookBook:
+    """See `open_hooks`. Events are sent while `run` runs."""
+
+    def __init__(self, store: HookStore, path: Path) -> None:
+        """Raises Problem."""
+        self._store, self._path = store, path
+        self._couriers = {each.name: Courier(each, self._note) for each in store.read()}
+        self._start: Callable[[Courier], None] = lambda _: None
+        self._changing, self._writing = trio.Lock(), trio.Lock()
+        self._is_failing = False
+
+    def list(self) -> list[Hook]:
+        """By name."""
+        return [_describe(self._couriers[name]) for name in sorted(self._couriers)]
+
+    def list_alarms(self) -> Iterator[str]:
+        """What the owner should know, in words."""
+        for hook in self.list():
+            if hook.failing:
+                yield (
+                    f"hook {hook.name} takes no events: {hook.failure}; they wait in the log: mend "
+                    f"the receiver, or remove the hook: econode hook remove {hook.name}"
+                )
+
+    async def add(self, order: HookOrder, committee: str, position: int) -> tuple[str, Hook]:
+        """Begin to send what happens in the committee from `position` on. Returns the secret, too.
+        Raises Problem."""
+        async with self._changing:
+            self._check(order)
+            target = Target(
+                name=order.name or self._find_name(order.url),
+                url=order.url,
+                topics=tuple(dict.fromkeys(order.topics)),
+                committee=committee,
+                secret=secrets.token_bytes(SECRET_BYTES),
+                created_ms=read_clock_ms(),
+                position=position,
+            )
+            await self._write(self._store.add, target)
+            courier = self._couriers[target.name] = Courier(target, self._note)
+            self._start(courier)
+        logger.info(
+            "hook %s: new",
+            target.name,
+            extra=about("hook_new", hook=target.name, url=show_url(target.url)),
+        )
+        return spell_secret(target.secret), _describe(courier)
+
+    async def remove(self, name: str) -> Hook:
+        """End a hook, and return it. Raises Problem; then nothing has changed."""
+        async with self._changing:
+            if name not in self._couriers:
+                raise not_found("hook", name, "`econode hook list` shows those there are")
+            await self._write(self._store.remove, name)
+            courier = self._couriers.pop(name)
+            courier.stop()
+        logger.info("hook %s: removed", name, extra=about("hook_removed", hook=name))
+        return _describe(courier)
+
+    async def run(self, find_log: FindLog) -> None:
+        """Send events until cancelled. It may be run again, which needs new couriers."""
+        for name, former in self._couriers.items():
+            self._couriers[name] = Courier(former.target, self._note)
+        async with trio.open_nursery() as nursery:
+            self._start = lambda courier: nursery.start_soon(courier.run, find_log)
+            for courier in self._couriers.values():
+                self._start(courier)
+            try:
+                await trio.sleep_forever()
+            finally:
+                self._start = lambda _: None
+                for courier in self._couriers.values():
+                    courier.stop()
+
+    def close(self) -> None:
+        """Write how far all are, and close the file."""
+        with contextlib.suppress(sqlite3.Error):  # the log has it, or events are sent again
+            for courier in self._couriers.values():
+                self._store.update(courier.target)
+        self._store.close()
+
+    def _check(self, order: HookOrder) -> None:
+        if not is_http_url(order.url):
+            raise Problem(
+                "invalid-request",
+                f"{hide_secrets(order.url)!r} is not an http:// or https:// URL",
+                where="url",
+            )
+        if order.name in self._couriers:
+            raise Problem(
+                "name-taken",
+                f"there is a hook {order.name!r} already",
+                where="name",
+                remedy=f"give another name, or remove it: econode hook remove {order.name}",
+                status=409,
+            )
+        if len(self._couriers) >= HOOKS_MAX:
+            raise Problem(
+                "too-many-hooks",
+                f"there are {HOOKS_MAX} hooks already",
+                remedy="remove those that nobody needs any more: see `econode hook list`",
+                status=409,
+            )
+
+    def _find_name(self, url: str) -> str:
+        """A free one after the URL's host."""
+        host = re.sub("[^A-Za-z0-9._-]+", "-", urlsplit(url).hostname or "")[:48].strip("-")
+        names = [host or "hook", *(f"{host or 'hook'}-{n}" for n in range(2, HOOKS_MAX + 2))]
+        return next(name for name in names if name not in self._couriers)
+
+    # --- the file -----------------------------------------------------------------------------
+
+    async def _note(self, target: Target) -> None:
+        """Write down how far it is. If that fails the log has it, and the next time may do."""
+        with contextlib.suppress(Problem):
+            await self._write(self._store.update, copy(target))
+
+    async def _write(self, write: Callable[..., None], what: Target | str) -> None:
+        """Raises Problem."""
+        try:
+            with trio.CancelScope(shield=True):
+                async with self._writing:
+                    await trio.to_thread.run_sync(write, what)
+        except sqlite3.Error as error:
+            reason, remedy = explain(error, self._path)
+            if not self._is_failing:
+                self._is_failing = True
+                logger.error(
+                    "hooks cannot be written: %s", reason, extra=about("hooks_not_written")
+                )
+            raise Problem(
+                "hooks-not-written",
+                f"the hooks cannot be written: {reason}",
+                where=str(self._path),
+                remedy=remedy,
+                status=503,
+            ) from None
+        self._is_failing = False
+
+
+def _describe(courier: Courier) -> Hook:
+    target = courier.target
+    return Hook(
+        name=target.name,
+        url=show_url(target.url),
+        topics=target.topics,
+        committee=target.committee,
+        position=target.position - 1,
+        created_ms=target.created_ms,
+        taken_ms=target.taken_ms,
+        failed_ms=target.failed_ms,
+        failure=target.failure,
+        failing=courier.is_failing,
+    )
+
+
+@contextmanager
+def open_hooks(path: Path) -> Iterator[HookBook]:
+    """The hooks in the file at `path`, which is made if it is not there. Raises Problem."""
+    with contextlib.closing(HookBook(HookStore(path), path)) as book:
+        yield book

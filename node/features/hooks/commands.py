@@ -1,0 +1,113 @@
+"""econode hook add, list, remove: where this node sends events."""
+
+from enum import StrEnum
+from typing import Annotated
+
+import typer
+
+from node.commands.common import (
+    MAIN,
+    CommitteeOption,
+    HomeOption,
+    JsonOption,
+    hint,
+    make_app,
+    open_client,
+    render_pairs,
+    render_table,
+    show,
+)
+from node.machine.local_time import tell_day
+
+app = make_app("Send events to URLs of yours (webhooks).")
+
+
+class Topic(StrEnum):
+    """As `node.schemas.events` has them, which takes long to import."""
+
+    TASKS = "tasks"
+    AUCTIONS = "auctions"
+    ENTRIES = "entries"
+
+
+@app.command("add")
+def add_hook(
+    url: Annotated[str, typer.Argument(metavar="URL", help="An http or https URL.")],
+    topics: Annotated[
+        list[Topic],
+        typer.Option(
+            "--topic",
+            metavar="TOPIC",
+            help="tasks, auctions or entries (the whole log); repeat it for more than one.",
+        ),
+    ],
+    name: Annotated[
+        str | None,
+        typer.Option(
+            "--name",
+            metavar="NAME",
+            help="What you call it: letters, digits, . _ and -. [the URL's host]",
+            show_default=False,
+        ),
+    ] = None,
+    committee: CommitteeOption = MAIN,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Send each new event to a URL, as a signed POST.
+
+    It is repeated until the answer is 2xx. The secret that signs it is printed once.
+
+    \b
+    Example:
+      econode hook add https://shop.example/econode --topic tasks
+    """
+    with open_client(home, committee) as client:
+        made = client.hooks.add(url.strip(), topics, name)
+    hook = made.hook
+    pairs = [("name", hook.name), ("url", hook.url), ("topics", ", ".join(hook.topics))]
+    show(made, json, lambda: render_pairs([*pairs, ("secret", made.secret)]))
+    hint("the receiver checks signatures with the secret; it is not shown again", json)
+
+
+@app.command("list")
+def list_hooks(home: HomeOption = None, json: JsonOption = False) -> None:
+    """Show where events go, and how far each hook is in the log.
+
+    \b
+    Example:
+      econode hook list
+    """
+    with open_client(home) as client:
+        found = client.hooks.list()
+    head = ("name", "url", "topics", "committee", "position", "last success", "last failure")
+    rows = [
+        (
+            *(each.name, each.url, ",".join(each.topics), each.committee, each.position),
+            tell_day(each.taken_ms),
+            f"{tell_day(each.failed_ms)} {each.failure}".strip(),
+        )
+        for each in found.hooks
+    ]
+    show(found, json, lambda: render_table(head, rows) if rows else ["no hooks"])
+
+
+@app.command("remove")
+def remove_hook(
+    name: Annotated[str, typer.Argument(metavar="NAME", help="As `econode hook list` has it.")],
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Send no more events there.
+
+    \b
+    Example:
+      econode hook remove shop.example
+    """
+    with open_client(home) as client:
+        removed = client.hooks.remove(name)
+    show(removed, json, lambda: render_pairs([("removed", removed.name)]))
+
+
+def register(root: typer.Typer) -> None:
+    root.add_typer(app, name="hook")

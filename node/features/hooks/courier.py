@@ -1,0 +1,161 @@
+"""Brings one hook its events, in order, each one until it is taken.
+
+Events wait in the log alone: after a failure they are read again.
+"""
+
+import logging
+import random
+import sqlite3
+from collections.abc import Awaitable, Callable
+from typing import Protocol
+
+import trio
+
+from identity.errors import EconodeError
+from node.features.hooks.post import NotTaken, Post
+from node.features.hooks.records import Target
+from node.logger.lines import about
+from node.machine.clock import read_clock_ms
+from node.schemas.events import LogEvent, Start, list_events
+from node.schemas.log import LogPage
+
+logger = logging.getLogger("econode.hooks")
+
+ENTRIES_PER_READ = 16
+PAUSE_S_MIN, PAUSE_S_MAX = 1.0, 300.0
+"""Between two attempts; it doubles each time."""
+FAILURES_MAX = 3
+"""Failures in a row before the owner is told."""
+GONE = 410
+"""The status by which a receiver says that it wants no more events."""
+NOTED_S = 60.0
+"""How often it is noted how far the log was read without any event to send."""
+END_S_MAX = 2.0
+"""Time for an answer once the hook stops: else the event is sent again at the next start."""
+
+
+class Log(Protocol):
+    """A committee's."""
+
+    def get_id(self) -> bytes: ...
+
+    async def wait_facts(self, position: int, limit: int) -> LogPage: ...
+
+
+FindLog = Callable[[str], Log]
+"""The log of the committee of that name. Raises Problem."""
+
+
+class Courier:
+    """`note` writes down how far the target is. `run` it once."""
+
+    def __init__(self, target: Target, note: Callable[[Target], Awaitable[None]]) -> None:
+        self.target = target
+        self._note = note
+        self._noted_at = float("-inf")
+        self._failures = 0
+        """In a row."""
+        self._scope = trio.CancelScope()
+        self._sending = trio.CancelScope(shield=True)
+
+    @property
+    def is_failing(self) -> bool:
+        return self._failures >= FAILURES_MAX
+
+    def stop(self) -> None:
+        self._scope.cancel()
+        self._sending.deadline = trio.current_time() + END_S_MAX
+
+    async def run(self, find_log: FindLog) -> None:
+        """Send until stopped, or until the receiver says that it is gone."""
+        with self._scope:
+            async with Post(self.target.url, self.target.secret) as post:
+                while True:
+                    failure = await self._send_all(find_log, post)
+                    self._tell_failure(failure)
+                    await self._write()
+                    if failure.status == GONE:
+                        return
+                    pause_s = min(PAUSE_S_MIN * 2 ** min(self._failures - 1, 16), PAUSE_S_MAX)
+                    await trio.sleep(max(failure.wait_s, pause_s * random.uniform(0.5, 1.0)))
+
+    async def _send_all(self, find_log: FindLog, post: Post) -> NotTaken:
+        """Send until that fails, and return why."""
+        try:
+            log = find_log(self.target.committee)
+            while True:
+                await self._send_page(log, post)
+        except NotTaken as error:
+            return error
+        except (EconodeError, sqlite3.Error) as error:
+            return NotTaken(f"the log cannot be read: {error}")
+
+    async def _send_page(self, log: Log, post: Post) -> None:
+        target = self.target
+        page = await log.wait_facts(target.position, ENTRIES_PER_READ)
+        for entry in page.entries:
+            if entry.position > target.position:
+                self._tell_gap(entry.position)
+                await self._write()
+            start = Start(target.position, target.item)
+            for event in list_events(entry, target.topics, start):
+                await self._send(post, event, log.get_id())
+            target.position, target.item = entry.position + 1, 0
+        if trio.current_time() - self._noted_at > NOTED_S:
+            await self._write()
+
+    async def _send(self, post: Post, event: LogEvent, committee: bytes) -> None:
+        await trio.lowlevel.checkpoint_if_cancelled()
+        with trio.CancelScope(shield=True) as self._sending:
+            # The same for all nodes of the committee, and without dots, which separate what is
+            # signed.
+            await post.send(event, f"{committee.hex()[:16]}-{event.id.replace('.', '-')}")
+            self._tell_taken(event.next)
+            await self._write()
+        await trio.lowlevel.checkpoint_if_cancelled()
+
+    async def _write(self) -> None:
+        self._noted_at = trio.current_time()
+        await self._note(self.target)
+
+    def _tell_taken(self, following: Start) -> None:
+        target = self.target
+        target.position, target.item = following.position, following.item
+        target.taken_ms = read_clock_ms()
+        if self.is_failing:
+            logger.info(
+                "hook %s takes events again",
+                target.name,
+                extra=about("hook_back", hook=target.name),
+            )
+        self._failures = 0
+
+    def _tell_failure(self, failure: NotTaken) -> None:
+        target, reason, was_failing = self.target, str(failure), self.is_failing
+        self._failures += 1
+        if failure.status == GONE:
+            reason += " (gone), so nothing is sent until the node restarts"
+            self._failures = max(self._failures, FAILURES_MAX)
+        target.failed_ms, target.failure = read_clock_ms(), reason
+        if self.is_failing and not was_failing:
+            logger.warning(
+                "hook %s takes no events: %s",
+                target.name,
+                reason,
+                extra=about("hook_away", hook=target.name, position=target.position),
+            )
+
+    def _tell_gap(self, position: int) -> None:
+        """The log goes on at `position`."""
+        target = self.target
+        target.failed_ms = read_clock_ms()
+        target.failure = (
+            f"entries {target.position} to {position - 1} are not held any more, and were not sent"
+        )
+        logger.warning(
+            "hook %s: %s",
+            target.name,
+            target.failure,
+            extra=about("hook_gap", hook=target.name, first=target.position, last=position - 1),
+        )
+        target.position, target.item = position, 0

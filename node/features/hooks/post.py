@@ -1,0 +1,146 @@
+"""One event as a signed HTTP request (Standard Webhooks 1.0)."""
+
+import base64
+import hmac
+import ssl
+from datetime import UTC
+from email.utils import parsedate_to_datetime
+from types import TracebackType
+from typing import Self
+
+import httpx
+import msgspec
+import trio
+
+from econode.authorities import make_context
+from econode.errors import Error
+from identity.errors import EconodeError
+from node.machine import open_files
+from node.machine.clock import read_clock_ms
+from node.schemas.events import LogEvent
+from node.text.causes import name_cause
+from node.text.redact import hide_secrets
+from node.version import get_version
+
+ANSWER_S_MAX = 30.0
+ANSWER_BYTES_MAX = 64 * 1024
+"""An answer's text is not used; once it is read the connection serves the next event."""
+IDLE_S_MAX = 2.0
+"""Shorter than receivers keep a connection, or they would close it under a request."""
+REASON_CHARS_MAX = 200
+RETRY_AFTER_S_MAX = 3_600.0
+
+
+class NotTaken(EconodeError):
+    """The receiver did not say that it has the event; the message says why. `status` is its
+    response's, 0 without one; `wait_s` is what its Retry-After asks for."""
+
+    def __init__(self, reason: str, status: int = 0, wait_s: float = 0.0) -> None:
+        super().__init__(reason)
+        self.status, self.wait_s = status, wait_s
+
+
+class Post:
+    """Sends to one URL and nowhere else, over one connection. To be entered."""
+
+    def __init__(self, url: str, secret: bytes) -> None:
+        self._url, self._secret = httpx.URL(url), secret
+        self._fault = ""
+        trust: ssl.SSLContext | bool = False  # certificates take 30 ms to read
+        try:
+            trust = self._url.scheme == "https" and make_context()
+        except Error as error:
+            self._fault = str(error)
+        # No client: that would log each request.
+        self._transport = httpx.AsyncHTTPTransport(
+            verify=trust,
+            trust_env=False,  # a proxy variable must not redirect events
+            limits=httpx.Limits(max_connections=1, keepalive_expiry=IDLE_S_MAX),
+        )
+
+    async def __aenter__(self) -> Self:
+        await self._transport.__aenter__()
+        return self
+
+    async def __aexit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> None:
+        await self._transport.__aexit__(kind, error, traceback)
+
+    async def send(self, event: LogEvent, id_: str) -> None:
+        """Return once the event is taken. Raises NotTaken."""
+        if self._fault:
+            raise NotTaken(self._fault)
+        status, wait_s, reason = 0, 0.0, f"no answer within {ANSWER_S_MAX:.0f} s"
+        with trio.move_on_after(ANSWER_S_MAX):
+            await open_files.wait_for_room()
+            try:
+                response = await self._transport.handle_async_request(self._make(event, id_))
+                status = response.status_code
+                wait_s = read_retry_after(response.headers.get("retry-after", ""), read_clock_ms())
+                await _read_away(response)
+            except (
+                httpx.HTTPError,
+                OSError,
+                UnicodeError,
+            ) as error:  # the latter: no name of a host
+                reason = hide_secrets(name_cause(error))[:REASON_CHARS_MAX]
+        if not 200 <= status < 300:
+            raise NotTaken(
+                f"it answered with status {status}" if status else reason, status, wait_s
+            )
+
+    def _make(self, event: LogEvent, id_: str) -> httpx.Request:
+        body, timestamp = msgspec.json.encode(event.document), read_clock_ms() // 1000
+        headers = {
+            "content-type": "application/json",
+            "user-agent": f"econode/{get_version()}",
+            "econode-event": event.name,
+            "econode-event-id": event.id,
+            "webhook-id": id_,
+            "webhook-timestamp": str(timestamp),
+            "webhook-signature": sign(self._secret, id_, timestamp, body),
+        }
+        request = httpx.Request("POST", self._url, headers=headers, content=body)
+        if self._url.userinfo:
+            login = httpx.BasicAuth(self._url.username, self._url.password)
+            request = next(login.auth_flow(request))
+        return request
+
+
+def read_retry_after(text: str, now_ms: int) -> float:
+    """The seconds that the header asks for, as a number or a date; 0 if it is neither."""
+    try:
+        if text.isascii() and text.isdigit():
+            wait_s = float(text)
+        else:
+            date = parsedate_to_datetime(text)
+            wait_s = date.replace(tzinfo=date.tzinfo or UTC).timestamp() - now_ms / 1000
+    except (ValueError, OverflowError):
+        return 0.0
+    return min(max(wait_s, 0.0), RETRY_AFTER_S_MAX)
+
+
+async def _read_away(response: httpx.Response) -> None:
+    size = 0
+    try:
+        async for chunk in response.aiter_raw():
+            size += len(chunk)
+            if size > ANSWER_BYTES_MAX:
+                return
+    finally:
+        await response.aclose()
+
+
+def sign(secret: bytes, id_: str, timestamp: int, body: bytes) -> str:
+    """What the header webhook-signature holds."""
+    digest = hmac.digest(secret, f"{id_}.{timestamp}.".encode() + body, "sha256")
+    return f"v1,{base64.b64encode(digest).decode()}"
+
+
+def spell_secret(secret: bytes) -> str:
+    """As receivers' libraries take it."""
+    return f"whsec_{base64.b64encode(secret).decode()}"

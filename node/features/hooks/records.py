@@ -1,0 +1,23 @@
+"""What the node remembers of a hook."""
+
+import msgspec
+
+from node.schemas.events import LedgerTopic
+
+
+class Target(msgspec.Struct, kw_only=True):
+    """A URL that the owner allowed, and how far its events are taken."""
+
+    name: str
+    url: str
+    topics: tuple[LedgerTopic, ...]
+    committee: str
+    secret: bytes
+    """Signs the requests."""
+    created_ms: int
+    position: int
+    """Of the entry with the next event, which is not before its `item`."""
+    item: int = 0
+    taken_ms: int | None = None
+    failed_ms: int | None = None
+    failure: str = ""

@@ -1,0 +1,78 @@
+"""The file hooks.sqlite3: where events go, and how far they are taken. No event is kept in it."""
+
+import sqlite3
+from pathlib import Path
+
+import msgspec
+from msgspec.structs import astuple
+
+from node.features.hooks.records import Target
+from node.machine.database import explain_damage, open_private
+from node.problem import Problem
+
+VERSION = 1
+_TABLE = """CREATE TABLE hooks (
+    name TEXT PRIMARY KEY,
+    url TEXT NOT NULL,
+    topics TEXT NOT NULL,
+    committee TEXT NOT NULL,
+    secret BLOB NOT NULL,
+    created_ms INTEGER NOT NULL,
+    position INTEGER NOT NULL,
+    item INTEGER NOT NULL,
+    taken_ms INTEGER,
+    failed_ms INTEGER,
+    failure TEXT NOT NULL
+) STRICT"""
+
+
+class HookStore:
+    """An open file. Its columns are the fields of Target, in that order."""
+
+    def __init__(self, path: Path) -> None:
+        """Open or create it. Raises Problem."""
+        self._path = path
+        try:
+            self._db = open_private(path, [_TABLE], VERSION, "newer-hooks")
+        except (OSError, sqlite3.Error) as error:
+            raise self._explain(error) from None
+
+    def read(self) -> list[Target]:
+        """All that is there. Raises Problem."""
+        try:
+            rows = self._db.execute("SELECT * FROM hooks").fetchall()
+            found = [dict(zip(Target.__struct_fields__, row, strict=True)) for row in rows]
+            return [
+                msgspec.convert(each | {"topics": each["topics"].split()}, Target) for each in found
+            ]
+        except (sqlite3.Error, msgspec.ValidationError) as error:
+            raise self._explain(error) from None
+
+    def add(self, target: Target) -> None:
+        """Durably. Raises sqlite3.Error."""
+        name, url, topics, *others = astuple(target)
+        row = (name, url, " ".join(topics), *others)
+        self._db.execute(f"INSERT INTO hooks VALUES ({', '.join('?' * len(row))})", row)
+
+    def remove(self, name: str) -> None:
+        """Durably. Raises sqlite3.Error."""
+        self._db.execute("DELETE FROM hooks WHERE name = ?", (name,))
+
+    def update(self, target: Target) -> None:
+        """How far it is, if it is still there. Raises sqlite3.Error. A power cut may undo the last
+        updates: then events are sent again."""
+        self._db.execute("PRAGMA synchronous = NORMAL")  # there is one for each event
+        try:
+            self._db.execute(
+                "UPDATE hooks SET position = ?, item = ?, taken_ms = ?, failed_ms = ?, failure = ? "
+                "WHERE name = ?",
+                (*astuple(target)[-5:], target.name),
+            )
+        finally:
+            self._db.execute("PRAGMA synchronous = FULL")
+
+    def close(self) -> None:
+        self._db.close()
+
+    def _explain(self, error: Exception) -> Problem:
+        return explain_damage(error, self._path, "hooks", "econode hook add")

@@ -1,0 +1,1 @@
+"""Invitations: credits for newcomers, and joining or founding a network."""

@@ -1,0 +1,215 @@
+"""All invitations of this node, and the way back of credits that nobody took.
+
+Each has an account of its own in the founding committee, whose key the line holds.
+"""
+
+import functools
+import hmac
+import logging
+from collections.abc import Iterator
+
+import trio
+from msgspec.structs import replace
+
+from identity.errors import EconodeError
+from identity.keys import PrivateKey
+from node.consensus.account import Account
+from node.features.invitations.file import Kept, read_file, write_file
+from node.features.invitations.schemas import Invitation, State
+from node.logger.lines import about
+from node.machine.beat import await_beat
+from node.place import Means
+from node.problem import Problem, not_found
+from node.schemas.refusals import Rejection, explain_refusal
+from protocols.economy.operations.operation import Transfer
+from protocols.submitter import Submitter
+
+logger = logging.getLogger("econode.invitations")
+
+INVITATIONS_MAX = 100
+"""With those that are over, which are forgotten when there are more."""
+ID_DIGITS = 32
+"""Of 16 bytes, in hex."""
+LOOK_SECONDS = 1.0
+REPEAT_SECONDS = 2.0
+"""After which a payment that was not executed is sent again."""
+FAILED_PAUSE_SECONDS = 600.0
+
+
+@functools.lru_cache(maxsize=INVITATIONS_MAX)  # `run` looks at all of them each second
+def derive_key(key: PrivateKey, id_: str) -> PrivateKey:
+    """The key of an invitation's account follows from the node's own, so that none is stored."""
+    return PrivateKey(hmac.digest(key.seed, b"econode/invitation" + bytes.fromhex(id_), "sha256"))
+
+
+class InvitationBook:
+    """`run` takes back what has expired."""
+
+    def __init__(self, node: Means) -> None:
+        self._node = node
+        self._path = node.home.invitations_path
+        self._read: dict[str, Kept] | None = None
+        self._writing, self._returning = trio.Lock(), trio.Lock()
+
+    def list(self) -> list[Invitation]:
+        """The oldest first. Raises Problem."""
+        return [self._describe(kept) for kept in self._load().values()]
+
+    def get(self, id_: str) -> Invitation:
+        """Raises Problem."""
+        return self._describe(self._find(id_))
+
+    def list_alarms(self) -> Iterator[str]:
+        """What the owner should know, in words."""
+        try:
+            self._load()
+        except Problem as problem:
+            yield f"{problem.where}: {problem.detail}"
+
+    async def add(self, id_: str, credits: int, duration_ms: int) -> Kept:
+        """A new one, to be paid by the caller; the one with that id, if a request is repeated.
+        Raises Problem."""
+        invitations = self._load()
+        if id_ in invitations:
+            return invitations[id_]
+        if len(invitations) >= INVITATIONS_MAX:
+            over = [each.id for each in self.list() if self._is_over(each)]
+            if not over:
+                raise Problem(
+                    "too-many-invitations",
+                    f"{INVITATIONS_MAX} invitations are open already",
+                    remedy="take one back: econode invite remove ID",
+                    status=409,
+                )
+            del invitations[over[0]]
+        now_ms = self._node.main.estimate_agreed_ms()
+        kept = Kept(id_, credits, now_ms, now_ms + duration_ms)
+        try:
+            await self._keep(kept)
+        except Problem:
+            del invitations[id_]
+            raise
+        return kept
+
+    async def forget(self, id_: str) -> None:
+        """It was never paid. Raises Problem."""
+        self._load().pop(id_, None)
+        await self._write()
+
+    async def take_back(self, id_: str) -> Invitation:
+        """End an invitation now, and return it once what was left is back. Raises Problem."""
+        kept, now_ms = self._find(id_), self._node.main.estimate_agreed_ms()
+        if now_ms < kept.expires_ms:
+            await self._keep(replace(kept, expires_ms=now_ms))
+        await self._return(id_)
+        return self.get(id_)
+
+    async def run(self) -> None:
+        """Take back what has expired, until cancelled."""
+        while True:
+            await await_beat(LOOK_SECONDS)
+            try:
+                for invitation in self.list():
+                    if invitation.state == "expired":
+                        await self._return(invitation.id)
+            except Problem as problem:
+                logger.error(
+                    "credits of invitations cannot be taken back: %s",
+                    problem,
+                    extra=about("invitation_not_returned"),
+                )
+                await trio.sleep(FAILED_PAUSE_SECONDS)
+
+    async def _return(self, id_: str) -> None:
+        """Pay what is left to this node, until nothing is. Raises Problem."""
+        key = derive_key(self._node.key, id_)
+        async with self._returning:
+            while amount := self._compute_returnable(key.public):
+                if await self._pay_back(key, amount):
+                    kept = self._find(id_)
+                    logger.info(
+                        "invitation %s: %d credits are back",
+                        id_,
+                        amount,
+                        extra=about("invitation_returned", invitation=id_, amount=amount),
+                    )
+                    await self._keep(replace(kept, returned=kept.returned + amount))
+
+    async def _pay_back(self, key: PrivateKey, amount: int) -> bool:
+        """False where that was not executed, yet or because somebody else who has the key was
+        faster. Until then each attempt signs the same bytes. Raises Problem."""
+        node, place = self._node, self._node.main
+        submitter = Submitter(place.committee, key, place.chain.get_next_nonce(key.public))
+        account = Account(node.driver, place.seat, submitter)
+        node.driver.add_listener(place.id, account)
+        try:
+            with trio.move_on_after(REPEAT_SECONDS):
+                ordered = await account.submit(Transfer(to=node.key.public, amount=amount))
+                await ordered.wait()
+                return True
+        except Rejection as refused:
+            raise explain_refusal(refused) from None
+        except EconodeError:
+            await trio.lowlevel.checkpoint()
+        finally:
+            node.driver.remove_listener(place.id, account)
+        return False
+
+    # --- what the committee's state says ------------------------------------------------------
+
+    def _compute_returnable(self, account: bytes) -> int:
+        """What is left when the fee of the way back is paid."""
+        state = self._node.main.chain.state
+        return max(0, state.stake.get(account, "free") - state.parameters.operation_fee)
+
+    def _describe(self, kept: Kept) -> Invitation:
+        account = derive_key(self._node.key, kept.id).public
+        return Invitation(
+            id=kept.id,
+            state=self._tell_state(kept, account),
+            credits=kept.credits,
+            left=self._node.main.chain.state.stake.get(account, "free"),
+            returned=kept.returned,
+            created_ms=kept.created_ms,
+            expires_ms=kept.expires_ms,
+        )
+
+    def _tell_state(self, kept: Kept, account: bytes) -> State:
+        if self._compute_returnable(account):
+            return "expired" if self._has_expired(kept.expires_ms) else "open"
+        if kept.returned:
+            return "returned"
+        return "used" if self._node.main.chain.state.stake.has(account) else "unpaid"
+
+    def _has_expired(self, expires_ms: int) -> bool:
+        return expires_ms <= self._node.main.estimate_agreed_ms()
+
+    def _is_over(self, invitation: Invitation) -> bool:
+        """Whether its account has nothing, and will not get anything."""
+        return invitation.state in ("used", "returned") or (
+            invitation.state == "unpaid" and self._has_expired(invitation.expires_ms)
+        )
+
+    # --- the file -----------------------------------------------------------------------------
+
+    def _load(self) -> dict[str, Kept]:
+        """Read once; a damaged file again and again, since the owner may mend it."""
+        if self._read is None:
+            self._read = read_file(self._path)
+        return self._read
+
+    def _find(self, id_: str) -> Kept:
+        kept = self._load().get(id_)
+        if kept is None:
+            raise not_found("invitation", id_, "`econode invite list` shows those there are")
+        return kept
+
+    async def _keep(self, kept: Kept) -> None:
+        self._load()[kept.id] = kept
+        await self._write()
+
+    async def _write(self) -> None:
+        with trio.CancelScope(shield=True):
+            async with self._writing:
+                invitations = tuple(self._load().values())
+                await trio.to_thread.run_sync(write_file, self._path, invitations)

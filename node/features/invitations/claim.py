@@ -1,0 +1,109 @@
+"""Moves the credits of an invitation to the account of the node that joins by it.
+
+Whoever has the line signs for its account. A second node would leave a log and a card of that
+account with all peers, so this follows the founding committee and does nothing else.
+"""
+
+import tempfile
+from pathlib import Path
+
+import trio
+import trio_asyncio
+
+from identity.errors import EconodeError
+from identity.keys import PrivateKey, compute_peer_id
+from node.consensus.vote_log import VoteLog
+from node.features.invitations.genesis import LISTEN
+from node.home.config import Config, Network
+from node.home.folder import Home
+from node.ledger.ledger import Ledger
+from node.place import Means, Place, open_place
+from node.problem import Problem
+from node.schemas.refusals import Rejection, explain_refusal
+from node.work.executor import Executor, read_limits
+from protocols.economy.operations.operation import Transfer
+from protocols.genesis import MAIN_COMMITTEE, Genesis
+from protocols.invitation import Invitation
+
+STUCK_SECONDS_MAX = 60.0
+"""Without a new batch and without an answer."""
+LOOK_SECONDS = 0.05
+
+
+async def claim(invitation: Invitation, genesis: Genesis, to: bytes) -> int:
+    """Transfer what the invitation's account has, less the fee, to account `to`.
+
+    Returns the free credits of `to`, which are there already when this was interrupted before.
+    Raises Problem when others took the invitation's, alone or in a group.
+    """
+    with tempfile.TemporaryDirectory(prefix="econode-join-") as folder:
+        async with trio_asyncio.open_loop():
+            credits = await _claim(invitation, genesis, to, Home(Path(folder)))
+    if not credits:
+        raise Problem(
+            "used-invitation",
+            "this invitation was used, or its credits were taken back",
+            remedy="ask for another one",
+            status=410,
+        )
+    return credits
+
+
+async def _claim(invitation: Invitation, genesis: Genesis, to: bytes, home: Home) -> int:
+    key, network = PrivateKey(invitation.seed), invitation.network
+    peers = {compute_peer_id(each.peer): each.address for each in invitation.contacts}
+    config = Config(network=Network(listen=(LISTEN,), peers=peers))
+    executor = Executor([], read_limits(config), 1, home.path)
+    async with Ledger.open(home.ledger_path, network) as ledger:
+        vote_log = VoteLog(home.votes_path, network, key.public)
+        try:
+            means = Means(home, config, key, genesis, ledger, vote_log, executor)
+            place = await open_place(means, MAIN_COMMITTEE, genesis, genesis.make_committee())
+            means.places[place.id] = place
+            means.driver.add_listener(place.id, place.account)
+            await place.join()
+            async with trio.open_nursery() as nursery:
+                await nursery.start(means.transport.run)
+                means.transport.set_peers(means.list_peers())
+                nursery.start_soon(means.driver.run)
+                nursery.start_soon(place.account.run)
+                credits = await _move_all(place, key.public, to)
+                nursery.cancel_scope.cancel()
+            return credits
+        finally:
+            vote_log.close()
+
+
+async def _move_all(place: Place, source: bytes, to: bytes) -> int:
+    """The free credits of `to` once `source` has none. Raises Problem."""
+    position, deadline = -1, 0.0
+    while True:
+        state = place.chain.state
+        if place.chain.get_position() != position:
+            position, deadline = place.chain.get_position(), trio.current_time() + STUCK_SECONDS_MAX
+        if state.stake.has(source) and not place.seat.catch_up.is_behind():
+            amount = state.stake.get(source, "free") - state.parameters.operation_fee
+            if amount <= 0:
+                return state.stake.get(to, "free")
+            with trio.move_on_at(deadline):
+                await _transfer(place, to, amount)
+        if trio.current_time() >= deadline:
+            raise Problem(
+                "no-progress",
+                f"the network's log stands at position {position} for {STUCK_SECONDS_MAX:.0f} s, "
+                "and the invitation's credits are not moved",
+                remedy="give the same command again; if that does not help, ask who invited you "
+                "whether enough members run",
+                status=504,
+            )
+        await trio.sleep(LOOK_SECONDS)
+
+
+async def _transfer(place: Place, to: bytes, amount: int) -> None:
+    ordered = await place.account.submit(Transfer(to, amount))
+    try:
+        await ordered.wait()
+    except Rejection as refused:
+        raise explain_refusal(refused) from None
+    except EconodeError:
+        return  # another use of the line had its turn first: what is left now tells

@@ -1,0 +1,150 @@
+"""econode invite, invite list, invite remove: credits for a newcomer, in one line."""
+
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from node.commands.common import (
+    HomeOption,
+    JsonOption,
+    hint,
+    make_app,
+    open_client,
+    open_home,
+    parse_duration,
+    render_pairs,
+    render_table,
+    show,
+)
+from node.home.credits import INVITED_MAX, INVITED_PART
+from node.machine.local_time import tell_day
+
+if TYPE_CHECKING:
+    from node.features.invitations.schemas import Invitation
+    from protocols.genesis import Genesis
+
+CREDITS_MAX = (1 << 63) - 1
+SPENDABLE = 500
+IdArgument = Annotated[str, typer.Argument(metavar="ID", help="As `econode invite list` has it.")]
+
+app = make_app("""Invite somebody to the network.
+
+Prints one line that `econode join` takes on the other machine.
+
+Your node pays the credits at once. Those that nobody has taken come back when the line expires, or
+when you remove it, but for a fee.
+
+\b
+Example:
+  econode invite --expires 7d
+""")
+
+
+@app.callback(invoke_without_command=True, no_args_is_help=False)
+def invite(
+    context: typer.Context,
+    credits: Annotated[
+        int | None,
+        typer.Option(
+            "--credits",
+            min=1,
+            max=CREDITS_MAX,
+            help="What the newcomer gets. [what an agent must bond to sell work, and a "
+            "hundredth of a founder's first credits: 26000 in a new network]",
+        ),
+    ] = None,
+    expires: Annotated[
+        str,
+        typer.Option(
+            "--expires",
+            metavar="TIME",
+            help="When you get back what nobody has taken: 12h, at most 30d.",
+        ),
+    ] = "7d",
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """The group's own help says what it does."""
+    if context.invoked_subcommand is not None:
+        return
+    duration_ms = parse_duration(expires)
+    if credits is None:
+        credits = choose_credits(open_home(home).load_genesis())
+    with open_client(home) as client:
+        made = client.invitations.make(credits, duration_ms)
+    show(made, json, lambda: [made.line])
+    hint(
+        "whoever has this line can take the credits: send it to one person, who runs "
+        "`econode join LINE` on the other machine",
+        json,
+    )
+
+
+def choose_credits(genesis: "Genesis") -> int:
+    """The default of `--credits`. Networks founded before version 5 keep the one they had."""
+    from protocols.economy.semantics import WORK_SINCE
+
+    is_new = (genesis.semantics or 0) >= WORK_SINCE
+    share = min(genesis.members[0].free // INVITED_PART, INVITED_MAX) if is_new else 0
+    return genesis.parameters.bond_min + max(SPENDABLE, share)
+
+
+@app.command("list")
+def list_invitations(home: HomeOption = None, json: JsonOption = False) -> None:
+    """Show your invitations, and what became of their credits.
+
+    \b
+    Example:
+      econode invite list
+    """
+    with open_client(home) as client:
+        found = client.invitations.list()
+    head = ("id", "state", "credits", "left", "returned", "expires")
+    rows = [
+        (
+            *(each.id, each.state, each.credits, each.left, each.returned),
+            tell_day(each.expires_ms),
+        )
+        for each in found.invitations
+    ]
+    show(found, json, lambda: render_table(head, rows) if rows else ["no invitations"])
+
+
+@app.command("show")
+def show_line(
+    id_: IdArgument,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Print the line of an invitation again.
+
+    \b
+    Example:
+      econode invite show 0123456789abcdef0123456789abcdef
+    """
+    with open_client(home) as client:
+        found = client.invitations.show(id_.strip().lower())
+    show(found, json, lambda: [found.line])
+
+
+@app.command("remove")
+def remove_invitation(
+    id_: IdArgument,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """End an invitation, and take back now what is left of its credits.
+
+    \b
+    Example:
+      econode invite remove 0123456789abcdef0123456789abcdef
+    """
+    with open_client(home) as client:
+        ended = client.invitations.take_back(id_.strip().lower())
+    show(ended, json, lambda: _describe(ended))
+
+
+def _describe(ended: "Invitation") -> list[str]:
+    return render_pairs(
+        [("id", ended.id), ("state", ended.state), ("returned", f"{ended.returned} credits")]
+    )

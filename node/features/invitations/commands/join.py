@@ -1,0 +1,235 @@
+"""econode join: from an invitation's line to a running node."""
+
+import logging
+import sys
+import time
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING, Annotated, Any, TypeVar
+
+import typer
+
+from node.commands.common import HomeOption, JsonOption, hint, open_home, render_pairs, show
+from node.commands.home import (
+    ListenOption,
+    choose_listening,
+    describe_home,
+    load_for_start,
+    make_files,
+    put_genesis,
+    run_home,
+)
+from node.features.invitations.commands.roles import take_roles
+from node.text.shell import render_command
+
+if TYPE_CHECKING:
+    from node.home.folder import Home
+    from protocols.genesis import Genesis
+    from protocols.invitation import Invitation
+
+T = TypeVar("T")
+
+LineArgument = Annotated[
+    str | None,
+    typer.Argument(
+        metavar="LINE",
+        help="What `econode invite` printed; - reads it from standard input, where other users of"
+        " this machine do not see it. [list the networks on the local network]",
+        show_default=False,
+    ),
+]
+OfferOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        metavar="NAME",
+        help="Sell work by a capability that comes with the program, such as file-stats; may be"
+        " repeated. The invitation pays the bond.",
+    ),
+]
+MemberOption = Annotated[
+    bool,
+    typer.Option("--member", help="Become a member of the committee, if the credits suffice."),
+]
+NoStartOption = Annotated[
+    bool, typer.Option("--no-start", help="Leave the start to `econode start`.")
+]
+
+
+def join(
+    line: LineArgument = None,
+    listen: ListenOption = None,
+    offer: OfferOption = None,
+    member: MemberOption = False,
+    no_start: NoStartOption = False,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Join a network by an invitation.
+
+    Makes a home, gets the network's genesis from its nodes, takes the credits that the invitation
+    holds, and runs the node as `econode start` does. Interrupted at any moment, it can be given
+    again.
+
+    Without a line it lists the networks that nodes on the local network belong to.
+
+    \b
+    Example:
+      econode join
+      econode join econode1-...
+      econode join econode1-... --offer file-stats
+      econode join -
+    """
+    offer = offer or []
+    if line is None:
+        if listen or offer or member or no_start:
+            raise typer.BadParameter("give the line of an invitation", param_hint="LINE")
+        from node.features.invitations.commands.nearby import list_networks
+
+        list_networks(json)
+        return
+    if (member or offer) and no_start:
+        raise typer.BadParameter("--offer and --member ask the running node: leave --no-start out")
+    from node.home.built_in import add_offers, list_new_offers, price_offers
+
+    invitation = read_invitation(sys.stdin.read() if line == "-" else line)
+    node_home = open_home(home)
+    new_offers = list_new_offers(node_home.config_path, offer) if offer else []
+    node_home.make_folder()
+    with node_home.lock():
+        node_home.check_key_kept()
+        credits = enter(node_home, invitation, listen or [], json)
+        if new_offers:
+            add_offers(node_home.config_path, price_offers(new_offers, node_home))
+    document = {**describe_home(node_home), "credits": credits}
+    if no_start:
+        pairs = [*document.items(), ("home", node_home.path)]
+        show(document, json, lambda: render_pairs(pairs))
+        hint(f"next: {render_command('start', home=node_home.path)}", json)
+        return
+    hint("next, in another terminal, have work done: econode task submit", json)
+    if not offer:
+        bond = node_home.load_genesis().parameters.bond_min
+        hint(f"or sell work: econode stake bond {bond}, then econode serve", json)
+    take_roles(node_home, credits, offer, member, json)
+    code = run_home(node_home, load_for_start(node_home, []))
+    show({**document, "stopped": True, "exit_code": code}, json, list)
+    raise typer.Exit(code)
+
+
+def read_invitation(text: str) -> "Invitation":
+    """The invitation, whose addresses can be dialled. Raises Problem."""
+    from node.home.addresses import read_address
+    from node.problem import Problem
+    from node.text.quantities import Unclear
+    from protocols.invitation import InvalidInvitation, read_line
+
+    try:
+        invitation = read_line(text)
+        for contact in invitation.contacts:
+            if read_address(contact.address) != contact.address:
+                raise Unclear(f"{contact.address!r} is not a multiaddr")
+    except (InvalidInvitation, Unclear) as error:
+        raise Problem(
+            "invalid-invitation",
+            str(error),
+            where="LINE",
+            remedy="copy the whole line once more, or ask for another invitation",
+        ) from None
+    return invitation
+
+
+def enter(home: "Home", invitation: "Invitation", listen: list[str], as_json: bool) -> int:
+    """Make the home one of the invitation's network; the credits that its account has then."""
+    from node.home.folder import check_member_addresses
+
+    is_begun = _is_begun(home, invitation)
+    listen = choose_listening(home, listen)
+    if is_begun:
+        genesis = home.load_genesis()
+    else:
+        _check_time(invitation)
+        hint(f"network {invitation.name}: asking its nodes for the genesis", as_json)
+        from node.features.invitations.genesis import (
+            fetch_genesis,  # takes seconds on a slow machine
+        )
+
+        genesis = _run(fetch_genesis, invitation)
+        check_member_addresses(genesis, home.genesis_path)
+        if not home.is_initialised():
+            make_files(home, listen, False, _list_moved(invitation, genesis))
+        put_genesis(home, genesis)
+    hint(f"network {genesis.name}: genesis checked", as_json)
+    from node.features.invitations.claim import claim
+
+    credits = _run(claim, invitation, genesis, home.load_public_key())
+    hint(f"{credits} credits", as_json)
+    return credits
+
+
+def _run(function: Callable[..., Awaitable[T]], *arguments: Any) -> T:
+    """In trio, whose groups of errors say what the person needs to know in one of them. What the
+    libraries log of single attempts is not for people."""
+    import trio
+
+    logging.getLogger().addHandler(logging.NullHandler())
+    try:
+        return trio.run(function, *arguments)
+    except (BaseExceptionGroup, OSError, RuntimeError) as error:
+        from node.main import pick_error
+
+        raise pick_error(error) from None
+
+
+def _is_begun(home: "Home", invitation: "Invitation") -> bool:
+    """Whether the home has the network's genesis, and has not run. Raises Problem for one that
+    needs no invitation, or has another network."""
+    from node.problem import Problem
+
+    if not home.genesis_path.exists():
+        home.check_no_history()
+        return False
+    genesis = home.load_genesis()
+    if genesis.compute_network_id() != invitation.network:
+        raise Problem(
+            "other-network",
+            f"this home belongs to another network, {genesis.name}",
+            where=str(home.path),
+            remedy="give another folder with --home",
+            status=409,
+        )
+    if home.has_history():
+        raise Problem(
+            "already-joined",
+            f"this home belongs to network {genesis.name} already",
+            where=str(home.path),
+            remedy=render_command("start", home=home.path),
+            status=409,
+        )
+    return home.is_initialised()
+
+
+def _check_time(invitation: "Invitation") -> None:
+    from node.machine.local_time import tell_clock
+    from node.problem import Problem
+
+    now_ms = time.time_ns() // 1_000_000
+    if now_ms >= invitation.expires_ms:
+        raise Problem(
+            "expired-invitation",
+            f"this invitation expired at {tell_clock(invitation.expires_ms, now_ms)}; this "
+            f"machine's clock says {tell_clock(now_ms, now_ms)}",
+            remedy="correct the clock if it is wrong, or ask for another invitation",
+            status=410,
+        )
+
+
+def _list_moved(invitation: "Invitation", genesis: "Genesis") -> dict[str, Any]:
+    """Contacts that the genesis does not know, or has elsewhere, for [network] peers."""
+    from identity.keys import compute_peer_id
+
+    told = {member.peer: member.address for member in genesis.members}
+    named = {compute_peer_id(each.peer): each.address for each in invitation.contacts}
+    return {peer: address for peer, address in named.items() if told.get(peer) != address}
+
+
+def register(app: typer.Typer) -> None:
+    app.command("join")(join)

@@ -1,0 +1,78 @@
+"""The file invitations.json. It holds no secret: see `derive_key` in book.py."""
+
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Annotated
+
+import msgspec
+
+from identity.schema import U63, Positive
+from node.machine.disk_words import explain
+from node.machine.files import PRIVATE_MODE, read_bounded, write_atomic
+from node.problem import Problem
+
+FORMAT = 1
+FILE_BYTES_MAX = 1 << 20
+
+
+class Kept(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """What the node remembers of an invitation. `returned` is what it took back."""
+
+    id: Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{32}$")]
+    credits: Positive
+    created_ms: U63
+    expires_ms: U63
+    returned: U63 = 0
+
+
+class _Head(msgspec.Struct):
+    format: int
+
+
+class _File(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    format: int
+    invitations: tuple[Kept, ...]
+
+
+def read_file(path: Path) -> dict[str, Kept]:
+    """By id, the oldest first; none without a file. Raises Problem."""
+    try:
+        data = read_bounded(path, FILE_BYTES_MAX)
+        found = msgspec.json.decode(data, type=_Head).format
+        if found > FORMAT:
+            raise Problem(
+                "newer-invitations",
+                f"a newer release wrote it (format {found}, this one knows {FORMAT})",
+                where=str(path),
+                remedy="install that release again",
+                status=409,
+            )
+        return {kept.id: kept for kept in msgspec.json.decode(data, type=_File).invitations}
+    except FileNotFoundError:
+        return {}
+    except (OSError, ValueError, RecursionError) as error:  # ValueError: also what is no UTF-8
+        reason = explain(error, path)[0] if isinstance(error, OSError) else str(error)
+        raise Problem(
+            "damaged-invitations",
+            f"the invitations cannot be read, so none expires: {reason}",
+            where=str(path),
+            remedy="put back a copy of the file; without one, move it away: what nobody has taken "
+            "of the credits is lost then",
+            status=409,
+        ) from None
+
+
+def write_file(path: Path, invitations: Iterable[Kept]) -> None:
+    """Raises Problem; then the file is as it was."""
+    data = msgspec.json.format(msgspec.json.encode(_File(FORMAT, tuple(invitations))))
+    try:
+        write_atomic(path, data, mode=PRIVATE_MODE)
+    except OSError as error:
+        reason, remedy = explain(error, path)
+        raise Problem(
+            "invitations-not-written",
+            f"the invitations cannot be written: {reason}",
+            where=str(path),
+            remedy=remedy,
+            status=503,
+        ) from None

@@ -1,0 +1,55 @@
+"""The local API's routes about invitations: for the owner alone."""
+
+from typing import Annotated
+
+from fastapi import Path, Request, Response
+
+from node.api.bodies import AddRoute, answer, parse
+from node.api.checks import PAGE_MAX, Cursor, Limit
+from node.api.node_service import NodeService
+from node.features.invitations.schemas import (
+    Invitation,
+    InvitationLine,
+    InvitationOrder,
+    Invitations,
+)
+from node.pages import cut_page
+from node.schemas.answer import KEY_HEADER
+
+InvitationId = Annotated[
+    str, Path(pattern="^[0-9a-f]{32}$", description="32 hex digits, as the list has it.")
+]
+
+
+class InvitationRoutes:
+    """Handlers over `node`; `add` registers them."""
+
+    def __init__(self, node: NodeService) -> None:
+        self._node = node
+
+    def add(self, route: AddRoute) -> None:
+        route("POST", "/v1/invitations", self._make, Invitation, body=InvitationOrder)
+        route("GET", "/v1/invitations/{id}", self._show, InvitationLine)
+        route("GET", "/v1/invitations", self._list, Invitations, problems=(409,))
+        route("DELETE", "/v1/invitations/{id}", self._take_back, Invitation)
+
+    async def _make(self, request: Request) -> Response:
+        """Pay credits into an account of their own, which a newcomer can take with the
+        invitation's line (body: InvitationOrder)."""
+        order = parse(await request.body(), InvitationOrder)
+        key = request.headers.get(KEY_HEADER)
+        return answer(await self._node.invitations.make(order, key))
+
+    async def _show(self, id: InvitationId) -> Response:
+        """The line to send to the newcomer."""
+        return answer(self._node.invitations.show(id))
+
+    async def _list(self, limit: Limit = PAGE_MAX, cursor: Cursor = None) -> Response:
+        """Invitations of this node, and what became of their credits."""
+        found = self._node.invitations.list()
+        page, following = cut_page(found, lambda each: each.id, limit, cursor)
+        return answer(Invitations(invitations=page, next=following))
+
+    async def _take_back(self, id: InvitationId) -> Response:
+        """End an invitation: what nobody has taken of its credits comes back now, but a fee."""
+        return answer(await self._node.invitations.take_back(id))

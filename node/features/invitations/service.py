@@ -1,0 +1,95 @@
+"""Makes invitations: pays the credits, and writes the line."""
+
+import hashlib
+import secrets
+
+from node.features.invitations.book import ID_DIGITS, derive_key
+from node.features.invitations.schemas import Invitation, InvitationLine, InvitationOrder
+from node.home.addresses import is_wildcard
+from node.links.circuit import is_circuit
+from node.node import Node
+from node.problem import Problem
+from node.services.orders import order
+from protocols import invitation
+from protocols.economy.operations.operation import Transfer
+from protocols.invitation import Contact
+
+CONTACTS_MAX = 4
+"""In a line, which people copy."""
+
+
+class InvitationService:
+    """See NodeService for what holds for all methods."""
+
+    def __init__(self, node: Node) -> None:
+        self._node, self._book = node, node.invitations
+
+    def list(self) -> list[Invitation]:
+        return self._book.list()
+
+    async def make(self, wanted: InvitationOrder, key: str | None) -> Invitation:
+        """The same request, known by its idempotency key, leads to the same account. Problems:
+        insufficient-credits, too-many-invitations."""
+        node = self._node
+        fee = node.main.chain.state.parameters.operation_fee
+        if wanted.credits <= fee:
+            raise Problem(
+                "invalid-request",
+                f"whoever takes {wanted.credits} credits pays a fee of {fee}: nothing is left",
+                where="credits",
+                remedy="give more",
+            )
+        _list_contacts(node)  # nothing is paid for a line that cannot be written
+        asked = secrets.token_bytes() if key is None else key.encode()
+        id_ = hashlib.sha256(asked).hexdigest()[:ID_DIGITS]
+        kept = await self._book.add(id_, wanted.credits, wanted.duration_ms)
+        account = derive_key(node.key, id_).public
+        try:
+            if not node.main.chain.state.stake.has(account):
+                await order(node.main, Transfer(to=account, amount=kept.credits))
+        except Problem:
+            await self._book.forget(id_)
+            raise
+        return self._book.get(id_)
+
+    def show(self, id_: str) -> InvitationLine:
+        """Problems: not-found, no-contact."""
+        node, found = self._node, self._book.get(id_)
+        line = invitation.write_line(
+            invitation.Invitation(
+                network=node.network,
+                name=node.genesis.name,
+                contacts=_list_contacts(node),
+                seed=derive_key(node.key, id_).seed,
+                credits=found.credits,
+                expires_ms=found.expires_ms,
+            )
+        )
+        return InvitationLine(line=line, invitation=found)
+
+    async def take_back(self, id_: str) -> Invitation:
+        """Problem: not-found."""
+        return await self._book.take_back(id_)
+
+
+def _list_contacts(node: Node) -> tuple[Contact, ...]:
+    """This node, and members that are linked now. Raises Problem."""
+    told = {peer.public_key: peer.multiaddr for peer in reversed(node.list_peers())}
+    addresses = {node.key.public: node.list_own_addresses()}
+    for link in node.transport.links():
+        if link.connected and node.main.committee.is_member(link.peer):
+            card = node.logs.directory.get_card(link.peer)
+            addresses[link.peer] = (*(card.addresses if card else ()), told.get(link.peer, ""))
+    contacts = [
+        Contact(peer, dialable[0])
+        for peer, listed in addresses.items()
+        if (dialable := [a for a in listed if a and not is_wildcard(a) and not is_circuit(a)])
+    ]
+    if not contacts:
+        raise Problem(
+            "no-contact",
+            "this node listens nowhere, and no member is linked: a newcomer could call nobody",
+            remedy="see `econode peers`, and [network] listen in config.toml",
+            status=409,
+        )
+    return tuple(contacts[:CONTACTS_MAX])

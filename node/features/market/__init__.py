@@ -1,0 +1,1 @@
+"""Market data: prices, halts, anomalies, and the variables that a committee agrees on."""

@@ -1,0 +1,12 @@
+"""The commands `econode market`, `variable` and `anomalies`."""
+
+import typer
+
+
+def register(root: typer.Typer) -> None:
+    # Not at the top: code that imports one module of this folder need not load the others.
+    from node.features.market.commands import anomalies, market, variable
+
+    anomalies.register(root)
+    root.add_typer(market.app, name="market")
+    root.add_typer(variable.app, name="variable")

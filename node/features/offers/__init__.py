@@ -1,0 +1,1 @@
+"""Offers: the capabilities that this node sells, and the agents that run them."""

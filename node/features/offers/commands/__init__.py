@@ -1,0 +1,11 @@
+"""The commands `econode serve` and `econode reoffer`."""
+
+import typer
+
+
+def register(root: typer.Typer) -> None:
+    # Not at the top: code that imports one module of this folder need not load the others.
+    from node.features.offers.commands import reoffer, serve
+
+    serve.register(root)
+    reoffer.register(root)

@@ -1,0 +1,221 @@
+"""Keeps a program lent to the node of a home until Ctrl-C, also when that is started again, and
+shows each task as it is done."""
+
+import signal
+import time
+from contextlib import closing
+from queue import Empty, SimpleQueue
+from typing import Any
+
+import msgspec
+
+from econode.serving import Ended, Host
+from node.client.client import NodeClient, connect
+from node.commands.common import hint, render_pairs, shorten, show
+from node.features.offers.commands.program import Program
+from node.features.offers.schemas import Offer, OfferRequest, OfferSample
+from node.features.tasks.commands.verdicts import HOW_CHECKED
+from node.home.folder import Home
+from node.machine.interrupts import end_at_once
+from node.problem import Problem
+
+RENEW_SECONDS, ORDERED_SECONDS = 1.0, 0.2
+"""Between two renewals; and while no committee has ordered the offer yet."""
+PATIENCE_SECONDS = 10.0
+"""Then the person is told that the offer is still to be ordered."""
+_AWAY = (503, 504)
+"""Statuses of a node that is not there, or not now."""
+_STOPS = (signal.SIGINT, signal.SIGTERM)
+
+Events = SimpleQueue[Ended | None]
+"""What was done, and None for Ctrl-C: a signal may come while something else is put."""
+
+
+def lend(home: Home, program: Program, terms: dict[str, Any], as_json: bool) -> dict[str, Any]:
+    """Lend the program with these terms until Ctrl-C or SIGTERM; then what it was and did. Raises
+    Problem for what the node refuses."""
+    events: Events = SimpleQueue()
+    host = Host(program.run, program.judge, jobs=terms["jobs"], tell=events.put)
+    given: dict[str, Any] = {
+        "judges": program.judge is not None,
+        "port": host.port,
+        "secret": host.secret,
+    }
+    wanted = OfferRequest(**terms, **given)
+    host.start()
+    with closing(host), closing(_Lease(home, host, wanted, as_json)) as lease:
+        return _Session(lease, events, as_json).run(program.tried[0] if program.tried else None)
+
+
+class _Lease:
+    """What is asked of the node, again and again. `offer` is how it described it last; None while
+    it is away."""
+
+    def __init__(self, home: Home, host: Host, wanted: OfferRequest, as_json: bool) -> None:
+        self._home, self._host, self._wanted, self._as_json = home, host, wanted, as_json
+        self._client: NodeClient | None = None
+        self._obstacle = self._warning = ""
+        self.offer: Offer | None = None
+
+    def begin(self, sample: OfferSample | None) -> Offer:
+        """Raises Problem for what is refused."""
+        self.offer = self._lend()
+        # A node that is started again must not choose anew: that would be another capability.
+        self._wanted = msgspec.structs.replace(self._wanted, verification=self.offer.verification)
+        if self.offer.limits.wall_s is not None:  # else the node is older, and refuses the field
+            self._wanted = msgspec.structs.replace(self._wanted, sample=sample)
+        return self.offer
+
+    def renew(self) -> None:
+        """Raises Problem for what is refused from now on."""
+        try:
+            offer = self._lend()
+        except Problem as problem:
+            if problem.type == "results-differ":
+                self.withdraw()
+            if problem.status not in _AWAY:
+                raise
+            self.close()
+            if self.offer is not None:
+                hint("the node is away; this is offered again once it is back", self._as_json)
+            self.offer = None
+            return
+        if self.offer is None:
+            hint("the node is back: offered again", self._as_json)
+        if offer.obstacle and offer.obstacle != self._obstacle:
+            hint(f"it gets no work now: {offer.obstacle}", self._as_json)
+        if offer.warning and offer.warning != self._warning:
+            hint(f"warning: {offer.warning}", self._as_json)
+        self.offer, self._obstacle, self._warning = offer, offer.obstacle, offer.warning
+
+    def withdraw(self) -> int:
+        """Take no more work; how many tasks are under way. Repeat it until none is."""
+        try:
+            return self._connect().offers.withdraw(self._wanted.name).under_way
+        except Problem as problem:
+            if problem.status in _AWAY or problem.type == "not-found":
+                return 0
+            raise
+
+    def close(self) -> None:
+        if self._client is not None:
+            self._client.close()
+            self._client = None
+
+    def _lend(self) -> Offer:
+        offer = self._connect().offers.lend(self._wanted)
+        self._host.adopt_limits(msgspec.to_builtins(offer.limits))
+        return offer
+
+    def _connect(self) -> NodeClient:
+        if self._client is None:
+            self._client = connect(self._home)
+        return self._client
+
+
+class _Session:
+    """One offer, from its first request to its end."""
+
+    def __init__(self, lease: _Lease, events: Events, as_json: bool) -> None:
+        self._lease, self._events, self._as_json = lease, events, as_json
+        self._done = self._failed = 0
+
+    def run(self, sample: OfferSample | None) -> dict[str, Any]:
+        first = self._lease.begin(sample)
+        before = {each: signal.signal(each, self._stop) for each in _STOPS}
+        try:
+            if self._wait_ordered(first):
+                first = self._lease.offer or first
+                while self._show_events(RENEW_SECONDS):
+                    self._lease.renew()
+            self._end()
+        finally:
+            for each, handler in before.items():
+                signal.signal(each, handler)
+        return {"offer": msgspec.to_builtins(first), "done": self._done, "failed": self._failed}
+
+    def _stop(self, *_: object) -> None:
+        """The second signal ends the process at once: others do its work then."""
+        for each in _STOPS:
+            signal.signal(each, end_at_once)
+        self._events.put(None)
+
+    def _wait_ordered(self, offer: Offer) -> bool:
+        """Show what is offered once a committee has ordered it. False when it is to end before."""
+        patient_until = time.monotonic() + PATIENCE_SECONDS
+        while self._lease.offer is None or not self._lease.offer.committees:
+            if self._lease.offer and (self._lease.offer.on_trial or self._lease.offer.obstacle):
+                patient_until = max(patient_until, time.monotonic() + PATIENCE_SECONDS)
+            if time.monotonic() > patient_until:
+                hint("no committee has ordered the offer yet: see `econode status`", self._as_json)
+                patient_until = float("inf")
+            if not self._show_events(ORDERED_SECONDS):
+                return False
+            self._lease.renew()
+        price = f"{offer.price} credits a task"
+        if offer.price_per_kib:
+            price += f", and {offer.price_per_kib} for each KiB of its input"
+        if offer.price_per_mib:
+            price += f", and {offer.price_per_mib} for each whole MiB of its input"
+        pairs = [
+            ("offered", f"{offer.name}, version {offer.version}"),
+            ("id", offer.id),
+            ("price", f"at least {price}"),
+            ("results", f"{offer.verification}: {HOW_CHECKED[offer.verification]}"),
+        ]
+        show(None, False, lambda: [] if self._as_json else render_pairs(pairs))
+        hint("Ctrl-C withdraws it", self._as_json)
+        return True
+
+    def _show_events(self, seconds: float) -> bool:
+        """Show for so long what is done; False once it is to end."""
+        until = time.monotonic() + seconds
+        while True:
+            try:
+                ended = self._events.get(timeout=max(0.0, until - time.monotonic()))
+            except Empty:
+                return True
+            if ended is None:
+                return False
+            self._show(ended)
+
+    def _show(self, ended: Ended) -> None:
+        how = _describe(ended)
+        if (
+            self._lease.offer is not None
+            and self._lease.offer.on_trial
+            and not self._lease.offer.committees
+        ):
+            how += ", repeated to compare"
+        else:
+            self._done += not ended.failure
+            self._failed += bool(ended.failure)
+        what = shorten(ended.task) or "judged"
+        line = (
+            f"{time.strftime('%H:%M:%S')}  {what:<12}  {ended.input_bytes} bytes in, {how}"
+            f"  ({ended.seconds:.2f} s)"
+        )
+        show(None, False, lambda: [] if self._as_json else [" ".join(line.splitlines())])
+
+    def _end(self) -> None:
+        """Withdraw, and finish what is under way."""
+        under_way = self._lease.withdraw()
+        if under_way:
+            hint(
+                f"withdrawn; {under_way} tasks under way are finished. Ctrl-C again leaves them to "
+                "others",
+                self._as_json,
+            )
+        while under_way:
+            self._show_events(ORDERED_SECONDS)
+            under_way = self._lease.withdraw()
+        self._show_events(0.0)
+        hint("withdrawn", self._as_json)
+
+
+def _describe(ended: Ended) -> str:
+    if ended.rejection:
+        return f"input rejected: {ended.failure}"
+    if ended.limit:
+        return f"failed: {ended.failure}; raise it with --limit {ended.limit}=VALUE"
+    return f"failed: {ended.failure}" if ended.failure else f"{ended.output_bytes} bytes out"

@@ -1,0 +1,52 @@
+"""Reads the --limit options of `econode serve`."""
+
+from dataclasses import fields
+from typing import Any
+
+from econode import rlimits
+from node.features.offers.schemas import OfferLimits
+from node.home.config_file import load_config
+from node.home.folder import Home
+from node.problem import Problem
+from node.work.limits import Limits, read_limits
+
+_KEYS = tuple(each.name for each in fields(Limits))
+
+
+def read_own_limits(home: Home, kind: str, options: list[str]) -> dict[str, Any]:
+    """The limits that the options name, read and checked as those of config.toml are. Raises
+    Problem."""
+    load_config(home.config_path)  # a fault of the file is not the options'
+    keys = [_read_key(option, kind) for option in options]
+    try:
+        config = load_config(home.config_path, flags=[f"limits.{each.strip()}" for each in options])
+    except Problem as problem:
+        detail = problem.detail.removeprefix("limits.")
+        raise Problem("invalid-option", detail, where="--limit", remedy=problem.remedy) from None
+    limits = read_limits(config)
+    return {key: getattr(limits, key) for key in keys}
+
+
+def select_for_node(own: dict[str, Any]) -> OfferLimits | None:
+    """Those that the node enforces."""
+    chosen = {key: own[key] for key in own if key not in rlimits.KEYS}
+    return OfferLimits(**chosen) if chosen else None
+
+
+def _read_key(option: str, kind: str) -> str:
+    key, equals, _ = option.strip().partition("=")
+    if not equals or key not in _KEYS:
+        raise Problem(
+            "invalid-option",
+            f"expected KEY=VALUE with a key of [limits], got {option!r}",
+            where="--limit",
+            remedy=f"the keys are {', '.join(_KEYS)}",
+        )
+    if key in rlimits.KEYS and kind in ("http", "mcp"):
+        raise Problem(
+            "invalid-option",
+            f"{key} cannot be enforced for a server: only its time, input and output can",
+            where="--limit",
+            remedy="limit the server's process where it is started",
+        )
+    return key

@@ -1,0 +1,249 @@
+"""What does the work of `econode serve`: a function in processes of its own; or a command or a URL,
+which the node's own executor runs in a thread, with the limits of config.toml."""
+
+import hashlib
+import logging
+import secrets
+import shlex
+import tempfile
+import threading
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import ExitStack, closing, contextmanager
+from dataclasses import dataclass, field
+from functools import partial
+from pathlib import Path
+from queue import SimpleQueue
+from typing import Any, Literal
+
+import trio
+
+from econode import rlimits
+from econode.runs import Control, get_control
+from econode.serving import CannotServe, Run, RunFailed, attempt
+from econode.workers import Workers
+from node.features.offers.schemas import OfferSample
+from node.home.capability import CapabilitySpec, InvalidCapability
+from node.home.config_file import load_config
+from node.home.folder import Home
+from node.machine.installation import check_extra
+from node.machine.programs import find_fault
+from node.problem import Problem
+from node.work.executor import Executor, Failed, Limits, Outcome, Reason, read_limits
+
+Kind = Literal["function", "command", "http", "mcp"]
+_IN_FOLDER = 'cd "$1" && shift && exec "$@"'
+"""A command begins where the person is, who names files from there."""
+
+
+@dataclass(frozen=True, slots=True)
+class Program:
+    """`name` and `specification` are what a function says of itself."""
+
+    run: Run
+    judge: Run | None
+    output_bytes_max: int
+    name: str = ""
+    specification: str = ""
+    hint: str = ""
+    """What may be wrong where it refuses an input."""
+    tried: list[OfferSample] = field(default_factory=list)
+    """The digests of the samples that it was tried with, and of their results."""
+
+
+@contextmanager
+def open_program(
+    home: Home,
+    kind: Kind,
+    target: str,
+    jobs: int,
+    *,
+    judge: str | None,
+    tool: str | None,
+    own: Mapping[str, Any] | None = None,
+) -> Iterator[Program]:
+    """The program, until the end of the block. `tool` is one of the MCP server's; `own` are the
+    limits that replace those of config.toml. Raises Problem for a program that cannot run."""
+    limits = read_limits(load_config(home.config_path), own)
+    targets = [target] if judge is None else [target, judge]
+    with ExitStack() as stack:
+        try:
+            if kind == "function":
+                yield _open_functions(stack, targets, jobs, limits, own or {})
+            elif kind == "mcp":
+                yield _open_tool(stack, target, tool, limits)
+            else:
+                yield _open_services(stack, kind, targets, jobs, limits)
+        except CannotServe as error:
+            raise Problem("cannot-serve", str(error), remedy="nothing was offered") from None
+
+
+def check_terms(name: str, version: str, verification: str | None, answers: str = "") -> None:
+    """Raise Problem for what is none of them, before anything is started."""
+    try:
+        way: Any = verification or ("votes" if answers else "exact")
+        CapabilitySpec(name, version, "command", ("x",), way, answers=answers)
+    except InvalidCapability as error:
+        raise Problem("invalid-option", str(error), remedy="see `econode serve --help`") from None
+
+
+def try_program(program: Program, sample: bytes, verification: str | None) -> str | None:
+    """How results may be checked: `exact` only if they are the same each time. Raises Problem for
+    a program that makes nothing of the sample."""
+    first = _try(program, sample)
+    if verification not in (None, "exact") or _try(program, sample) == first:
+        return verification
+    if verification is None:
+        return "accepted"
+    raise Problem(
+        "not-exact",
+        "it gave two results for the same input, and exact ones must be the same everywhere",
+        remedy="let the requester say what a result is worth: --verification accepted",
+    )
+
+
+def _try(program: Program, sample: bytes) -> bytes:
+    outcome = attempt(program.run, sample)
+    if isinstance(outcome, RunFailed):
+        hint = program.hint if str(outcome).startswith(("TypeError", "AttributeError")) else ""
+        raise Problem(
+            "cannot-serve",
+            f"it makes nothing of the sample of {len(sample)} bytes: {outcome}",
+            remedy=f"raise the limit: --limit {outcome.limit}=VALUE"
+            if outcome.limit
+            else f"correct it{hint}, or give an input that it takes: --sample FILE",
+        )
+    if len(outcome) > program.output_bytes_max:
+        raise Problem(
+            "cannot-serve",
+            f"its result has {len(outcome)} bytes, at most {program.output_bytes_max} are taken",
+            where="config.toml, [limits] output_bytes_max",
+            remedy="return less, or raise the limit: --limit output_bytes_max=VALUE",
+        )
+    program.tried.append(OfferSample(*(hashlib.sha256(x).hexdigest() for x in (sample, outcome))))
+    return outcome
+
+
+def _open_functions(
+    stack: ExitStack, targets: list[str], jobs: int, limits: Limits, own: Iterable[str]
+) -> Program:
+    """A function's process gets only the limits that were named: it may hold a large model."""
+    named = {key: getattr(limits, key) for key in own if key in rlimits.KEYS}
+    found = [Workers(each, Path.cwd(), jobs, limits.wall_s, named) for each in targets]
+    said = [stack.enter_context(closing(each)).start() for each in found]
+    return Program(
+        found[0].run,
+        found[1].run if len(found) > 1 else None,
+        limits.output_bytes_max,
+        said[0].name,
+        said[0].specification,
+        "" if said[0].takes_text else " (it gets bytes; mark its argument as `str` to get text)",
+    )
+
+
+def _open_tool(stack: ExitStack, server: str, tool: str | None, limits: Limits) -> Program:
+    """`server`: its command or URL."""
+    check_extra("mcp", "mcp", "mcp<3")
+    from econode.mcp_tool import McpTool
+
+    folder = Path.cwd()
+    is_url = server.startswith(("http://", "https://"))
+    given = server if is_url else _split_command(server, folder)
+    found = stack.enter_context(closing(McpTool(given, tool, folder, limits.wall_s)))
+    name = found.name.replace("_", "-").lower()
+    return Program(found.run, None, limits.output_bytes_max, name, found.specification)
+
+
+def _open_services(
+    stack: ExitStack,
+    kind: Literal["command", "http"],
+    targets: list[str],
+    jobs: int,
+    limits: Limits,
+) -> Program:
+    folder = Path.cwd()
+    specs = [_make_spec(kind, each, folder) for each in targets]
+    scratch = stack.enter_context(tempfile.TemporaryDirectory(prefix="econode-serve-"))
+    executor = Executor(specs, limits, jobs * len(specs), Path(scratch), folder)
+    token = stack.enter_context(_running(executor))
+    runs = [partial(_run, executor, token, spec.id) for spec in specs]
+    return Program(runs[0], runs[1] if len(runs) > 1 else None, limits.output_bytes_max)
+
+
+def _make_spec(kind: Literal["command", "http"], target: str, folder: Path) -> CapabilitySpec:
+    words = _split_command(target, folder) if kind == "command" else []
+    command = ("/bin/sh", "-c", _IN_FOLDER, "sh", str(folder), *words)
+    try:
+        return CapabilitySpec(
+            "served", "1", kind, command if words else target, specification=target
+        )
+    except InvalidCapability as error:
+        raise CannotServe(str(error)) from None
+
+
+def _split_command(command: str, folder: Path) -> list[str]:
+    """Raises CannotServe for what cannot be started."""
+    try:
+        words = shlex.split(command)
+    except ValueError as error:
+        raise CannotServe(f"{command!r}: {error}") from None
+    fault = find_fault(tuple(words), folder) if words else "there is no program in it"
+    if fault is not None:
+        raise CannotServe(f"{command!r}: {fault}")
+    return words
+
+
+@contextmanager
+def _running(executor: Executor) -> Iterator[trio.lowlevel.TrioToken]:
+    """Run it in a thread, until the end of the block."""
+    logging.getLogger("econode.agent").addHandler(logging.NullHandler())  # failures are told here
+    begun: SimpleQueue[trio.lowlevel.TrioToken | BaseException] = SimpleQueue()
+    stop = trio.Event()
+
+    async def run() -> None:
+        async with trio.open_nursery() as nursery:
+            await nursery.start(executor.run)
+            begun.put(trio.lowlevel.current_trio_token())
+            await stop.wait()
+            nursery.cancel_scope.cancel()
+
+    def live() -> None:
+        try:
+            trio.run(run)
+        except BaseException as error:  # whatever it is, it is raised by whoever waits
+            begun.put(error)
+
+    thread = threading.Thread(target=live)
+    thread.start()
+    token = begun.get()
+    if isinstance(token, BaseException):
+        raise token
+    try:
+        yield token
+    finally:
+        token.run_sync_soon(stop.set)
+        thread.join()
+
+
+def _run(
+    executor: Executor, token: trio.lowlevel.TrioToken, capability: bytes, data: bytes
+) -> bytes:
+    control, scope = get_control(), trio.CancelScope()
+    with control.stopped_by(lambda: token.run_sync_soon(scope.cancel)):
+        run = partial(_run_watched, executor, capability, data, control, scope)
+        outcome = trio.from_thread.run(run, trio_token=token)
+    if isinstance(outcome, Failed):
+        why = (outcome.is_passing, outcome.rejection, outcome.limit)
+        raise RunFailed(outcome.reason.value, outcome.detail, *why)
+    return outcome.output
+
+
+async def _run_watched(
+    executor: Executor, capability: bytes, data: bytes, control: Control, scope: trio.CancelScope
+) -> Outcome:
+    """A run whose standard error and progress go to `control`, and that `scope` cancels."""
+    name = secrets.token_bytes(16)
+    control.read_progress = partial(executor.read_progress, name)
+    with scope, executor.logs.open(name) as log:
+        log.errors = control.errors
+        return await executor.execute(capability, data, name)
+    return Failed(Reason.CRASHED, "the run was cancelled")

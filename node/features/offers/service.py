@@ -1,0 +1,270 @@
+"""Capabilities that other programs of the owner lend this node, behind the local API."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+import msgspec
+import trio
+
+from node.agents.offers import LEASE_SECONDS, Loan
+from node.features.offers import schemas
+from node.home.capability import InvalidCapability, check_answers, make_spec
+from node.home.config import Capability
+from node.machine.local_time import tell_clock
+from node.node import Node
+from node.place import Place
+from node.problem import Problem, not_found
+from node.services.orders import order, require_rules
+from node.work.health import find_silence
+from node.work.limits import read_limits
+from protocols.agents.answering import select_offerable
+from protocols.agents.samples import Sample
+from protocols.agents.task_plan import list_bidders
+from protocols.economy.model import Strike
+from protocols.economy.operations.operation import CAPABILITIES_MAX, Offer
+from protocols.economy.semantics import VOTES_SINCE
+from protocols.economy.tasks.strikes import STRIKE_MS
+
+
+class OfferService:
+    """See NodeService for what holds for all methods."""
+
+    def __init__(self, node: Node) -> None:
+        self._node = node
+        self._offers = node.offers
+        self._lock = trio.Lock()
+        self._limits = read_limits(node.config)
+
+    async def lend(self, wanted: schemas.OfferRequest) -> schemas.Offer:
+        """Offer something, or renew its lease. Answers before a committee has ordered the offer.
+        Problems: agent-disabled, banned, bond-too-small, already-offered, too-many-offers,
+        invalid-answers, no-judge, no-service, results-differ."""
+        self._check_agent()
+        loans, name = self._offers.loans, wanted.name
+        self._check_answers(wanted)
+        way = "votes" if wanted.answers else wanted.verification
+        item = _make_item(wanted, way or self._choose(wanted, loans.get(name)))
+        if name in loans and loans[name].item == item:
+            await trio.lowlevel.checkpoint()
+        else:
+            async with self._lock:
+                await self._check_new(item, loans.get(name))
+        limits = replace(self._limits, **msgspec.to_builtins(wanted.limits or {}))
+        loan = self._offers.lend(item, wanted.jobs, limits)
+        if wanted.sample is not None and item.verification == "exact":
+            digests = map(bytes.fromhex, (wanted.sample.input, wanted.sample.output))
+            loan.sample = Sample(loan.spec.id, *digests)
+        if difference := self._node.trials.get_difference(loan.spec.id):
+            raise _results_differ(difference)
+        return self._describe(loan)
+
+    async def reoffer(self, name: str, risk_bond: bool) -> schemas.Reoffered:
+        """Offer a capability in spite of its strikes. Problems: not-found, bond-at-risk,
+        results-differ, cannot-run, and those of `lend` about the agent."""
+        self._check_agent()
+        struck = [
+            each
+            for each in self._list_struck()
+            if self._offers.get_name(each[1].capability) == name
+        ]
+        if not struck:
+            remedy = "`econode status` shows the strikes; a served program must be running"
+            raise not_found("capability with a strike", name, remedy)
+        until = tell_clock(max(strike.time_ms for _, strike in struck) + STRIKE_MS)
+        warning = (
+            f"if {name} is outvoted again before {until}, this account loses its whole bond and "
+            "its seat, and is banned"
+        )
+        if not risk_bond:
+            remedy = f"nothing was offered; to take that risk: econode reoffer {name} --risk-bond"
+            raise Problem("bond-at-risk", warning, remedy=remedy, status=409)
+        ids = {strike.capability for _, strike in struck}
+        for id_ in ids:
+            await self._check_corrected(id_)
+        for place, strike in struck:
+            wanted = select_offerable(place.chain.state, self._offers.list_offered())
+            await order(place, Offer(wanted, again=(strike.capability,)))
+        return schemas.Reoffered(name, tuple(place.name for place, _ in struck), warning)
+
+    def _list_struck(self) -> Sequence[tuple[Place, Strike]]:
+        return [
+            (place, strike)
+            for place in self._node.places.values()
+            for strike in place.chain.state.list_strikes(self._node.key.public)
+            if strike.renewed_ms is None
+        ]
+
+    async def _check_corrected(self, capability: bytes) -> None:
+        trials = self._node.trials
+        if difference := trials.get_difference(capability) or await trials.compare(capability):
+            raise _results_differ(difference)
+        if all(each.id != capability for each in self._offers.list_offered()):
+            why = self._node.executor.health.get_obstacle(capability) or "it is not ready"
+            detail = f"capability {self._offers.get_name(capability)} cannot run now: {why}"
+            raise Problem("cannot-run", detail, remedy="try again once it runs", status=409)
+
+    def _find_obstacle(self, capability: bytes) -> str:
+        for place, strike in self._list_struck():
+            if strike.capability == capability:
+                return self._node.staff[place.id].penalties.explain_strike(strike)
+        return self._node.executor.health.get_obstacle(capability)
+
+    async def list(self) -> tuple[schemas.Offer, ...]:
+        await trio.lowlevel.checkpoint()
+        return tuple(map(self._describe, self._offers.loans.values()))
+
+    async def withdraw(self, name: str) -> schemas.Offer:
+        """Take no more work for it. Problem: not-found, also once nothing is under way."""
+        await trio.lowlevel.checkpoint()
+        loan = self._offers.loans.get(name)
+        if loan is None:
+            raise not_found("offer", name, "`econode serve` offers one while it runs")
+        self._offers.withdraw(loan)
+        return self._describe(loan)
+
+    def _check_answers(self, wanted: schemas.OfferRequest) -> None:
+        way = wanted.verification or ("votes" if wanted.answers else "exact")
+        try:
+            check_answers(wanted.name, way, wanted.answers)
+        except InvalidCapability as error:
+            remedy = "see `econode serve --help`"
+            raise Problem("invalid-answers", str(error), where="answers", remedy=remedy) from None
+        if way == "votes":
+            newest = max(self._node.places.values(), key=lambda place: place.committee.semantics)
+            require_rules(newest, VOTES_SINCE, "agents may vote on results")
+
+    def _check_agent(self) -> None:
+        node = self._node
+        if not node.config.agent.enabled:
+            raise Problem(
+                "agent-disabled",
+                "this node takes no work",
+                where="config.toml, [agent] enabled",
+                remedy="set it to true and start the node again",
+                status=409,
+            )
+        me, states = node.key.public, [place.chain.state for place in node.places.values()]
+        if all(state.is_banned(me) for state in states):
+            raise Problem(
+                "banned", "this node's account is banned", remedy="see `econode status`", status=409
+            )
+        missing = [state.parameters.bond_min - state.get_standing_bond(me) for state in states]
+        if min(missing) > 0:
+            raise Problem(
+                "bond-too-small",
+                "an agent that takes work has a bond, which burns if it lies; this one's is "
+                f"{missing[0]} credits short",
+                remedy=f"econode stake bond {missing[0]}",
+                status=409,
+            )
+
+    def _choose(self, wanted: schemas.OfferRequest, known: Loan | None) -> schemas.Verification:
+        """`exact` needs others that do the same: who repeats this one's work?"""
+        if known is not None and _make_item(wanted, known.spec.verification) == known.item:
+            return known.spec.verification
+        id_, me = make_spec(_make_item(wanted, "exact")).id, self._node.key.public
+        is_common = any(
+            list_bidders(place.chain.state, id_, me) for place in self._node.places.values()
+        )
+        return "exact" if is_common else "accepted"
+
+    async def _check_new(self, item: Capability, known: Loan | None) -> None:
+        if item.verification == "judged" and item.judge is None:
+            raise Problem(
+                "no-judge",
+                f"capability {item.name}: judged needs what scores the results of others",
+                where="judges",
+                remedy="give a judge, or let the requester say what a result is worth: accepted",
+            )
+        configured = {(each.name, each.version) for each in self._node.config.capability}
+        if (item.name, item.version) in configured:
+            raise _already_offered(item, "config.toml offers it", "take it out there, or choose")
+        if known is not None and await self._is_served_elsewhere(item, known):
+            raise _already_offered(item, "another program offers it", "end that one, or choose")
+        if known is None and len(self._offers.costs) >= CAPABILITIES_MAX:
+            raise Problem(
+                "too-many-offers",
+                f"an agent offers at most {CAPABILITIES_MAX} capabilities",
+                remedy="withdraw another one first",
+                status=409,
+            )
+        silence = await find_silence(str(item.target))
+        if silence is not None:
+            raise Problem(
+                "no-service",
+                f"capability {item.name}: {silence}",
+                where="port",
+                remedy="the program must listen on 127.0.0.1 of the node's own machine (or "
+                "container) before it offers anything",
+                status=409,
+            )
+
+    async def _is_served_elsewhere(self, item: Capability, known: Loan) -> bool:
+        """Whether another program is still there that lent it before: its lease may outlive it."""
+        if item.target == known.item.target or not self._offers.is_running(known):
+            return False
+        return await find_silence(str(known.item.target)) is None
+
+    def _describe(self, loan: Loan) -> schemas.Offer:
+        cost = self._offers.make_cost(loan.item)
+        id_, me, limits = loan.spec.id, self._node.key.public, loan.limits or self._limits
+        return schemas.Offer(
+            name=loan.spec.name,
+            version=loan.spec.version,
+            id=id_.hex(),
+            verification=loan.spec.verification,
+            specification=loan.spec.specification,
+            price=cost.base,
+            price_per_kib=cost.per_kib,
+            price_per_mib=cost.per_mib,
+            jobs=loan.jobs,
+            lease_ms=round(1_000 * LEASE_SECONDS),
+            committees=tuple(
+                place.name
+                for place in self._node.places.values()
+                if any(each.id == id_ for each in place.chain.state.get_offer(me) or ())
+            ),
+            under_way=self._offers.count_under_way(loan),
+            withdrawn=loan.is_withdrawn,
+            obstacle=self._find_obstacle(id_),
+            on_trial=self._node.trials.is_pending(id_),
+            warning=self._node.samples.warnings.get(id_, ""),
+            limits=schemas.OfferLimits(
+                limits.wall_s, limits.input_bytes_max, limits.output_bytes_max
+            ),
+        )
+
+
+def _make_item(wanted: schemas.OfferRequest, verification: schemas.Verification) -> Capability:
+    """What would stand in config.toml."""
+    url = f"http://node:{wanted.secret}@127.0.0.1:{wanted.port}/"
+    priced = wanted.price is not None
+    return Capability(
+        name=wanted.name,
+        version=wanted.version,
+        kind="http",
+        target=url,
+        verification=verification,
+        answers=wanted.answers,
+        judge=f"{url}judge" if wanted.judges else None,
+        specification=wanted.specification,
+        strategy="cost_plus" if priced else None,
+        price_base=wanted.price,
+        price_per_kib=0 if priced else None,
+        price_per_mib=0 if priced else None,
+        margin_ppm=0 if priced else None,
+    )
+
+
+def _already_offered(item: Capability, by_whom: str, remedy: str) -> Problem:
+    return Problem(
+        "already-offered",
+        f"capability {item.name} version {item.version}: {by_whom} already",
+        where="name",
+        remedy=f"{remedy} another name",
+        status=409,
+    )
+
+
+def _results_differ(difference: str) -> Problem:
+    return Problem("results-differ", difference, remedy="nothing was offered", status=409)

@@ -1,0 +1,1 @@
+"""Tasks: submitting work, following it and fetching its results."""

@@ -1,0 +1,126 @@
+"""Finds the capability id that a committee orders from the name that a person gives.
+
+A name belongs to nobody: any agent may offer something else under it, by mistake or on purpose. So
+a name means what most agents offer by it; for another capability, give the version or the id.
+
+No seller can turn checks off. Built-in capabilities count only as `exact`, a minority's other
+description of an id is ignored, and what enough members verify comes before what is unchecked.
+"""
+
+from collections import Counter
+from dataclasses import dataclass
+
+from crdt.facts import OfferedCapability, Verification
+from crdt.facts.votes import AnswerForm
+from node.home.built_in import BUILT_IN
+from node.home.capability import make_spec
+from node.problem import Problem
+from protocols.economy.state import EconomyState
+
+_BUILT_IN_IDS = frozenset(make_spec(item).id for item in BUILT_IN.values())
+
+
+@dataclass(frozen=True, slots=True)
+class Chosen:
+    """`note` tells a person of the choice, where there was one."""
+
+    id: bytes
+    verification: Verification
+    note: str = ""
+    form: AnswerForm | None = None
+    """What answers it gives, where agents vote."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Claim:
+    """A capability as these agents describe it."""
+
+    item: OfferedCapability
+    agents: list[bytes]
+
+
+def choose_capability(
+    state: EconomyState, named: str, verification: Verification | None = None, buyer: bytes = b""
+) -> Chosen:
+    """What agents offer now as `named`: NAME, NAME@VERSION or an id in hex; of the `verification`,
+    if one is given. `buyer` verifies no task of its own. Raises Problem where nobody offers it."""
+    claims = [
+        claim
+        for claim in _list_claims(state, buyer)
+        if _is_meant(claim.item, named) and verification in (None, claim.item.verification)
+    ]
+    if not claims:
+        raise _explain_absence(state, named, verification)
+    best = _choose_claim(state, claims, buyer)
+    item, note = best.item, ""
+    if len(claims) > 1:
+        note = (
+            f"{len(claims)} capabilities are called {named!r}; this is {item.name}@{item.version} "
+            f"({item.verification}), id {item.id.hex()}, which {len(best.agents)} agents offer; "
+            "name another by its id: `econode market prices --json`"
+        )
+    return Chosen(item.id, item.verification, note, item.answers or None)
+
+
+def list_names(state: EconomyState) -> dict[bytes, str]:
+    """What most agents call each capability that is offered now: its id doesn't show its name."""
+    said = Counter((item.id, item.name) for _, items in state.offers() for item in items)
+    ascending = sorted(said.items(), key=lambda each: (each[1], each[0]))
+    return {id_: name for (id_, name), _ in ascending}
+
+
+def _is_meant(item: OfferedCapability, named: str) -> bool:
+    return named in (item.name, f"{item.name}@{item.version}", item.id.hex())
+
+
+def _rank(state: EconomyState, agents: list[bytes]) -> tuple[int, int]:
+    """How many of the agents may be given work, and what they have at stake."""
+    bonds = [state.get_standing_bond(agent) for agent in agents]
+    enough = [bond for bond in bonds if bond >= state.parameters.bond_min]
+    return len(enough), sum(enough)
+
+
+def _list_claims(state: EconomyState, buyer: bytes = b"") -> list[_Claim]:
+    """For each id that is offered, the one description of it that counts."""
+    agents: dict[OfferedCapability, list[bytes]] = {}
+    for agent, items in state.offers():
+        for item in items:
+            if item.verification == "exact" or not _is_built_in(item):
+                agents.setdefault(item, []).append(agent)
+    by_id: dict[bytes, list[_Claim]] = {}
+    for item, keys in agents.items():
+        by_id.setdefault(item.id, []).append(_Claim(item, keys))
+    return [_choose_claim(state, claims, buyer) for claims in by_id.values()]
+
+
+def _choose_claim(state: EconomyState, claims: list[_Claim], buyer: bytes) -> _Claim:
+    """The one that most agents make; never an unchecked one where enough members can verify."""
+    if len(claims) == 1:
+        return claims[0]
+    checked = [claim for claim in claims if claim.item.verification != "accepted"]
+    if len(checked) < len(claims) and any(_is_verifiable(state, claim, buyer) for claim in checked):
+        claims = checked
+
+    def order(claim: _Claim) -> tuple[int, int, bool, bytes, str]:
+        count, stake = _rank(state, claim.agents)
+        return -count, -stake, claim not in checked, claim.item.id, claim.item.name
+
+    return min(claims, key=order)
+
+
+def _is_verifiable(state: EconomyState, claim: _Claim, buyer: bytes) -> bool:
+    members = [key for key in claim.agents if key != buyer and state.committee.is_member(key)]
+    return claim.item.verification == "exact" and len(members) >= state.books.agreeing_min
+
+
+def _is_built_in(item: OfferedCapability) -> bool:
+    return item.name in BUILT_IN or item.id in _BUILT_IN_IDS
+
+
+def _explain_absence(state: EconomyState, named: str, verification: Verification | None) -> Problem:
+    names = sorted({claim.item.name for claim in _list_claims(state)})
+    detail = f"no agent offers {named!r}" + (f" to be {verification}" if verification else "")
+    if named in BUILT_IN and named in list_names(state).values() and named not in names:
+        detail = f"no agent offers {named!r} to be checked, and it always is: results are exact"
+    remedy = f"offered now: {', '.join(names) or 'nothing'}"
+    return Problem("unknown-capability", detail, remedy=remedy, status=404)

@@ -1,0 +1,111 @@
+"""Remembers the tasks of a submission that waits for results, until it has shown them.
+
+The same command, given after an interruption, collects those tasks and submits only the other
+files. The note in the home has one line for each task: the mark of its input, and its id.
+"""
+
+import contextlib
+import hashlib
+import os
+import re
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from node.commands.common import hint
+from node.features.tasks.commands.outcomes import DONE
+
+if TYPE_CHECKING:
+    from node.client.client import NodeClient
+
+FOLDER = "batches"
+KEPT_S_MAX = 30 * 24 * 3_600
+"""After so long without a new task the same command is a new batch."""
+_LINE = re.compile(r"^([0-9a-f]{64}) ([0-9a-f]{64})$", re.MULTILINE)
+
+
+class Batch:
+    """The tasks of `files`. Without a `note` nothing is remembered."""
+
+    def __init__(self, files: Sequence[Path], note: Path | None = None) -> None:
+        self.files, self._note = files, note
+        self.is_kept = note is not None
+        """Whether the same command would find all tasks."""
+        self.ids: dict[int, str] = {}
+        """By the number of the file."""
+        self.ended: dict[str, bool] = {}
+        """Tasks of an earlier command that had ended when this one began, and whether each has a
+        result."""
+        self._marks = _mark(files) if note is not None else []
+
+    def recall(self, client: "NodeClient") -> None:
+        """Take over the noted tasks of unchanged files, unless they were cancelled."""
+        from node.problem import Problem
+
+        text = "" if self._note is None else self._note.read_text("ascii", "replace")
+        noted = dict(_LINE.findall(text))
+        for number, mark in enumerate(self._marks):
+            if mark not in noted:
+                continue
+            try:
+                task = client.task(noted[mark])
+            except Problem as problem:
+                if problem.status != 404:
+                    raise
+                hint(f"{self.files[number]} is submitted again: {problem.detail}", False)
+                continue
+            if task.state != "cancelled":
+                self.ids[number] = task.id
+            if task.state in (*DONE, "failed"):
+                self.ended[task.id] = task.state in DONE
+
+    def add(self, numbers: Sequence[int], ids: Sequence[str]) -> None:
+        """Note the tasks that were opened for the first of these files."""
+        new = {n: task for n, task in zip(numbers, ids, strict=False) if n not in self.ids}
+        self.ids |= new
+        if self._note is None or not new or not self.is_kept:
+            return
+        try:
+            with self._note.open("a") as file:
+                file.write("".join(f"\n{self._marks[n]} {task}\n" for n, task in new.items()))
+                file.flush()
+                os.fsync(file.fileno())
+        except OSError as error:
+            self.is_kept = False
+            why = f"cannot write {self._note}: {error.strerror}"
+            hint(f"{why}; after an interruption the same command would pay again", False)
+
+
+@contextlib.contextmanager
+def open_batch(home: Path, command: object, files: Sequence[Path]) -> Iterator[Batch]:
+    """The batch of the command whose repr is that of `command`. Its note is removed at the end of
+    the block, unless an exception ends that while there may be tasks to collect."""
+    from node.client.unanswered import Unanswered
+
+    digest = hashlib.sha256(ascii(command).encode()).hexdigest()
+    with Unanswered(home, FOLDER, KEPT_S_MAX).take(digest) as note:
+        batch = Batch(files, note.path)
+        try:
+            yield batch
+            note.is_answered = True
+        finally:
+            note.is_answered |= note.asked_at is None and not batch.ids
+
+
+def _mark(files: Sequence[Path]) -> list[str]:
+    """For each file a digest of its path, its content, and how often it was named before."""
+    from node.problem import Problem
+
+    marks, seen = [], Counter[Path]()
+    for file in files:
+        path = file.resolve()
+        try:
+            with path.open("rb") as opened:
+                digest = hashlib.file_digest(opened, "sha256")
+        except OSError as error:
+            raise Problem("no-file", f"cannot read: {error.strerror}", where=str(file)) from None
+        digest.update(b"\0%b\0%d" % (bytes(path), seen[path]))
+        seen[path] += 1
+        marks.append(digest.hexdigest())
+    return marks

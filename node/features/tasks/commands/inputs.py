@@ -1,0 +1,206 @@
+"""Files as tasks: which ones are sent, and the message when only some of them were submitted."""
+
+import os
+import stat
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, NoReturn
+
+import typer
+
+from node.commands.common import hint, render_table, shorten, show
+from node.text.shell import repeat_command
+
+if TYPE_CHECKING:
+    from node.client.client import NodeClient
+    from node.features.crossings.schemas import Funding
+    from node.features.tasks.commands.verdicts import Terms
+    from node.problem import Problem
+    from node.schemas.service import TaskRequest
+
+FILES_MAX = 10_000
+WAIT_S = 0.5
+"""Between two attempts to open tasks while others hold the credits."""
+AGAIN = "give the same command again: it collects the results, and pays for no task twice"
+_NAMED_MAX = 3
+
+
+def find_files(inputs: Sequence[Path], folder: Path | None, skip: int, json: bool) -> list[Path]:
+    """The files to send but for the first `skip`, each checked before anything is sent."""
+    from node.problem import Problem
+
+    files = list(inputs)
+    if folder is not None:
+        found = list(_walk(folder))
+        files += [path for path, is_file in found if is_file]
+        _tell_left_out([path for path, is_file in found if not is_file], json)
+    if not files:
+        if folder is None:
+            raise typer.BadParameter("give --input FILE or --dir DIR")
+        raise Problem("no-file", "there is no file below this folder", where=str(folder))
+    if skip >= len(files):
+        raise typer.BadParameter(f"--skip {skip} leaves out all {len(files)} files")
+    for file in files[skip:]:
+        _check(file)
+    return files[skip:]
+
+
+def read_file(file: Path, questions: int = 1) -> bytes:
+    """Several `questions` read the same however they were saved. Raises Problem."""
+    from econode.plain_text import normalise_list
+    from node.problem import Problem
+
+    try:
+        return normalise_list(file.read_bytes()) if questions > 1 else file.read_bytes()
+    except OSError as error:
+        raise Problem("no-file", f"cannot read: {error.strerror}", where=str(file)) from None
+
+
+def _walk(folder: Path) -> Iterator[tuple[Path, bool]]:
+    """Everything below the folder that is no folder, in order, and whether it is a file. Raises
+    Problem for a folder that cannot be read: its files would be missing."""
+    from node.problem import Problem
+
+    def refuse(error: OSError) -> NoReturn:
+        raise Problem(
+            "no-file",
+            f"cannot read the folder: {error.strerror}",
+            where=str(error.filename),
+            remedy="make it readable, or submit the others with --input; nothing was submitted",
+        )
+
+    count = 0
+    for above, folders, names in os.walk(folder, onerror=refuse):
+        folders.sort()
+        linked = [name for name in folders if Path(above, name).is_symlink()]
+        for name in sorted([*names, *linked]):
+            path = Path(above, name)
+            count += 1
+            yield path, path.is_file()
+        if count > FILES_MAX:
+            raise Problem(
+                "too-many-files",
+                f"more than {FILES_MAX} files",
+                where=str(folder),
+                remedy="submit parts of the folder; nothing was submitted",
+            )
+
+
+def _tell_left_out(others: list[Path], json: bool) -> None:
+    """Links to folders and to nowhere, pipes and the like are no inputs."""
+    if others:
+        hint(f"note: left out, for they are no files: {name_first(others)}", json)
+
+
+def name_first(paths: Sequence[Path]) -> str:
+    """The first few paths, and how many more there are."""
+    more = f" and {len(paths) - _NAMED_MAX} more" if len(paths) > _NAMED_MAX else ""
+    return ", ".join(map(str, paths[:_NAMED_MAX])) + more
+
+
+def _check(file: Path) -> None:
+    from node.problem import Problem
+    from protocols.economy.operations.operation import BLOB_BYTES_MAX
+
+    try:
+        found = file.stat()
+        reason = "" if stat.S_ISREG(found.st_mode) else "it is no file"
+        reason = reason or ("" if os.access(file, os.R_OK) else "it cannot be read")
+    except OSError as error:
+        reason = f"there is no such file: {error.strerror}"
+    if reason:
+        raise Problem("no-file", reason, where=str(file), remedy="nothing was submitted")
+    if found.st_size > BLOB_BYTES_MAX:
+        raise Problem(
+            "too-large",
+            f"an input may have at most {BLOB_BYTES_MAX} bytes",
+            where=str(file),
+            remedy="split it; nothing was submitted",
+        )
+
+
+@dataclass(slots=True)
+class Sent:
+    """What went through: the first `count` files, as tasks or as the fundings that will open them;
+    and what ended it before the others."""
+
+    count: int = 0
+    ids: list[str] = field(default_factory=list)
+    fundings: "list[Funding]" = field(default_factory=list)
+    stopped: "Problem | KeyboardInterrupt | None" = None
+    has_waited: bool = False
+
+
+def take_part(files: Sequence[Path], start: int) -> list[Path]:
+    """The files for the next request, from the `start`th on."""
+    from econode.batches import REQUEST_BYTES_MAX, TASKS_PER_REQUEST
+
+    part, size = [], 0
+    for file in files[start : start + TASKS_PER_REQUEST]:
+        part.append(file)
+        with suppress(OSError):  # reading it says why
+            size += file.stat().st_size
+        if size >= REQUEST_BYTES_MAX:
+            break
+    return part
+
+
+def open_paced(
+    client: "NodeClient",
+    requests: "Sequence[TaskRequest]",
+    terms: "Terms",
+    sent: Sent,
+    on_turn: Callable[[], None] = lambda: None,
+) -> None:
+    """Open the tasks as credits become free, and add them to `sent`. `on_turn` is called after each
+    attempt. Raises Problem."""
+    from econode.batches import MUST_WAIT
+    from node.problem import Problem
+
+    while requests:
+        try:
+            done = client.submit_tasks(
+                requests, terms.budget, terms.duration_ms, terms.options, True
+            )
+        except Problem as problem:
+            if problem.type != MUST_WAIT:
+                raise
+            if not sent.has_waited:
+                hint(f"waiting: {problem.detail}; the rest is submitted as tasks end", False)
+            sent.has_waited = True
+            time.sleep(WAIT_S)
+        else:
+            sent.ids += done.tasks
+            sent.count += len(done.tasks)
+            requests = requests[len(done.tasks) :]
+        on_turn()
+
+
+def tell_part(
+    sent: Sent, files: Sequence[Path], skipped: int, json: bool, is_noted: bool = False
+) -> NoReturn:
+    """Show what went through, why the others did not, and the command for them. Ends the verb.
+    `is_noted`: the same command goes on with them."""
+    rest = AGAIN if is_noted else repeat_command("--skip", skipped + sent.count)
+    said = f"{sent.count} of {len(files)} tasks were submitted"
+    pairs = list(zip(sent.ids, map(str, files), strict=False))
+    rows = [(shorten(task), file) for task, file in pairs]
+    rows += [(shorten(funding.id), f"paid from {funding.source}") for funding in sent.fundings]
+    document: dict[str, Any] = {"tasks": [{"id": task, "input": file} for task, file in pairs]}
+    document["fundings"] = [funding.id for funding in sent.fundings]
+    if isinstance(sent.stopped, KeyboardInterrupt):
+        show(document, json, lambda: render_table(("task", "input"), rows))
+        hint(f"{said}; the rest: {rest}", json)
+        raise sent.stopped
+    assert sent.stopped is not None
+    problem = sent.stopped
+    problem.detail = f"{said}, the others were not: {problem.detail}"
+    problem.remedy = f"{problem.remedy}; then the rest: {rest}".removeprefix("; then ")
+    if json:
+        show({**document, "error": problem.to_document()}, True, list)
+        raise typer.Exit(1)
+    show(document, False, lambda: render_table(("task", "input"), rows))
+    raise problem

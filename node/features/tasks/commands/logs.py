@@ -1,0 +1,109 @@
+"""econode task logs: shows the standard error and progress of a task's executor."""
+
+import time
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from node.commands.common import (
+    MAIN,
+    CommitteeOption,
+    HomeOption,
+    JsonOption,
+    hint,
+    open_client,
+    show,
+)
+from node.features.tasks.commands.verdicts import TaskArgument
+
+if TYPE_CHECKING:
+    from node.client.client import NodeClient
+    from node.features.tasks.schemas import TaskLog
+
+FOLLOW_SECONDS = 0.5
+PIECES_MAX = 8
+"""Pieces that are fetched without a pause: twice what an honest agent keeps."""
+JSON_CHARS_MAX = 1 << 20
+"""The end of the text that --json keeps."""
+_OVER = ("delivered", "settled", "failed", "cancelled")
+
+
+def logs(
+    task: TaskArgument,
+    follow: Annotated[
+        bool, typer.Option("--follow", "-f", help="Go on until the task has ended.")
+    ] = False,
+    committee: CommitteeOption = MAIN,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Show the standard error and progress of a task's run.
+
+    The executor sends them to the requester alone, and nobody checks them. It keeps the last 64 KiB
+    of its recent runs until it is restarted.
+
+    \b
+    Example:
+      econode task logs 3f9a --follow
+    """
+    import msgspec
+
+    from crdt.tasks import REJECTED
+
+    text, last = "", None
+    with open_client(home, committee) as client:
+        for piece in _read(client, task, follow, json):
+            if not json:
+                _show(piece, last)
+            text, last = (text + piece.text)[-JSON_CHARS_MAX:], piece
+        assert last is not None
+        is_rejected = bool(last.failure) and client.task(task).reason.startswith(REJECTED)
+    if text and not text.endswith("\n") and not json:
+        typer.echo()
+    show(msgspec.structs.replace(last, text=text), json, list)
+    if last.failure:
+        hint((REJECTED if is_rejected else "the run failed: ") + last.failure, json)
+    elif last.agent is None:
+        hint(f"no agent has run it: it is {last.state}", json)
+    elif not text:
+        hint(
+            "the run wrote no standard error, or the executor no longer has it: it keeps that of "
+            "recent runs only, and none over a restart",
+            json,
+        )
+
+
+def _read(client: "NodeClient", task: str, follow: bool, as_json: bool) -> "Iterator[TaskLog]":
+    """While it follows a task that is under way, it outlasts an executor that is away."""
+    from node.problem import Problem
+
+    agent, offset, told = None, 0, ""
+    while True:
+        try:
+            for _ in range(PIECES_MAX):
+                piece = client.task_log(task, agent, offset)
+                agent, offset = piece.agent, piece.offset
+                yield piece
+                if not piece.more:
+                    break
+            if not follow or piece.state in _OVER:
+                return
+        except Problem as problem:
+            is_away = problem.type == "logs-unavailable"
+            if not (follow and is_away) or client.task(task).state in _OVER:
+                raise
+            if problem.detail != told:
+                hint(told := problem.detail, as_json)
+        time.sleep(FOLLOW_SECONDS)
+
+
+def _show(piece: "TaskLog", before: "TaskLog | None") -> None:
+    if piece.agent is not None and (before is None or before.agent != piece.agent):
+        hint(f"executor: {piece.agent}", False)
+    if piece.skipped:
+        hint(f"… {piece.skipped} bytes are no longer kept", False)
+    typer.echo(piece.text, nl=False)
+    percent = piece.progress_ppm // 10_000
+    if piece.running and percent != (0 if before is None else before.progress_ppm // 10_000):
+        hint(f"progress: {percent} %", False)

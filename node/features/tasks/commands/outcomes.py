@@ -1,0 +1,237 @@
+"""Shows how submitted tasks ended, and shows or saves their results.
+
+Standard output gets the table, or the JSON document, alone: programs read it.
+"""
+
+import re
+from collections import Counter
+from collections.abc import Collection, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import typer
+
+from node.commands.common import hint, make_printable, render_table, shorten, show
+from node.features.tasks.commands.inputs import name_first
+
+if TYPE_CHECKING:
+    from node.client.client import NodeClient
+    from node.schemas.service import Task
+
+SHOWN_BYTES_MAX = 8 << 10
+DONE = ("settled", "delivered")
+"""States of tasks that have a result."""
+_NAMED_MAX = 10
+_AGENT = re.compile(r" \(agent 12D3\w+(\)|; )")
+"""How `node.features.tasks.failures` names the agent in a task's reason."""
+
+
+class Saved:
+    """Where the results of a submission go: one file for each input, below the folder of --out."""
+
+    def __init__(
+        self,
+        folder: Path,
+        replaces: bool,
+        files: Sequence[Path],
+        above: Path | None,
+        paid: Collection[int] = (),
+    ) -> None:
+        """`above`: the folder whose files are submitted. `paid`: the numbers of the files whose
+        tasks an earlier command opened; their results may be there. Raises Problem for results that
+        could not be saved, before anything is paid."""
+        from node.problem import Problem
+        from node.text.outputs import OutputFolder
+
+        self._folder = OutputFolder(folder, replaces=replaces)
+        self._path, self._paid = folder, frozenset(paid)
+        self._saved: dict[int, str] = {}
+        self._names = [
+            file.relative_to(above)
+            if above is not None and file.is_relative_to(above)
+            else Path(file.name)
+            for file in files
+        ]
+        name, count = Counter(self._names).most_common(1)[0]
+        try:
+            if count > 1:
+                raise Problem("same-name", "inputs have the same name", where=str(name))
+            for number, each in enumerate(self._names):
+                OutputFolder(folder, replaces=replaces or number in paid).check(each)
+        except Problem as problem:
+            remedy = problem.remedy or "submit them apart, each with a folder of its own"
+            problem.remedy = f"{remedy}; nothing was submitted"
+            raise
+
+    def save(self, client: "NodeClient", tasks: "Sequence[Task]") -> list[dict[str, str]]:
+        """By task `saved`, the file, or `not_saved`, why; neither for one without a result."""
+        return [
+            self.save_one(client, number, task.id) if task.state in DONE else {}
+            for number, task in enumerate(tasks)
+        ]
+
+    def save_one(self, client: "NodeClient", number: int, task: str) -> dict[str, str]:
+        """Save the result of the file with this number, unless that is done. Answers as `save`."""
+        from node.problem import Problem
+
+        name = self._names[number]
+        if number not in self._saved:
+            try:
+                data = client.result(task)
+                if not (number in self._paid and _holds(self._path / name, data)):
+                    self._folder.write(name, data)
+            except Problem as problem:
+                return {"not_saved": f"{problem.where or name}: {problem.detail}"}
+            self._saved[number] = str(self._path / name)
+        return {"saved": self._saved[number]}
+
+
+def _holds(file: Path, data: bytes) -> bool:
+    try:
+        return file.stat().st_size == len(data) and file.read_bytes() == data
+    except OSError:
+        return False
+
+
+def plan_saving(
+    out: Path | None,
+    force: bool,
+    files: Sequence[Path],
+    above: Path | None,
+    paid: Collection[int] = (),
+) -> Saved | None:
+    """What --out and --force ask for. Raises Problem as `Saved` does."""
+    if out is None:
+        if force:
+            raise typer.BadParameter("--force is for --out FOLDER")
+        return None
+    return Saved(out, force, files, above, paid)
+
+
+def show_ended(
+    client: "NodeClient",
+    tasks: "Sequence[Task]",
+    files: Sequence[Path],
+    saved: Saved | None,
+    as_json: bool,
+) -> bool:
+    """Show tasks that have ended, or wait for their requester's word. Whether all went well."""
+    import msgspec
+
+    places: list[dict[str, str]] = (
+        [{} for _ in tasks] if saved is None else saved.save(client, tasks)
+    )
+    document = [
+        {**msgspec.to_builtins(task), "file": str(file), **place}
+        for task, file, place in zip(tasks, files, places, strict=True)
+    ]
+    rows = [
+        (shorten(task.id), file, task.state, task.grade, task.price, shorten(task.executor, 16))
+        for task, file in zip(tasks, files, strict=True)
+    ]
+    head = ("task", "input", "state", "grade", "price", "executor")
+    show({"tasks": document}, as_json, lambda: render_table(head, rows))
+    if not as_json:
+        for line in list_reasons(tasks, files):
+            hint(line, False)
+        done = [task for task in tasks if task.state in DONE]
+        if saved is not None:
+            _tell_places(places)
+        elif len(tasks) == 1 == len(done):
+            show_result(client, done[0])
+        elif done:
+            hint(f"see each result: `econode task result {shorten(done[0].id)}`", False)
+            hint("`--out FOLDER` would have saved all of them", False)
+    return all(task.state in DONE for task in tasks) and not any(
+        "not_saved" in place for place in places
+    )
+
+
+def list_reasons(tasks: "Sequence[Task]", files: Sequence[Path]) -> list[str]:
+    """Why tasks failed: one line for each cause, whichever agents met it, with its first files."""
+    failed: dict[str, list[Path]] = {}
+    for task, file in zip(tasks, files, strict=True):
+        if task.state not in DONE and task.reason:
+            if len(tasks) == 1:
+                return [task.reason]
+            cause = _AGENT.sub(lambda found: " (" if found[1] == "; " else "", task.reason)
+            failed.setdefault(cause, []).append(file)
+    return [
+        f"{len(named)} of {len(tasks)} failed ({name_first(named)}): {cause}"
+        for cause, named in failed.items()
+    ]
+
+
+def _tell_places(places: Sequence[dict[str, str]]) -> None:
+    saved = [place["saved"] for place in places if "saved" in place]
+    if len(saved) > _NAMED_MAX:
+        hint(f"saved: {len(saved)} results, each under its input's name", False)
+    else:
+        for file in saved:
+            hint(f"saved: {file}", False)
+    lost = [place["not_saved"] for place in places if "not_saved" in place]
+    for why in lost:
+        hint(f"not saved: {why}", False)
+    if lost:
+        hint("the results are kept: `econode task result ID --out FILE`", False)
+
+
+def show_result(client: "NodeClient", task: "Task") -> None:
+    """A text, or the beginning of a long one, as a terminal can show it; of other bytes how to save
+    them."""
+    from node.problem import Problem
+
+    name = shorten(task.id)
+    command = f"`econode task result {name} --out FILE`"
+    try:
+        data = client.result(task.id)
+    except Problem as problem:
+        hint(f"the result cannot be shown now: {problem.detail}; later: {command}", False)
+        return
+    lines = render_text(data[:SHOWN_BYTES_MAX], is_cut=len(data) > SHOWN_BYTES_MAX)
+    lines = _render_map(data) if lines is None else lines
+    if lines is None:
+        hint(f"the result has {len(data)} bytes and is no text; save it: {command}", False)
+        return
+    for line in lines:
+        typer.echo(line, err=True)
+    if len(data) > SHOWN_BYTES_MAX:
+        hint(f"… the first {SHOWN_BYTES_MAX} of {len(data)} bytes; save all: {command}", False)
+
+
+def render_text(data: bytes, *, is_cut: bool = False) -> list[str] | None:
+    """The lines of a text with what does not print as escapes; None for bytes that are no text.
+    `is_cut`: the last character may be a part of one."""
+    from node.logger.lines import escape
+
+    try:
+        text = data.decode()
+    except UnicodeDecodeError as error:
+        if not is_cut or error.end < len(data):
+            return None
+        text = data[: error.start].decode()
+    if "\0" in text:
+        return None
+    text = text.replace("\r\n", "\n").removesuffix("\n")
+    return [escape(line.expandtabs()) for line in text.split("\n")]
+
+
+def _render_map(data: bytes) -> list[str] | None:
+    """The same of a map in CBOR, the form of structured results: a line for each field."""
+    import json
+
+    from identity import cbor
+    from identity.errors import InvalidCbor
+
+    if len(data) > SHOWN_BYTES_MAX:
+        return None
+    try:
+        found = cbor.decode(data, size_max=SHOWN_BYTES_MAX)
+    except InvalidCbor:
+        return None
+    if not isinstance(found, dict):
+        return None
+    return [
+        f"{make_printable(str(name))}  {json.dumps(value, default=bytes.hex)}"
+        for name, value in found.items()
+    ]

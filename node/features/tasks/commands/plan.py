@@ -1,0 +1,148 @@
+"""econode task plan: what tasks would come to, before any credits move."""
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from node.commands.common import (
+    MAIN,
+    CommitteeOption,
+    HomeOption,
+    JsonOption,
+    open_client,
+    render_pairs,
+    show,
+)
+from node.features.tasks.commands.inputs import find_files
+from node.features.tasks.commands.verdicts import (
+    HOW_CHECKED,
+    BudgetOption,
+    DeadlineOption,
+    QuestionsOption,
+    VotersOption,
+    VotesOption,
+    make_options,
+    read_deadline,
+)
+from node.text.amounts import tell_range
+
+if TYPE_CHECKING:
+    from node.features.auctions.schemas import TaskPlan
+
+BUDGET_DEFAULT, BUDGET_MAX = 100, (1 << 63) - 1
+"""For programs that import them. The node chooses the budget now."""
+COUNT_MAX = 100_000
+
+
+def plan(
+    capability: Annotated[str, typer.Option(metavar="NAME", help="The capability to run.")],
+    count: Annotated[int, typer.Option(min=1, max=COUNT_MAX, help="How many tasks.")] = 1,
+    budget: BudgetOption = None,
+    deadline: DeadlineOption = None,
+    file: Annotated[
+        Path | None,
+        typer.Option("--input", metavar="FILE", help="An input whose size the prices are for."),
+    ] = None,
+    votes: VotesOption = None,
+    voters: VotersOption = None,
+    questions: QuestionsOption = 1,
+    committee: CommitteeOption = MAIN,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Show what `task submit` would auction, why, and what it would cost. Nothing is submitted.
+
+    Ends with 1 if it would be refused now.
+
+    \b
+    Example:
+      econode task plan --capability file-stats --count 20
+    """
+    duration_ms = read_deadline(deadline)
+    size = 0 if file is None else find_files([file], None, 0, json)[0].stat().st_size
+    options = make_options({}, votes=votes, voters=voters or (), questions=questions)
+    with open_client(home, committee) as client:
+        found = client.auctions.plan_tasks(capability, count, budget, duration_ms, options, size)
+    show(found, json, lambda: _render(found))
+    if found.obstacles:
+        raise typer.Exit(1)
+
+
+def _render(plan: "TaskPlan") -> list[str]:
+    if plan.kind == "draw":
+        return render_pairs([*_describe_votes(plan), *_list_obstacles(plan)])
+    expected = "unknown: no agent publishes its prices, and none was awarded yet"
+    if plan.price is not None:
+        source = "by the asks" if plan.price_from == "asks" else "median of recent awards"
+        expected = f"{plan.price} each ({source})"
+        if plan.price > plan.budget:
+            expected += f": more than the budget of {plan.budget}, perhaps nobody bids"
+    operations = f"{plan.operations_min} to {plan.operations_max}"
+    if plan.operations_min == plan.operations_max:
+        operations = str(plan.operations_min)
+    pairs: list[tuple[str, Any]] = [
+        ("tasks", f"{plan.count} of {plan.capability}"),
+        ("results", f"{plan.verification}: {HOW_CHECKED[plan.verification]}"),
+        ("auction", f"{plan.direction} {plan.kind}, one for each task and round"),
+        *(("why" if number == 0 else "", line) for number, line in enumerate(plan.why)),
+        ("bidders", len(plan.bidders)),
+        ("verifiers", _tell_verifiers(plan)),
+        ("asks", tell_range(plan.asks) or "unknown"),
+        ("recent awards", tell_range(plan.recent) or "none"),
+        ("budget", f"{plan.budget} each"),
+        ("expected price", expected),
+        ("check fee", "none" if plan.check_fee is None else f"{plan.check_fee} for each check"),
+        ("expected total", _tell_total(plan)),
+        ("escrow", f"{plan.escrow} credits, {plan.fees} more as fees; the rest comes back"),
+        ("bids lock", f"{plan.deposit} credits each"),
+        ("operations", f"{operations}, by all together"),
+        ("messages", f"{plan.messages_min} at least; {plan.messages_per_batch} for each batch"),
+        ("waves", plan.waves),
+        ("time", f"{plan.round_ms_max / 1000:g} s a round at most, much less if nobody is silent"),
+        ("deadline", f"{plan.duration_ms // 1000} s; {plan.shortest_ms / 1000:g} s at least"),
+    ]
+    return render_pairs([*pairs, *_list_obstacles(plan)])
+
+
+def _count_paid(plan: "TaskPlan") -> tuple[int, int]:
+    """The least and the most verifiers or judges that are paid for a result."""
+    if plan.verifiers_min is None or plan.verifiers_max is None:
+        return plan.verifiers, plan.verifiers
+    return plan.verifiers_min, plan.verifiers_max
+
+
+def _tell_verifiers(plan: "TaskPlan") -> str:
+    least, most = _count_paid(plan)
+    other = f"; {most} if the executor is no member" if most != least else ""
+    return f"{least} paid for each result, of {plan.verifiers_eligible} eligible{other}"
+
+
+def _tell_total(plan: "TaskPlan") -> str:
+    if plan.price is None:
+        return "unknown"
+    each = [plan.price + paid * (plan.check_fee or 0) for paid in _count_paid(plan)]
+    total = " to ".join(str(plan.count * cost + plan.fees) for cost in sorted(set(each)))
+    if plan.kind == "draw":
+        return f"{total} credits with fees"
+    return f"{total} credits with checks and fees; excellent results get a bonus beyond that"
+
+
+def _describe_votes(plan: "TaskPlan") -> list[tuple[str, Any]]:
+    """There is no auction: what each agent is paid follows from the budget."""
+    return [
+        ("tasks", f"{plan.count} of {plan.capability}"),
+        ("results", f"{plan.verification}: {HOW_CHECKED[plan.verification]}"),
+        *(("why" if number == 0 else "", line) for number, line in enumerate(plan.why)),
+        ("expected price", f"{plan.price} each"),
+        ("expected total", _tell_total(plan)),
+        ("escrow", f"{plan.escrow} credits, {plan.fees} more as fees; the rest comes back"),
+        ("deadline", f"{plan.duration_ms // 1000} s; {plan.shortest_ms / 1000:g} s at least"),
+    ]
+
+
+def _list_obstacles(plan: "TaskPlan") -> list[tuple[str, Any]]:
+    return [
+        ("refused now" if number == 0 else "", reason.replace("_", " "))
+        for number, reason in enumerate(plan.obstacles)
+    ]

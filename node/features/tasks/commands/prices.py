@@ -1,0 +1,74 @@
+"""What `econode task submit` says of prices: before it pays, and when nobody took the tasks."""
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from node.commands.common import hint
+from node.features.tasks.commands.verdicts import HOW_CHECKED
+from node.text.amounts import tell_range
+from node.text.shell import repeat_command
+
+if TYPE_CHECKING:
+    from node.client.client import NodeClient
+    from node.features.tasks.commands.verdicts import Terms
+    from node.schemas.service import Task
+
+
+def check_before_paying(
+    client: "NodeClient", terms: "Terms", count: int, as_json: bool = False
+) -> None:
+    """Say how results will be checked, if nobody runs the work again. Raise Problem for what would
+    be refused after a fee."""
+    from node.problem import Problem
+    from node.schemas.refusals import explain_reason
+
+    try:
+        asked = (terms.capability, count, terms.budget, terms.duration_ms, terms.options)
+        plan = client.auctions.plan_tasks(*asked)
+    except Problem:
+        return  # the submission says it, in its own words
+    how = terms.options.get_verification() or plan.verification
+    if how != "exact":
+        hint(f"results are {how}: {HOW_CHECKED[how]}", as_json)
+    for reason in ("too_few_judges", "too_few_voters"):
+        if reason in plan.obstacles:
+            problem = explain_reason(reason)
+            raise Problem(
+                problem.type,
+                problem.detail,
+                remedy=f"{problem.remedy}; nothing was submitted",
+                status=problem.status,
+            )
+
+
+def tell_prices(asks: Sequence[int], recent: Sequence[int], input_bytes: int) -> str:
+    """One line on what agents ask for an input, and what was paid lately."""
+    asked = f"agents ask {tell_range(asks)}" if asks else "no agent publishes its price"
+    return f"{asked} for {input_bytes} bytes; recent awards: {tell_range(recent) or 'none'}"
+
+
+def tell_unwanted(client: "NodeClient", tasks: Sequence["Task"], as_json: bool) -> None:
+    """Where tasks failed for a budget below all asks, show the command with one that pays."""
+    unwanted = [task for task in tasks if is_unwanted(task)]
+    if not unwanted:
+        return
+    task = max(unwanted, key=lambda each: each.input_bytes or 0)
+    price = find_price(client, task.capability, task.input_bytes or 0)
+    if price is not None and price > task.budget:
+        command = repeat_command("--budget", price)
+        hint(f"{task.capability} costs about {price}: {command}", as_json)
+
+
+def is_unwanted(task: "Task") -> bool:
+    is_unsold = not task.reason or task.reason.startswith("no bid that counts")
+    return task.state == "failed" and task.executor is None and is_unsold
+
+
+def find_price(client: "NodeClient", capability: str, input_bytes: int = 0) -> int | None:
+    """The expected price of a task with such an input, if anybody offers it."""
+    from node.problem import Problem
+
+    try:
+        return client.auctions.plan_tasks(capability, 1, input_bytes=input_bytes).price
+    except Problem:
+        return None

@@ -1,0 +1,207 @@
+"""econode run: has a Python script or a WASI module of one's own run by others."""
+
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from node.commands.common import (
+    MAIN,
+    CommitteeOption,
+    HomeOption,
+    hint,
+    open_home,
+    shorten,
+    show_bytes,
+)
+from node.commands.reading import App, parse_duration
+from node.features.tasks.commands.verdicts import AMOUNT_MAX, DeadlineOption, SealedOption
+from node.features.tasks.commands.wait import tell_goes_on, tell_unsure
+from node.problem import Problem
+
+if TYPE_CHECKING:
+    from econode.node import Node
+    from econode.script import ScriptResult
+    from econode.work import Terms
+
+SCRIPT_BYTES_MAX = 1 << 20
+STANDARD_INPUT = "-"
+CRASH_REMEDY = "look for recursion without end; in a module also for functions too large to compile"
+InputOption = Annotated[
+    str | None,
+    typer.Option(
+        "--input",
+        metavar="FILE",
+        help="Its standard input; - for that of this command. [nothing]",
+        show_default=False,
+    ),
+]
+OutOption = Annotated[
+    Path | None,
+    typer.Option(
+        "--out", metavar="DIR", help="Save the files that it writes here.", show_default=False
+    ),
+]
+ForceOption = Annotated[bool, typer.Option("--force", help="Replace files in the folder of --out.")]
+FuelOption = Annotated[
+    int | None,
+    typer.Option(
+        min=1,
+        metavar="STEPS",
+        help="Steps that it may take; more than are included cost more. [15_000_000_000 for a "
+        "script, 3_000_000_000 for a module]",
+    ),
+]
+BudgetOption = Annotated[
+    int | None,
+    typer.Option(
+        min=1,
+        max=AMOUNT_MAX,
+        help="Credits it may cost at most. [what agents ask for its size and its fuel]",
+    ),
+]
+
+
+def run(
+    script: Annotated[
+        Path, typer.Argument(metavar="SCRIPT", help="A Python file, or a WASI module.")
+    ],
+    arguments: Annotated[
+        list[str] | None,
+        typer.Argument(metavar="ARGUMENT", help="Its arguments; write -- before options."),
+    ] = None,
+    data: InputOption = None,
+    files: Annotated[
+        list[Path] | None,
+        typer.Option("--file", metavar="FILE", help="A file that it can open by name; repeatable."),
+    ] = None,
+    out: OutOption = None,
+    force: ForceOption = False,
+    fuel: FuelOption = None,
+    budget: BudgetOption = None,
+    deadline: DeadlineOption = None,
+    sealed: SealedOption = False,
+    committee: CommitteeOption = MAIN,
+    home: HomeOption = None,
+) -> None:
+    """Have others run Python or WebAssembly.
+
+    It gets its input, arguments and files, and no network; a script has Python's standard library.
+    What it prints comes out here, and its exit code is this command's.
+
+    \b
+    Example:
+      econode run primes.py 1000
+      econode run count.py --input words.txt --budget 50
+      econode run program.wasm --fuel 10_000_000_000
+    """
+    import econode
+    from econode.graphs import check_names
+    from econode.script import pack
+    from econode.script_terms import choose_terms
+    from node.scripts.python import OUT_OF_FUEL
+
+    source = _read_script(script)
+    given = b"" if data is None else _read(data)
+    held = {path.name: _read(path) for path in files or ()}
+    capability, terms = choose_terms(source, fuel, _make_terms(budget, deadline, sealed))
+    try:
+        check_names(files or (), "--file")
+        with econode.connect(open_home(home).path, committee=committee) as node:
+            done = _have_run(
+                node, capability, pack(source, given, arguments or (), held, fuel), terms
+            )
+    except econode.Error as error:
+        remedy = CRASH_REMEDY if error.detail.endswith("crashed") else error.remedy
+        raise Problem(error.type, error.detail, where=error.where, remedy=remedy) from None
+    show_bytes({}, done.output, None, False)
+    typer.echo(done.errors, nl=False, err=True)
+    if done.exit_code == OUT_OF_FUEL:
+        hint("--fuel buys more", False)
+    _save(done, out, force)
+    raise typer.Exit(done.exit_code)
+
+
+def _have_run(node: "Node", capability: str, request: bytes, terms: "Terms") -> "ScriptResult":
+    from econode.script import unpack
+
+    task = None
+    try:
+        task = node.submit(capability, request, **terms)
+        return unpack(node.wait(task))
+    except KeyboardInterrupt:
+        if task is None:
+            tell_unsure()
+        else:
+            tell_goes_on([task], False)
+            hint(f"to take it back: `econode task cancel {shorten(task)}`", False)
+        raise
+
+
+def _make_terms(budget: int | None, deadline: str | None, sealed: bool) -> "Terms":
+    """The node chooses what is left out."""
+    terms: Terms = {"sealed": sealed}
+    if budget is not None:
+        terms["budget"] = budget
+    if deadline is not None:
+        terms["seconds"] = parse_duration(deadline) / 1_000
+    return terms
+
+
+def _read_script(path: Path) -> str | bytes:
+    """A module's bytes, or a script as people save it, with a byte order mark too."""
+    from econode.script import MODULE_START
+    from node.scripts.wasm import MODULE_BYTES_MAX
+    from node.text.files import decode_text
+
+    try:
+        with path.open("rb") as file:
+            code = file.read(MODULE_BYTES_MAX + 1)
+    except OSError as error:
+        raise Problem("no-file", f"cannot read: {error.strerror}", where=str(path)) from None
+    is_module = code.startswith(MODULE_START)
+    if not is_module and path.suffix in (".wasm", ".wat"):
+        remedy = "compile it for WASI: clang --target=wasm32-wasi, or wat2wasm"
+        raise Problem("no-module", "this is no compiled module", where=str(path), remedy=remedy)
+    if len(code) > (most := MODULE_BYTES_MAX if is_module else SCRIPT_BYTES_MAX):
+        remedy = "strip what is for debugging, and send data by --file"
+        raise Problem("too-large", f"it has over {most} bytes", where=str(path), remedy=remedy)
+    return code if is_module else decode_text(code, str(path), SCRIPT_BYTES_MAX)
+
+
+def _read(path: Path | str) -> bytes:
+    if path == STANDARD_INPUT:
+        return sys.stdin.buffer.read()
+    try:
+        return Path(path).read_bytes()
+    except OSError as error:
+        raise Problem("no-file", f"cannot read: {error.strerror}", where=str(path)) from None
+
+
+def _save(done: "ScriptResult", out: Path | None, force: bool) -> None:
+    """Write its files below `out`, and nowhere else. They are paid: where one cannot take its
+    place, all go into a new folder named after the task."""
+    from node.text.outputs import OutputFolder
+
+    if out is None:
+        if done.files:
+            hint(f"it wrote {', '.join(done.files)}: --out DIR saves them", False)
+        return
+    folder, refusal = OutputFolder(out, replaces=force), None
+    files = {Path(name): content for name, content in done.files.items()}
+    try:
+        for name in files:
+            folder.check(name)
+    except Problem as problem:
+        aside = out / f"task-{shorten(done.task)}"
+        folder, refusal = OutputFolder(aside, replaces=False), problem
+        problem.remedy = f"the script's files are in {aside} instead; --force replaces files"
+    for name, content in files.items():
+        folder.write(name, content)
+    if refusal is not None:
+        raise refusal
+
+
+def register(app: App) -> None:
+    app.command("run")(run)

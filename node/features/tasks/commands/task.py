@@ -1,0 +1,449 @@
+"""econode task plan, submit, list, show, result: give work and take its results."""
+
+from collections import deque
+from contextlib import ExitStack, nullcontext
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any, NamedTuple
+
+import typer
+
+from node.commands.common import (
+    MAIN,
+    PAGE_DEFAULT,
+    CommitteeOption,
+    CursorOption,
+    HomeOption,
+    JsonOption,
+    LimitOption,
+    OutputOption,
+    hint,
+    hint_next,
+    hint_unlisted,
+    make_app,
+    open_client,
+    open_home,
+    read_newest,
+    render_pairs,
+    render_table,
+    shorten,
+    show,
+    show_bytes,
+)
+from node.features.graphs.commands import submit_graph
+from node.features.tasks.commands import plan as task_plan
+from node.features.tasks.commands.batch import Batch, open_batch
+from node.features.tasks.commands.funding import describe, find, follow, has_ended
+from node.features.tasks.commands.inputs import (
+    AGAIN,
+    Sent,
+    find_files,
+    open_paced,
+    read_file,
+    take_part,
+    tell_part,
+)
+from node.features.tasks.commands.inputs import FILES_MAX as FILES_MAX
+from node.features.tasks.commands.logs import logs
+from node.features.tasks.commands.outcomes import DONE, Saved, plan_saving, show_ended
+from node.features.tasks.commands.prices import check_before_paying, tell_unwanted
+from node.features.tasks.commands.verdicts import (
+    PPM,
+    AnswerOption,
+    AuditOption,
+    BudgetOption,
+    CapabilityOption,
+    CheckFeeOption,
+    DeadlineOption,
+    FolderOption,
+    ForceOption,
+    FundedByOption,
+    GraceOption,
+    GraphOption,
+    HeartbeatOption,
+    InputsOption,
+    LeaseOption,
+    MechanismOption,
+    OrJudgedOption,
+    OutOption,
+    PanelOption,
+    PoolOption,
+    QuestionsOption,
+    SealedOption,
+    SkipOption,
+    TaskArgument,
+    Terms,
+    VerificationOption,
+    VotersOption,
+    VotesOption,
+    WaitOption,
+    accept,
+    cancel,
+    make_options,
+    read_deadline,
+    reject,
+)
+from node.features.tasks.commands.votes import describe_votes
+from node.features.tasks.commands.wait import Progress, tell_goes_on, tell_unsure
+from node.features.tasks.commands.wait import wait as _wait
+from node.features.tasks.commands.wait_reasons import count_waiting, tell_waiting
+from node.machine.local_time import tell_day
+from node.text.shell import render_command
+
+if TYPE_CHECKING:
+    from node.client.client import NodeClient
+    from node.features.crossings.schemas import Funding
+
+BUDGET_DEFAULT = 100
+"""The former default, for programs that import it. The node chooses the budget now."""
+
+app = make_app("Submit tasks and fetch results.")
+
+app.command("plan")(task_plan.plan)
+
+
+@app.command("submit")
+def submit(
+    context: typer.Context,
+    capability: CapabilityOption = None,
+    graph: GraphOption = None,
+    inputs: InputsOption = None,
+    folder: FolderOption = None,
+    budget: BudgetOption = None,
+    deadline: DeadlineOption = None,
+    wait: WaitOption = False,
+    out: OutOption = None,
+    force: ForceOption = False,
+    skip: SkipOption = 0,
+    funded_by: FundedByOption = None,
+    verification: VerificationOption = None,
+    or_judged: OrJudgedOption = False,
+    sealed: SealedOption = False,
+    panel: PanelOption = 3,
+    votes: VotesOption = None,
+    voters: VotersOption = None,
+    questions: QuestionsOption = 1,
+    lease: LeaseOption = None,
+    grace: GraceOption = None,
+    heartbeat: HeartbeatOption = None,
+    answer_within: AnswerOption = None,
+    audit_ppm: AuditOption = PPM,
+    mechanism: MechanismOption = None,
+    check_fee: CheckFeeOption = None,
+    bonus_pool: PoolOption = 0,
+    committee: CommitteeOption = MAIN,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Submit files as tasks, one each, or a graph of tasks.
+
+    With --wait it ends when all results are there, with 1 if a task failed, and shows that of a
+    single one. With --funded-by, too, it waits until the rest of the credits is back.
+    Without it, the same command collects an interrupted batch and pays for no task twice.
+
+    \b
+    Example:
+      econode task submit --capability file-stats --input README.md --wait
+      econode task submit --capability file-stats --dir docs --out results
+      econode task submit --graph job.toml --wait
+      econode task submit --capability mood --input letter.txt --votes 5 --wait
+    """
+    if graph is not None:
+        submit_graph(context, graph, wait, out, force, committee, home, json)
+        return
+    if capability is None:
+        raise typer.BadParameter("give --capability NAME, or --graph FILE")
+    times = {"lease": lease, "grace": grace, "heartbeat": heartbeat, "accept": answer_within}
+    checks = {"verification": verification, "or_judged": or_judged, "audit_ppm": audit_ppm}
+    parties = {"panel": panel, "votes": votes, "voters": voters or (), "questions": questions}
+    pay = {"mechanism": mechanism, "pool": bonus_pool, "check_fee": check_fee}
+    options = make_options(times, **checks, **parties, **pay)
+    terms = Terms(capability, budget, read_deadline(deadline), options, funded_by, sealed)
+    place = _Files(inputs or [], folder, skip, out, force)
+    _run(terms, place, wait, committee, home, json)
+
+
+class _Files(NamedTuple):
+    """The options that say which files are submitted, and where their results go."""
+
+    inputs: list[Path]
+    folder: Path | None
+    skip: int
+    out: Path | None
+    force: bool
+
+
+def _run(
+    terms: Terms, place: _Files, wait: bool, committee: str, home: Path | None, json: bool
+) -> None:
+    """Submit the files, and perhaps wait for their results: exits with 1 if a task failed."""
+    inputs, folder, skip, out, force = place
+    files = find_files(inputs, folder, skip, json)
+    with open_client(home, committee) as client, ExitStack() as stack:
+        batch = Batch(files)
+        if (wait or out is not None) and terms.funded_by in (None, client.committee):
+            named = [path and path.resolve() for path in (folder, *inputs)]
+            command = (client.committee, terms, named, skip)
+            batch = stack.enter_context(open_batch(open_home(home).path, command, files))
+        start = client.status().position + 1
+        batch.recall(client)
+        saved = plan_saving(out, force, files, folder, batch.ids)
+        sent = _order(client, terms, batch, skip, saved, json)
+        if not wait and saved is None:
+            _leave(client, sent, files, json)
+            return
+        is_well = _follow(client, sent, batch, start, saved, json)
+    if not is_well:
+        raise typer.Exit(1)
+
+
+def _order(
+    client: "NodeClient", terms: Terms, batch: Batch, skip: int, saved: Saved | None, json: bool
+) -> Sent:
+    """Submit the files that have no task yet."""
+    files = [file for number, file in enumerate(batch.files) if number not in batch.ids]
+    if batch.ids:
+        found = f"{len(batch.ids)} of {len(batch.files)} tasks"
+        hint(f"collecting {found} of the same, interrupted command; they are not paid again", False)
+    if files and terms.funded_by is None:
+        check_before_paying(client, terms, len(files), json)
+    sent = _submit(client, batch, terms, saved)
+    if sent.stopped is not None:
+        tell_part(sent, files, skip, json, batch.is_kept)
+    sent.ids = [task for _, task in sorted(batch.ids.items())]
+    return sent
+
+
+def _list_tasks(fundings: "list[Funding]") -> list[str]:
+    return [task for funding in fundings for task in funding.tasks]
+
+
+def _leave(client: "NodeClient", sent: Sent, files: list[Path], json: bool) -> None:
+    """Show what was submitted, once its tasks are open."""
+    if sent.fundings:
+        sent.ids = _list_tasks(follow(client, sent.fundings, json, to_end=False))
+    _show_sent(list(zip(sent.ids, files, strict=True)), json)
+
+
+def _follow(
+    client: "NodeClient", sent: Sent, batch: Batch, start: int, saved: Saved | None, json: bool
+) -> bool:
+    """Save results as they come, and show how the tasks ended. Whether all went well."""
+    numbers = {task: number for number, task in batch.ids.items()}
+
+    def save(task: str) -> None:
+        if saved is not None:
+            saved.save_one(client, numbers[task], task)  # `show_ended` tries again, and tells
+
+    try:
+        if sent.fundings:
+            sent.ids = _list_tasks(follow(client, sent.fundings, json, to_end=True))
+        else:
+            for task in filter(batch.ended.get, batch.ended):
+                save(task)
+            _wait(client, set(sent.ids) - batch.ended.keys(), start, save)
+        tasks = [client.task(task) for task in sent.ids]
+        is_well = show_ended(client, tasks, batch.files, saved, json)
+    except KeyboardInterrupt:
+        if sent.ids:
+            _show_sent(list(zip(sent.ids, batch.files, strict=True)), json)
+        tell_goes_on(sent.ids or [funding.id for funding in sent.fundings], json)
+        if batch.is_kept:
+            hint(AGAIN, json)
+        raise
+    if not is_well:
+        tell_unwanted(client, tasks, json)
+    return is_well
+
+
+def _show_sent(pairs: list[tuple[str, Path]], json: bool) -> None:
+    document = [{"id": task, "input": str(file)} for task, file in pairs]
+    rows = [(shorten(task), file) for task, file in pairs]
+    show({"tasks": document}, json, lambda: render_table(("task", "input"), rows))
+
+
+def _submit(client: "NodeClient", batch: Batch, terms: Terms, saved: Saved | None) -> Sent:
+    """Open the missing tasks, as many at once as an operation takes. Raises what ends the first
+    one."""
+    from node.problem import Problem
+    from node.schemas.service import TASKS_PER_REQUEST_MAX, TaskRequest
+
+    files = batch.files
+    if terms.options.pool and len(files) > TASKS_PER_REQUEST_MAX:
+        raise Problem(
+            "too-many-files",
+            f"a bonus pool is for at most {TASKS_PER_REQUEST_MAX} tasks",
+            remedy="submit parts, each with a pool of its own; nothing was submitted",
+        )
+    sent, end = Sent(), 0
+    missing = [number for number in range(len(files)) if number not in batch.ids]
+    unsaved = deque(range(len(files)))
+
+    def note() -> None:
+        """Note the new tasks. While credits hold up the rest, save the oldest ones' results."""
+        batch.add(missing, sent.ids)
+        if saved is not None and sent.has_waited:
+            _save_oldest(client, batch, saved, unsaved)
+
+    together = nullcontext() if batch.is_kept else client.together()
+    with together, Progress("submitting", len(missing)) as progress:
+
+        def read(file: Path) -> bytes:
+            progress.advance(1)
+            return read_file(file, terms.options.questions)
+
+        while end < len(files):
+            # Parts are cut from all files, so a request that had no answer is repeated as it was.
+            begin = end
+            end = len(files) if terms.options.pool else end + len(take_part(files, end))
+            part = [files[number] for number in range(begin, end) if number not in batch.ids]
+            if not part:
+                continue
+            try:
+                digests = client.put_blobs(map(read, part), terms.sealed)
+                requests = [TaskRequest(capability=terms.capability, input=x) for x in digests]
+                _, budget, duration_ms, options, payer, _ = terms
+                if payer in (None, client.committee):
+                    open_paced(client, requests, terms, sent, note)
+                else:
+                    sent.fundings.append(
+                        client.fund_tasks(requests, budget, duration_ms, payer, options)
+                    )
+                    sent.count += len(part)
+            except (Problem, KeyboardInterrupt) as error:
+                batch.add(missing, sent.ids)
+                if not sent.count:
+                    if isinstance(error, KeyboardInterrupt):
+                        tell_unsure()
+                    raise
+                sent.stopped = error
+                break
+    return sent
+
+
+def _save_oldest(client: "NodeClient", batch: Batch, saved: Saved, unsaved: deque[int]) -> None:
+    """Save the results of the files with these numbers, up to the first task that has not ended."""
+    while unsaved and unsaved[0] in batch.ids:
+        task = client.task(batch.ids[unsaved[0]])
+        if task.state not in (*DONE, "failed", "cancelled"):
+            return
+        number = unsaved.popleft()
+        if task.state in DONE:
+            saved.save_one(client, number, task.id)
+
+
+@app.command("list")
+def list_tasks(
+    state: Annotated[
+        str | None, typer.Option(metavar="STATE", help="Only tasks in this state.")
+    ] = None,
+    limit: LimitOption = PAGE_DEFAULT,
+    cursor: CursorOption = None,
+    committee: CommitteeOption = MAIN,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """List tasks, the newest first.
+
+    The price is what the executor asked; `paid` is what the task cost in all, with its verifiers.
+
+    \b
+    Example:
+      econode task list --state settled
+    """
+    with open_client(home, committee) as client:
+        page: Any = read_newest(client.history.tasks, client.tasks, state, limit, cursor)
+        coming = [f for f in client.fundings().fundings if not f.tasks and not has_ended(f)]
+    head = ("task", "state", "capability", "budget", "price", "grade", "paid", "opened")
+    rows = [
+        (
+            *(shorten(task.id), task.state, task.capability, task.budget, task.price, task.grade),
+            *(task.paid, tell_day(task.opened_ms)),
+        )
+        for task in page.tasks
+    ]
+    show(page, json, lambda: render_table(head, rows) if rows else ["no tasks"])
+    for line in count_waiting(page.tasks):
+        hint(line, json)
+    for funding in coming:
+        shown = render_command("task show", funding.id[:16], home=home, committee=committee)
+        hint(f"paid from {funding.source}, not open yet: {shown}", json)
+    if cursor is None:
+        hint_unlisted(page, len(rows), state, json)
+    if page.next is not None:
+        hint_next("--cursor", page.next, json)
+
+
+@app.command("show")
+def show_task(
+    task: TaskArgument,
+    committee: CommitteeOption = MAIN,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Show what is known of a task.
+
+    For a task that is paid from another committee this includes the payment. Until the task is
+    opened, give the id of the payment.
+
+    \b
+    Example:
+      econode task show 3f9a
+    """
+    import msgspec
+
+    with open_client(home, committee) as client:
+        funding = find(client, task)
+        if funding is not None and not funding.tasks:
+            show(funding, json, lambda: render_pairs(describe(funding)))
+            return
+        found = client.task(task)
+        votes = describe_votes(client, found)
+    hidden = ("scores", "score", "holders") if votes else ()
+    known = [
+        (name, ", ".join(map(_tell, value)) if isinstance(value, (list, tuple)) else value)
+        for name, value in msgspec.to_builtins(found).items()
+        if value not in (None, "", [], ()) and not name.startswith("waiting") and name not in hidden
+    ]
+    known += votes
+    known += [("waiting", tell_waiting(found))] if found.waiting else []
+    if funding is None:
+        show(found, json, lambda: render_pairs(known))
+        return
+    known += describe(funding)
+    document = {**msgspec.to_builtins(found), "funding": msgspec.to_builtins(funding)}
+    show(document, json, lambda: render_pairs(known))
+
+
+def _tell(value: Any) -> str:
+    """An element of a list: a key, or a judge and its score."""
+    return f"{value['judge']} {value['score']}" if isinstance(value, dict) else str(value)
+
+
+@app.command("result")
+def result(
+    task: TaskArgument,
+    output: OutputOption = None,
+    committee: CommitteeOption = MAIN,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Fetch the result of a task.
+
+    The bytes as they are; with --json and without --output the document holds them as base64.
+
+    \b
+    Example:
+      econode task result 3f9a --output stats.json
+    """
+    from identity.sealing import is_sealed
+
+    with open_client(home, committee) as client:
+        found = client.task(task)
+        data = client.result(found.id)
+    if is_sealed(data):
+        hint("it is sealed: only its requester's node can read it", json)
+    show_bytes({"id": found.id, "output": found.output}, data, output, json)
+
+
+for command in (logs, accept, reject, cancel):
+    app.command(command.__name__)(command)

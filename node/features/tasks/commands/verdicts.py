@@ -1,0 +1,321 @@
+"""econode task accept, reject, cancel: what a requester says of its tasks; and the options of
+econode task submit that say how they are to be done."""
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any, NamedTuple
+
+import typer
+
+from node.commands.common import (
+    MAIN,
+    CommitteeOption,
+    HomeOption,
+    JsonOption,
+    open_client,
+    parse_duration,
+    render_pairs,
+    shorten,
+    show,
+)
+from node.commands.reading import read_id, read_peer
+
+if TYPE_CHECKING:
+    from node.schemas.task_options import TaskOptions
+
+PPM = 1_000_000
+AMOUNT_MAX = (1 << 63) - 1
+HOW_CHECKED = {
+    "exact": "others run it again, and must get the same bytes",
+    "judged": "a panel of agents that offer it scores each result",
+    "accepted": "whoever asked says what an unchecked result is worth, and silence pays in full",
+    "votes": "several agents answer, and what most of them say counts",
+}
+"""By verification."""
+
+TaskArgument = Annotated[
+    str,
+    typer.Argument(
+        metavar="ID", help="A task's id, or its first digits (at least 4).", parser=read_id
+    ),
+]
+CapabilityOption = Annotated[
+    str | None,
+    typer.Option(metavar="NAME", help="The capability to run.", show_default=False),
+]
+GraphOption = Annotated[
+    Path | None,
+    typer.Option(
+        metavar="FILE",
+        help="Several tasks that use each other's results, as a TOML file says.",
+        show_default=False,
+    ),
+]
+InputsOption = Annotated[
+    list[Path] | None,
+    typer.Option("--input", metavar="FILE", help="An input file; repeat it for more tasks."),
+]
+FolderOption = Annotated[
+    Path | None,
+    typer.Option("--dir", metavar="DIR", help="All files below a folder, one task each."),
+]
+BudgetOption = Annotated[
+    int | None,
+    typer.Option(
+        min=1, max=AMOUNT_MAX, help="The highest price of a task, in credits. [what agents ask]"
+    ),
+]
+CheckFeeOption = Annotated[
+    int | None,
+    typer.Option(
+        min=0, max=AMOUNT_MAX, help="Credits for each verifier or judge. [what they ask for a run]"
+    ),
+]
+DeadlineOption = Annotated[
+    str | None,
+    typer.Option(
+        metavar="TIME",
+        help="Time for each task, queue and run together: 60s, 5m, 1h. [a week; 1h before "
+        "version 5 of the rules]",
+    ),
+]
+WaitOption = Annotated[bool, typer.Option("--wait", help="Wait until every result is there.")]
+OutOption = Annotated[
+    Path | None,
+    typer.Option(
+        "--out",
+        metavar="FOLDER",
+        help="Wait, and save each result here under its input's name.",
+        show_default=False,
+    ),
+]
+ForceOption = Annotated[
+    bool, typer.Option("--force", help="With --out: replace files that are there.")
+]
+SkipOption = Annotated[
+    int, typer.Option(min=0, help="Skip the first N files, which were submitted before.")
+]
+FundedByOption = Annotated[
+    str | None,
+    typer.Option(
+        metavar="NAME",
+        help="The neighbouring committee whose credits pay; what is not spent is sent back.",
+        show_default=False,
+    ),
+]
+VerificationOption = Annotated[
+    str | None,
+    typer.Option(
+        metavar="HOW",
+        help="exact, judged, accepted or votes, where agents offer the capability in several ways.",
+        show_default=False,
+    ),
+]
+OrJudgedOption = Annotated[
+    bool,
+    typer.Option("--or-judged", help="If too few members can verify it, have a panel judge it."),
+]
+SealedOption = Annotated[
+    bool,
+    typer.Option("--sealed", help="Only agents that work on it can read it, and its result."),
+]
+LeaseOption = Annotated[
+    str | None,
+    typer.Option(metavar="TIME", help="Time for the executor: 30s, 1h.", show_default=False),
+]
+GraceOption = Annotated[
+    str | None,
+    typer.Option(
+        metavar="TIME",
+        help="How late a result may be and still be paid in part.",
+        show_default=False,
+    ),
+]
+HeartbeatOption = Annotated[
+    str | None,
+    typer.Option(
+        metavar="TIME",
+        help="The executor must say at least this often that it is alive.",
+        show_default=False,
+    ),
+]
+AnswerOption = Annotated[
+    str | None,
+    typer.Option(
+        "--answer-within",
+        metavar="TIME",
+        help="Time for `task accept`; then the task pays in full.",
+        show_default=False,
+    ),
+]
+PanelOption = Annotated[
+    int, typer.Option(min=1, max=15, help="Number of judges for a judged result.")
+]
+AuditOption = Annotated[
+    int,
+    typer.Option(
+        min=1,
+        max=PPM,
+        help="How often an exact result is verified, in millionths; agents' bonds must be larger "
+        "the rarer it is.",
+    ),
+]
+MechanismOption = Annotated[
+    str | None,
+    typer.Option(metavar="RULE", help="vickrey (second price) or first_price. [the node chooses]"),
+]
+PoolOption = Annotated[
+    int,
+    typer.Option(
+        "--bonus-pool",
+        min=0,
+        max=AMOUNT_MAX,
+        help="Credits that the excellent executions among these tasks share.",
+    ),
+]
+VotesOption = Annotated[
+    str | None,
+    typer.Option(
+        metavar="N[-MAX]",
+        help="Agents that vote on the answers; 5-9: five, and up to nine while they are unsure.",
+        show_default=False,
+    ),
+]
+VotersOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--voter",
+        metavar="PEER",
+        parser=read_peer,
+        help="Invite this agent to vote, instead of drawn ones; give it 3 to 15 times.",
+        show_default=False,
+    ),
+]
+QuestionsOption = Annotated[
+    int,
+    typer.Option(min=1, max=256, help="Questions in each input; agents vote on each of them."),
+]
+PaidOption = Annotated[
+    int,
+    typer.Option(min=1, max=PPM, help="Millionths of the price that you pay; the rest burns."),
+]
+
+
+class Terms(NamedTuple):
+    """What is wanted of each task, and for what."""
+
+    capability: str
+    budget: int | None
+    duration_ms: int | None
+    options: "TaskOptions"
+    funded_by: str | None
+    """The committee whose credits pay, where one was named."""
+    sealed: bool = False
+
+
+def read_deadline(text: str | None) -> int | None:
+    """The milliseconds that `--deadline` names, if it was given. Raises Problem."""
+    return None if text is None else parse_duration(text)
+
+
+def read_votes(text: str | None) -> dict[str, int]:
+    """What `--votes` says, as `TaskOptions` calls it. Raises Problem."""
+    from node.problem import Problem
+
+    parts = [] if text is None else text.split("-")
+    if len(parts) > 2 or not all(part.isdecimal() and len(part) < 4 for part in parts):
+        raise Problem("invalid-option", f"{text!r}: say 5, or 5-9", where="--votes")
+    return dict(zip(("votes", "votes_max"), map(int, parts), strict=False))
+
+
+def make_options(durations: dict[str, str | None], **values: Any) -> Any:
+    """`TaskOptions` of these texts and values. Raises Problem for what is none."""
+    values |= read_votes(values.pop("votes", None))
+    import msgspec
+
+    from node.problem import Problem
+    from node.schemas.task_options import TaskOptions
+
+    given = {name: text for name, text in durations.items() if text is not None}
+    times = {f"{name}_ms": parse_duration(text) for name, text in given.items()}
+    try:
+        return msgspec.convert(values | times, TaskOptions)
+    except msgspec.ValidationError as error:
+        message, _, where = str(error).partition(" - at ")
+        raise Problem(
+            "invalid-option",
+            message,
+            where=where.strip("`$."),
+            remedy="see `econode task submit --help`",
+        ) from None
+
+
+def accept(
+    task: TaskArgument,
+    paid_ppm: PaidOption = PPM,
+    committee: CommitteeOption = MAIN,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Accept a delivered result, and pay for it.
+
+    The part that you hold back burns: nobody gets it. Without an answer in time the task is paid in
+    full.
+
+    \b
+    Example:
+      econode task accept 3f9a
+    """
+    _answer(task, paid_ppm, committee, home, json)
+
+
+def reject(
+    task: TaskArgument,
+    committee: CommitteeOption = MAIN,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Reject a delivered result: the whole price burns.
+
+    \b
+    Example:
+      econode task reject 3f9a
+    """
+    _answer(task, 0, committee, home, json)
+
+
+def _answer(task: str, paid_ppm: int, committee: str, home: Any, json: bool) -> None:
+    with open_client(home, committee) as client:
+        found = client.answer_task(client.task(task).id, paid_ppm)
+    _show(found, json)
+
+
+def cancel(
+    task: TaskArgument,
+    committee: CommitteeOption = MAIN,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Take a task back.
+
+    Before it is awarded all credits are returned. While it is being worked on the executor is paid
+    for its time. Once its result is sealed it is too late.
+
+    \b
+    Example:
+      econode task cancel 3f9a
+    """
+    with open_client(home, committee) as client:
+        found = client.cancel_task(client.task(task).id)
+    _show(found, json)
+
+
+def _show(task: Any, json: bool) -> None:
+    pairs = [
+        ("task", shorten(task.id)),
+        ("state", task.state),
+        ("price", task.price),
+        ("grade", task.grade),
+        ("reason", task.reason),
+    ]
+    known = [(name, value) for name, value in pairs if value not in (None, "")]
+    show(task, json, lambda: render_pairs(known))

@@ -1,0 +1,32 @@
+"""What `econode task show` says of a result that agents voted on."""
+
+from typing import TYPE_CHECKING, Any
+
+from node.commands.common import shorten
+
+if TYPE_CHECKING:
+    from node.client.client import NodeClient
+    from node.schemas.service import Task
+
+ANSWERS_SHOWN = 10
+
+
+def describe_votes(client: "NodeClient", task: "Task") -> list[tuple[str, Any]]:
+    """The answers, how sure they are, and with whose the others agree; nothing for other tasks."""
+    from node.problem import Problem
+
+    if task.verification != "votes" or task.score is None:
+        return []
+    try:
+        answers = client.result(task.id).decode().split("\n")
+    except Problem as problem:
+        answers = [problem.detail]
+    shown = [*answers[:ANSWERS_SHOWN]]
+    if len(answers) > ANSWERS_SHOWN:
+        shown.append(f"and {len(answers) - ANSWERS_SHOWN} more: econode task result {task.id[:8]}")
+    agreed = [f"{shorten(each.judge)} {each.score} %" for each in task.scores]
+    return [
+        *(("answer" if number == 0 else "", line) for number, line in enumerate(shown)),
+        ("sure", f"{task.score} % of all weight is behind it"),
+        *(("agreed" if number == 0 else "", line) for number, line in enumerate(agreed)),
+    ]

@@ -1,0 +1,109 @@
+"""Waits for tasks that were submitted, and shows how far they are."""
+
+import sys
+import time
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any
+
+from node.commands.common import hint, shorten
+from node.features.tasks.commands.phases import Phases
+from node.features.tasks.commands.wait_reasons import tell_delivery, tell_halt, tell_halt_fact
+
+if TYPE_CHECKING:
+    from node.client.client import NodeClient
+
+LINE_S = 15.0
+"""The least time between two lines of progress where there is no terminal."""
+
+
+def wait(
+    client: "NodeClient",
+    waiting: set[str],
+    start: int,
+    on_result: Callable[[str], object] = lambda _: None,
+) -> None:
+    """Read the log from `start` on until every task has ended in it, or was delivered.
+    `on_result` gets each task that then has a result."""
+    for halt in client.status().halts:
+        hint(f"halted: {tell_halt(halt)}", False)
+    phases = Phases(waiting)
+    with Progress("opened", len(waiting)) as progress:
+        events = client.events(start)
+        while phases.count_left():
+            before = phases.count_left()
+            for fact in next(events).facts:
+                if fact["kind"] == "market_halted":
+                    hint(tell_halt_fact(fact), False)
+                state = phases.apply(fact)
+                if state == "delivered":
+                    hint(tell_delivery(fact), False)
+                if state in ("settled", "delivered"):
+                    on_result(fact["task"])
+            progress.tell(phases.describe(), before - phases.count_left())
+
+
+def tell_goes_on(ids: list[str], json: bool) -> None:
+    """What whoever stops waiting needs to know; `ids` are of tasks or of their payments."""
+    if len(ids) == 1:
+        name = shorten(ids[0])
+        hint(f"task {name} goes on without you; see it: `econode task show {name}`", json)
+    else:
+        hint(f"{len(ids)} tasks go on without you; see them: `econode task list`", json)
+
+
+def tell_unsure() -> None:
+    """Tell whoever interrupts a submission that its request may have been sent."""
+    hint("what was being submitted may go on without you; see `econode task list`", False)
+
+
+class Progress:
+    """A bar on standard error when that is a terminal; else, for a total above one, a line now and
+    then."""
+
+    def __init__(self, text: str, total: int) -> None:
+        self._bar: Any = None
+        self._text, self._total, self._done = text, total, 0
+        self._told_s = time.monotonic()
+        if sys.stderr.isatty():
+            import rich.progress
+            from rich.console import Console
+
+            columns = (
+                rich.progress.TextColumn("{task.description}", markup=False),
+                rich.progress.BarColumn(20),
+                rich.progress.MofNCompleteColumn(),
+            )
+            console = Console(stderr=True)
+            self._bar = rich.progress.Progress(*columns, console=console, transient=True)
+            self._task = self._bar.add_task(text, total=total)
+
+    def __enter__(self) -> "Progress":
+        if self._bar is not None:
+            self._bar.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        if self._bar is not None:
+            self._bar.stop()
+
+    def advance(self, count: int) -> None:
+        if self._bar is not None:
+            self._bar.advance(self._task, count)
+        self._done += count
+        if count:
+            self._print()
+
+    def tell(self, text: str, count: int = 0) -> None:
+        """What happens now that `count` more are done."""
+        if self._bar is not None:
+            self._bar.update(self._task, description=text)
+        is_new, self._text = text != self._text, text
+        self.advance(count)
+        if is_new:
+            self._print()
+
+    def _print(self) -> None:
+        now_s = time.monotonic()
+        if self._bar is None and self._total > 1 and now_s - self._told_s >= LINE_S:
+            self._told_s = now_s
+            hint(f"progress: {self._done} of {self._total}; {self._text}".rstrip("; "), False)

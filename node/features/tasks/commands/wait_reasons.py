@@ -1,0 +1,40 @@
+"""What the commands say about tasks that wait."""
+
+from collections import Counter
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Any
+
+from node.machine.local_time import tell_clock
+
+if TYPE_CHECKING:
+    from node.schemas.service import HaltedMarket, Task
+
+
+def tell_waiting(task: "Task") -> str:
+    """Why nobody works on it yet, and until when; empty for a task that does not wait."""
+    until_ms = task.waiting_until_ms
+    return task.waiting if until_ms is None else f"{task.waiting} until {tell_clock(until_ms)}"
+
+
+def count_waiting(tasks: "Iterable[Task]") -> list[str]:
+    """A line for each reason."""
+    found = Counter(tell_waiting(task) for task in tasks if task.waiting)
+    return [f"{count} waiting: {reason}" for reason, count in found.items()]
+
+
+def tell_halt(halt: "HaltedMarket") -> str:
+    return f"{halt.capability} until {tell_clock(halt.until_ms)}: its tasks wait"
+
+
+def tell_halt_fact(fact: dict[str, Any]) -> str:
+    """The same of a `market_halted` in the log."""
+    return f"a market is halted until {tell_clock(fact['deadline_ms'])}: its tasks wait"
+
+
+def tell_delivery(fact: dict[str, Any]) -> str:
+    """What a requester can do about an `output_held` that waits for its word."""
+    task, until = fact["task"][:12], tell_clock(fact["deadline_ms"])
+    return (
+        f"delivered: say what it is worth with `econode task accept {task}`, or reject; from "
+        f"{until} on it is paid in full"
+    )

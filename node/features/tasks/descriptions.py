@@ -1,0 +1,62 @@
+"""A task as the local API shows it, from its row."""
+
+from crdt.facts.market import PPM
+from crdt.tasks import TaskRow
+from identity.keys import compute_peer_id
+from node.features.tasks.waits import NO_BID, Waits, explain_unsold
+from node.problem import Problem
+from node.schemas.service import Task
+from node.schemas.task_options import TaskScore
+
+
+def describe_task(row: TaskRow, waits: Waits) -> Task:
+    """`waits` is of the committee whose task it is."""
+    waiting, until_ms = waits.explain(row)
+    keys = [row.verifiers[i : i + 32] for i in range(0, len(row.verifiers), 32)]
+    return Task(
+        id=row.task.hex(),
+        state=row.state,  # type: ignore[arg-type]
+        capability=waits.get_name(row.capability),
+        requester=compute_peer_id(row.requester),
+        input=row.input.hex(),
+        input_bytes=row.input_bytes,
+        budget=row.budget,
+        deadline_ms=row.deadline_ms,
+        round=row.round,
+        executor=None if row.winner is None else compute_peer_id(row.winner),
+        price=row.price,
+        grade=row.grade,
+        output=None if row.output is None else row.output.hex(),
+        output_bytes=row.output_bytes or None,
+        verifiers=tuple(map(compute_peer_id, keys)),
+        opened_ms=row.opened_ms,
+        ended_ms=row.ended_ms,
+        reason=waits.recall(row)
+        or (explain_unsold(row, waits.list_asks(row)) if row.reason == NO_BID else row.reason),
+        verification=row.verification,
+        progress_ppm=row.progress_ppm if row.output is None else PPM,
+        scores=tuple(
+            TaskScore(judge=compute_peer_id(row.scores[i : i + 32]), score=row.scores[i + 32])
+            for i in range(0, len(row.scores), 33)
+        ),
+        score=row.score,
+        waiting=waiting,
+        waiting_until_ms=until_ms,
+        checked=None if row.output is None else bool(row.verifiers) or row.verification == "votes",
+    )
+
+
+def explain_no_result(task: Task) -> Problem:
+    """Why a task has no result: its reason if it failed, else its state."""
+    name = task.id[:16]
+    why, shown = f"it is {task.state}", "how far it is"
+    if task.state in ("failed", "cancelled"):
+        shown = "what is known of it"
+    if task.state == "failed":
+        why = f"it failed: {task.reason}" if task.reason else "it failed"
+    return Problem(
+        "no-result",
+        f"task {name} has no result: {why}",
+        remedy=f"`econode task show {name}` tells {shown}",
+        status=409,
+    )

@@ -1,0 +1,198 @@
+"""Explains why a task failed: which agent, what it reports, and what to change.
+
+The log holds one word for each failure. The rest comes from the agent, and only to the requester.
+It is asked for as soon as the failure is ordered, because the agent may not stay.
+"""
+
+from dataclasses import dataclass, fields
+from typing import TypeVar
+
+import trio
+
+from crdt.facts import Awarded, Fact, InputRejected, TaskEnded, WorkFailed
+from crdt.tasks import REJECTED, TaskRow
+from identity.keys import compute_peer_id
+from identity.schema import U63_MAX
+from node.consensus.listeners import Woken
+from node.features.tasks.run_reports import RunReports
+from node.ledger.history import read_task_facts
+from node.logger.lines import escape
+from node.place import Place
+from node.replication.task_logs import ReportUnavailable
+from node.work.limits import Limits
+from protocols.bounded import put_newest
+from protocols.step import Executed
+from protocols.task_logs import RunReport
+
+KEPT_MAX = 4_096
+"""Failed tasks whose explanation is kept, and as many that wait to be explained."""
+ASKING_MAX = 8
+"""Agents' reports that are asked for at once, in the background."""
+ASK_AGAIN_SECONDS = 10.0
+"""An agent that could not be asked is left alone for so long."""
+
+F = TypeVar("F", bound=Fact)
+
+_SILENT = "the executor gave no result in time"
+_OWN_WORDS = ("the executor's capability failed", "too few agents gave answers")
+_LIMITS = frozenset(each.name for each in fields(Limits))
+_SEE_LOGS = "`econode task logs TASK` shows its standard error"
+_REMEDIES = {
+    "crashed": "submit it again, or tell the agent's owner",
+    "timeout": "split the work, or ask the agent's owner to raise the limit wall_s or cpu_s",
+    "memory": "split the work, or ask the agent's owner to raise the limit memory_bytes",
+    "output": "split the work, or ask the agent's owner to raise the limit output_bytes_max",
+    "deadline": "the run outlasted the task's deadline or lease: give a longer one",
+    "unreachable": "the agent's program or node was away: submit it again later",
+    "refused": "the agent's service refused the run: submit it again later",
+    "blob": "the agent could not fetch the input or store the result: submit it again later",
+    "underpaid": "the agent asks more for a run: leave out the check fee and budget, or raise them",
+    "withdrawn": "the agent has withdrawn its offer: submit it again",
+    "unreadable": "the agent could not open the sealed input: submit it again",
+    "invalid_answers": "its answers do not fit the questions: check their number and form",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class _Cause:
+    """`agent` failed in `round`. `headline` says so and ends with `word`, the log's reason."""
+
+    agent: bytes
+    round: int
+    headline: str
+    word: str
+
+
+class Failures(Woken):
+    """A driver's listener for one committee; `run` it."""
+
+    def __init__(self, place: Place, reports: RunReports) -> None:
+        super().__init__()
+        self._place, self._reports = place, reports
+        self._todo: dict[bytes, None] = {}
+        self._texts: dict[bytes, tuple[tuple[str, int], str]] = {}
+        """By task: the reason and round of its row, and their explanation."""
+        self._heard: dict[tuple[bytes, bytes, int], RunReport] = {}
+        """By task, agent and round."""
+        self._away: dict[bytes, tuple[float, str]] = {}
+        """By agent: until when it is not asked, and why."""
+
+    def on_executed(self, executed: Executed) -> None:
+        for fact in executed.find(WorkFailed, TaskEnded):
+            if not isinstance(fact, TaskEnded) or fact.outcome == "failed":
+                put_newest(self._todo, fact.task, None, KEPT_MAX)
+                self._news.set()
+
+    async def run(self) -> None:
+        """Explain the failures of this node's tasks as they come, until cancelled."""
+        node, limiter = self._place.node, trio.CapacityLimiter(ASKING_MAX)
+
+        async def explain(task: bytes) -> None:
+            async with limiter:
+                row = await node.ledger.get_task(self._place.id, task)
+                if row is not None and row.requester == node.key.public:
+                    await self.explain(row)
+
+        while True:
+            await self._news.wait()
+            self._news, todo, self._todo = trio.Event(), self._todo, {}
+            await self._place.flush()
+            async with trio.open_nursery() as nursery:
+                for task in todo:
+                    nursery.start_soon(explain, task)
+
+    def recall(self, row: TaskRow) -> str | None:
+        """The last explanation of the row's reason, without asking anybody."""
+        about, text = self._texts.get(row.task, (None, None))
+        return text if about == (row.reason, row.round) else None
+
+    async def explain(self, row: TaskRow) -> str | None:
+        """The row's reason in full; None where no agent's run is the cause."""
+        if not row.reason or row.state in ("settled", "cancelled"):
+            return None
+        cause = await self._find_cause(row)
+        if cause is None:
+            return None
+        agent = f"agent {compute_peer_id(cause.agent)}"
+        if not cause.word:
+            remedy = "submit it again, with a longer deadline or lease if its run needs that"
+            text = f"{cause.headline} ({agent}); {remedy}"
+        else:
+            report, obstacle = await self._hear(row, cause)
+            lack = f"; its details cannot be had: {obstacle}" if obstacle else ""
+            text = f"{_join(cause, report)} ({agent}{lack}); {_advise(row, cause, report)}"
+        put_newest(self._texts, row.task, ((row.reason, row.round), text), KEPT_MAX)
+        return text
+
+    async def find_executor(self, row: TaskRow) -> bytes | None:
+        """The agent that runs the task, or ran it last."""
+        awards = [] if row.winner else await self._read(row, Awarded)
+        return row.winner or next((each.winner for each in awards), None)
+
+    async def _find_cause(self, row: TaskRow) -> _Cause | None:
+        if row.reason.startswith(REJECTED):
+            for fact in await self._read(row, InputRejected):
+                agent = row.winner if row.winner in fact.parties else fact.parties[0]
+                return _Cause(agent or b"", fact.round, escape(row.reason), escape(fact.code))
+        winners = {fact.round: fact.winner for fact in await self._read(row, Awarded)}
+        if row.reason == _SILENT and winners:
+            return _Cause(winners[max(winners)], max(winners), _SILENT, "")
+        failures = await self._read(row, WorkFailed)
+        if not failures or not row.reason.startswith((*_OWN_WORDS, "no ", "too few", "every ")):
+            return None
+        last = next((f for f in failures if winners.get(f.round) == f.party), failures[0])
+        word = escape(last.reason)
+        if row.reason.startswith(_OWN_WORDS) and row.reason.endswith(last.reason):
+            headline = escape(row.reason)
+        else:
+            role = "an executor" if winners.get(last.round) == last.party else "a verifier"
+            headline = f"{escape(row.reason)}, after {role} failed: {word}"
+        return _Cause(last.party, last.round, headline, word)
+
+    async def _read(self, row: TaskRow, kind: type[F]) -> list[F]:
+        """The task's newest facts of a kind, newest first."""
+        found = await read_task_facts(self._place.node.ledger, self._place.id, row.task, kind)
+        return [fact for _, fact in found]
+
+    async def _hear(self, row: TaskRow, cause: _Cause) -> tuple[RunReport, str]:
+        """The agent's report, or an empty one and why."""
+        if row.requester != self._place.node.key.public:
+            return RunReport(), "only the requester gets them"
+        key = (row.task, cause.agent, cause.round)
+        until, obstacle = self._away.get(cause.agent, (0.0, ""))
+        if key in self._heard:
+            return self._heard[key], ""
+        if obstacle and trio.current_time() < until:
+            return RunReport(), obstacle
+        try:
+            report = await self._reports.ask(self._place.id, row.task, cause.agent, U63_MAX)
+        except ReportUnavailable as error:
+            away = (trio.current_time() + ASK_AGAIN_SECONDS, str(error))
+            put_newest(self._away, cause.agent, away, KEPT_MAX)
+            return RunReport(), str(error)
+        report = RunReport(end=report.end, failure=report.failure, limit=report.limit)
+        put_newest(self._heard, key, report, KEPT_MAX)
+        return report, ""
+
+
+def _join(cause: _Cause, report: RunReport) -> str:
+    """The headline with the agent's words. "KeyError" is not said twice."""
+    detail = escape(report.failure).replace(
+        "`", "'"
+    )  # commands in backticks are this node's advice
+    for repeated in (cause.word, cause.word.replace("exit", "exit code", 1)):
+        if detail == repeated or detail.startswith(f"{repeated}:"):
+            return cause.headline + detail.removeprefix(repeated)
+    return f"{cause.headline}: {detail}" if detail else cause.headline
+
+
+def _advise(row: TaskRow, cause: _Cause, report: RunReport) -> str:
+    if row.reason.startswith(REJECTED):
+        return "correct the input"
+    if report.limit in _LIMITS:
+        return (
+            f"split the work, or ask the agent's owner to raise {report.limit} ([limits] in "
+            "config.toml, or `econode serve --limit`)"
+        )
+    remedy = _REMEDIES.get(cause.word, _REMEDIES["crashed"])
+    return f"{remedy}; {_SEE_LOGS}" if report.end else remedy

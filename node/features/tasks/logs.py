@@ -1,0 +1,64 @@
+"""The standard error and progress of this node's tasks, behind the local API."""
+
+import codecs
+from typing import cast
+
+from crdt.tasks import TaskRow
+from identity.keys import compute_peer_id
+from node.features.tasks.schemas import TaskLog
+from node.logger.lines import escape
+from node.problem import Problem
+from node.replication.task_logs import ReportUnavailable
+from node.schemas.task_options import TaskState
+from node.staff import Staff
+from protocols.task_logs import RunReport
+
+
+async def read_task_log(staff: Staff, row: TaskRow, agent: str | None, offset: int) -> TaskLog:
+    """The executor's report. `offset` counts only if `agent` is still the executor. Problems:
+    not-requester, logs-unavailable."""
+    place, task, state = staff.place, row.task.hex(), cast(TaskState, row.state)
+    if row.requester != place.node.key.public:
+        raise Problem(
+            "not-requester",
+            f"only its requester gets a task's log: {compute_peer_id(row.requester)}",
+            remedy="ask that account's node",
+            status=409,
+        )
+    executor = await staff.failures.find_executor(row)
+    if executor is None:
+        return TaskLog(task=task, state=state)
+    name = compute_peer_id(executor)
+    offset = offset if agent in (None, name) else 0
+    try:
+        report = await staff.reports.ask(place.id, row.task, executor, offset)
+    except ReportUnavailable as error:
+        raise Problem(
+            "logs-unavailable",
+            f"agent {name} cannot be asked for its log: {error}",
+            remedy="`econode task show TASK` tells what the committee knows of the task",
+            status=409,
+        ) from None
+    text, size = make_readable(report)
+    return TaskLog(
+        task=task,
+        state=state,
+        agent=name,
+        text=text,
+        offset=min(report.offset + size, report.end) if report.end else offset,
+        more=size > 0 and report.offset + len(report.text) < report.end,
+        skipped=max(0, report.offset - offset),
+        running=report.running,
+        progress_ppm=report.progress_ppm,
+        failure=escape(report.failure),
+    )
+
+
+def make_readable(report: RunReport) -> tuple[str, int]:
+    """The report's text without control characters except line ends, and how many of its bytes that
+    covers: a character that is cut in two is left for the next piece."""
+    decoder = codecs.getincrementaldecoder("utf-8")(errors="replace")
+    is_last = not report.running and report.offset + len(report.text) >= report.end
+    text = decoder.decode(report.text, final=is_last).replace("\r\n", "\n").replace("\r", "\n")
+    lines = (escape(line.expandtabs()) for line in text.split("\n"))
+    return "\n".join(lines), len(report.text) - len(decoder.getstate()[0])

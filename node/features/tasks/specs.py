@@ -1,0 +1,141 @@
+"""Turns the owner's task requests into what a committee orders."""
+
+from collections.abc import Sequence
+
+import msgspec
+
+from crdt.facts import TaskTerms, Verification
+from crdt.facts.votes import SEATS_MIN, VoteTerms
+from identity.keys import compute_peer_id
+from identity.sealing import LABEL, is_sealed
+from node.agents.supply import gather_supply, quote_task
+from node.features.crossings.schemas import FundingRequest
+from node.features.tasks.capability_names import Chosen, choose_capability
+from node.place import Place
+from node.problem import Problem, not_found
+from node.schemas.refusals import explain_reason
+from node.schemas.service import TaskBatch, TaskRequest
+from node.schemas.task_options import TaskOptions
+from node.services.orders import require_rules
+from protocols.agents.quotes import Supply, Wanted
+from protocols.agents.task_plan import list_bidders
+from protocols.economy.operations.operation import TaskSpec
+from protocols.economy.semantics import SEALED_SINCE, WORK_SINCE
+
+
+async def make_specs(place: Place, wanted: TaskBatch | FundingRequest) -> list[TaskSpec]:
+    """The tasks for the committee of `place`, with the terms that the request left to the node.
+    Raises Problem for an unknown capability or input, and too-dear."""
+    found = {}
+    for name in dict.fromkeys(task.capability for task in wanted.tasks):
+        chosen = choose_for(place, name, wanted.options.get_verification())
+        found[name] = chosen, await gather_supply(place, chosen.id, chosen.verification)
+    specs: list[TaskSpec] = []
+    for task in wanted.tasks:
+        try:
+            specs.append(await _make_spec(place, task, wanted, *found[task.capability]))
+        except Problem as problem:
+            is_paced = isinstance(wanted, TaskBatch) and wanted.paced and not wanted.options.pool
+            if not (specs and is_paced and problem.type == "too-dear"):
+                raise
+            break  # the next request begins with this task, and is told why
+    return specs
+
+
+async def _make_spec(
+    place: Place,
+    task: TaskRequest,
+    wanted: TaskBatch | FundingRequest,
+    chosen: Chosen,
+    supply: Supply,
+) -> TaskSpec:
+    digest = bytes.fromhex(task.input)
+    store = place.node.blobs.store.store
+    if not store.has(digest):
+        raise not_found("blob", task.input, "put the input first (PUT /v1/blobs)")
+    size, terms = store.size(digest), read_terms(place, chosen, wanted.options)
+    if await is_sealed_here(place, digest):
+        require_rules(place, SEALED_SINCE, "inputs may be sealed")
+        terms = msgspec.structs.replace(terms, sealed=True)
+    named = Wanted(size, terms, wanted.budget, wanted.duration_ms, wanted.options.mechanism)
+    quote = quote_task(place, supply, named, is_own=isinstance(wanted, TaskBatch))
+    return TaskSpec(chosen.id, digest, size, quote.budget, quote.duration_ms, quote.terms)
+
+
+def read_terms(place: Place, chosen: Chosen, options: TaskOptions) -> TaskTerms:
+    """The terms that `options` name. Raises Problem."""
+    if options.check_fee is not None:
+        require_rules(place, WORK_SINCE, "a task may name its check fee")
+    return options.make_terms(chosen.verification, make_votes(place, chosen, options))
+
+
+async def is_sealed_here(place: Place, digest: bytes) -> bool:
+    """Whether this node sealed the input, and so can give agents its key."""
+    blobs = place.node.blobs.store
+    size = min(len(LABEL), blobs.store.size(digest))
+    if not is_sealed(await blobs.read(digest, 0, size)):
+        return False
+    return place.node.seals.open_own(await blobs.get(digest)) is not None
+
+
+def choose_for(place: Place, name: str, wanted: Verification | None) -> Chosen:
+    """The capability that a name means for this node as the buyer. Raises Problem."""
+    return choose_capability(place.chain.state, name, wanted, place.node.key.public)
+
+
+def find_capability(
+    place: Place, name: str, wanted: Verification | None = None
+) -> tuple[bytes, Verification]:
+    """What agents offer now by that name, NAME@VERSION or id, and of the verification if one is
+    `wanted`. Raises Problem."""
+    chosen = choose_for(place, name, wanted)
+    return chosen.id, chosen.verification
+
+
+def make_votes(place: Place, chosen: Chosen, options: TaskOptions) -> VoteTerms | None:
+    """How agents vote on what this capability answers; None where they do not. Raises Problem."""
+    if chosen.form is None:
+        if options.voters:
+            raise explain_reason("terms_only_for_votes")
+        return None
+    voters = list_bidders(place.chain.state, chosen.id, place.node.key.public)
+    return options.make_votes(chosen.form, len(voters), _read_invited(options, voters))
+
+
+def _read_invited(options: TaskOptions, able: list[bytes]) -> tuple[bytes, ...]:
+    """The keys of invited voters. Raises Problem where the committee would refuse, for a fee."""
+    keys = {compute_peer_id(key): key for key in able}
+    for name in options.voters:
+        if name not in keys:
+            told = explain_reason("invited_cannot_vote")
+            raise Problem(
+                told.type,
+                told.detail,
+                where=repr(name[:64]),
+                remedy=told.remedy,
+                status=told.status,
+            )
+    invited = tuple(sorted({keys[name] for name in options.voters}))
+    if invited and len(invited) < (options.votes_max or options.votes or SEATS_MIN):
+        raise explain_reason("too_few_invited")
+    return invited
+
+
+def list_cuts(wanted: TaskBatch, specs: Sequence[TaskSpec]) -> tuple[str, ...]:
+    """A note for the requester if the node lowered the budget that it named."""
+    most = max(spec.budget for spec in specs)
+    if wanted.budget is None or most >= wanted.budget:
+        return ()
+    note = (
+        f"the budget is {most}, which pays what agents ask; {wanted.budget} is more than this "
+        "account, or the agents with their deposits, can put aside"
+    )
+    return (note,)
+
+
+def list_notes(place: Place, wanted: TaskBatch) -> tuple[str, ...]:
+    """Notes for the requester about which capabilities were chosen for ambiguous names."""
+    names = sorted({task.capability for task in wanted.tasks})
+    verification = wanted.options.get_verification()
+    notes = (choose_for(place, name, verification).note for name in names)
+    return tuple(note for note in notes if note)

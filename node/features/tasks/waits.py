@@ -1,0 +1,128 @@
+"""Explains why tasks wait although nothing is wrong with this node."""
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Sequence
+from typing import cast
+
+import trio
+
+from crdt.directory import Directory
+from crdt.facts import Offered, Verification, decode_fact
+from crdt.tasks import TaskRow
+from node.agents.supply import read_supply
+from node.features.tasks.capability_names import list_names
+from node.ledger.history import read_offers
+from node.place import Place
+from node.schemas.service import HaltedMarket
+from node.text.amounts import tell_range
+from protocols.bounded import put_newest
+from protocols.economy.chain import Chain
+
+FORMER_NAMES_MAX = 1_024
+OFFERS_READ_MAX = 64
+"""The newest offers of a capability whose names are compared."""
+NO_BID = "no bid that counts"
+"""The reason that `crdt.tasks` gives for a round that sold nothing."""
+
+
+class Waits:
+    """What one committee's market says of its queued tasks, read once for each entry of its log."""
+
+    def __init__(
+        self,
+        chain: Chain,
+        directory: Directory | None = None,
+        recall: Callable[[TaskRow], str | None] = lambda _: None,
+    ) -> None:
+        """`directory` has the agents' price lists. `recall` gives a failed run's reason in full."""
+        self.recall = recall
+        self._chain, self._directory = chain, directory or Directory()
+        self._position = -2
+        self._names: dict[bytes, str] = {}
+        self._former: dict[bytes, str] = {}
+        self._agents: Counter[bytes] = Counter()
+
+    def get_name(self, capability: bytes) -> str:
+        """The name that agents give it now, else the one that `recall_names` found, else its id."""
+        self._read()
+        return self._names.get(capability) or self._former.get(capability) or capability.hex()
+
+    async def recall_names(self, place: Place, rows: Iterable[TaskRow]) -> None:
+        """Look up in the ledger what the tasks' capabilities were called, where nobody offers them
+        any more."""
+        self._read()
+        for id_ in {row.capability for row in rows} - self._names.keys() - self._former.keys():
+            offers = await trio.to_thread.run_sync(
+                read_offers, place.node.home.ledger_path, place.id, id_, OFFERS_READ_MAX
+            )
+            said = {
+                (fact.agent, item.name)
+                for fact in map(decode_fact, offers)
+                if isinstance(fact, Offered)
+                for item in fact.capabilities
+                if item.id == id_
+            }
+            names = Counter(sorted(name for _, name in said))
+            name = max(names, key=names.__getitem__, default="")
+            put_newest(self._former, id_, name, FORMER_NAMES_MAX)
+
+    def list_halts(self) -> tuple[HaltedMarket, ...]:
+        """Markets that stand still now."""
+        return tuple(
+            HaltedMarket(capability=self.get_name(each.capability), until_ms=each.halted_until_ms)
+            for each in self._chain.state.markets()
+            if each.halted_until_ms is not None
+        )
+
+    def explain(self, row: TaskRow) -> tuple[str, int | None]:
+        """What a task waits for and until when, where that is known; "" for one that does not."""
+        if row.state not in ("opened", "bidding"):
+            return "", None
+        self._read()
+        market = self._chain.state.get_market(row.capability)
+        if market is not None and market.halted_until_ms is not None and row.state == "opened":
+            return "its market is halted", market.halted_until_ms
+        if not self._agents[row.capability]:
+            return "no agent offers its capability now", None
+        if row.reason == NO_BID:
+            return explain_unsold(row, self.list_asks(row)), None
+        asks = self.list_asks(row)
+        if asks and row.budget < asks[0]:
+            return f"its budget of {row.budget} is below the lowest ask, {asks[0]}", None
+        return ("every agent that offers it is busy" if row.state == "opened" else ""), None
+
+    def list_asks(self, row: TaskRow) -> list[int]:
+        """The prices that agents ask now for the task's input, ascending."""
+        state, way = self._chain.state, cast(Verification, row.verification)
+        return read_supply(state, self._directory, row.requester, row.capability, way).list_asks(
+            row.input_bytes
+        )
+
+    def _read(self) -> None:
+        position = self._chain.get_position()
+        if position == self._position:
+            return
+        state = self._chain.state
+        self._names = list_names(state)
+        self._agents = Counter(item.id for _, items in state.offers() for item in items)
+        self._position = position
+
+
+def explain_unsold(row: TaskRow, asks: Sequence[int] = ()) -> str:
+    """Why nobody bid for a task, and what to change. `asks` are those for its input, ascending."""
+    if not asks:
+        return (
+            f"{NO_BID}: the budget is {row.budget}, and no agent publishes a price for it now; see "
+            "who offers it with `econode market prices`, or give a larger budget"
+        )
+    asked = f"agents ask {tell_range(asks)} credits for this input of {row.input_bytes} bytes"
+    if row.budget < asks[0]:
+        return (
+            f"{NO_BID}: {asked}, and the budget is {row.budget}; leave the budget out, or give "
+            f"{asks[:2][-1]} or more"
+        )
+    return (
+        f"{NO_BID}: {asked}, which the budget of {row.budget} covers, but they passed; leave out "
+        "the deadline, lease and check fee if you named any, else the input exceeds their limits "
+        "or they lack the credits for a deposit"
+    )

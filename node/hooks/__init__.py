@@ -1,1 +1,0 @@
-"""Hooks: events of the log, sent to URLs that the owner allowed."""

@@ -1,1 +1,0 @@
-"""Invitations: credits for newcomers, and what comes back of them."""

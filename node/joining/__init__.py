@@ -1,1 +1,0 @@
-"""Joining a network by an invitation: its genesis, and the first credits."""

@@ -1,0 +1,1 @@
+"""Maintenance of a home: backup, restore, pruning, diagnosis."""

@@ -1,0 +1,82 @@
+"""The part of `econode doctor` that says whose clock is wrong.
+
+Agreed time cannot tell: after clocks were ahead, it stays ahead of every correct clock for a while.
+So this clock is compared with what the other members' clocks show.
+"""
+
+from collections.abc import Iterator, Sequence
+from contextlib import closing
+
+from node.client import client
+from node.home.folder import Home
+from node.machine.clock import read_clock_ms
+from node.maintenance.doctor import Finding, is_locked
+from node.schemas.service import CommitteeMember
+from protocols.pbft.clock import SLOWER_SHARE, compute_median
+
+DIFFERENCE_MS_MAX = 2_000
+"""More than messages take on their way."""
+_SET_CLOCK = "set the clock, and keep it right with NTP (chrony, systemd-timesyncd)"
+
+
+def check_clock(home: Home) -> Iterator[Finding]:
+    """This machine's clock against those of the other members, then agreed time against it."""
+    if not is_locked(home):
+        if read_clock_ms() < home.load_genesis().created_ms:
+            message = "this clock is before the network's founding, or its founder's was ahead"
+            yield Finding("clock", "fail", message, _SET_CLOCK)
+        else:
+            yield Finding("clock", "ok", "not compared: the node does not run")
+        return
+    with closing(client.connect(home)) as node:
+        members, agreed_ms = node.members().members, node.status().agreed_time_ms
+    yield from judge_clocks(members)
+    yield judge_agreed(agreed_ms - read_clock_ms())
+
+
+def judge_clocks(members: Sequence[CommitteeMember]) -> Iterator[Finding]:
+    """Whose clock is wrong, as far as most of the members' clocks can tell."""
+    ahead = {m.peer_id: m.clock_ahead_ms for m in members if m.clock_ahead_ms is not None}
+    if not ahead:
+        yield Finding("clock", "ok", "not compared: no other member has told its time yet")
+        return
+    right_ms = compute_median([0, *ahead.values()])
+    agreeing = sum(_is_near(each, right_ms) for each in (0, *ahead.values()))
+    if 2 * agreeing <= len(ahead) + 1:
+        told = ", ".join(f"{peer[-8:]} {_describe(each)}" for peer, each in ahead.items())
+        message = f"the members' clocks differ, and no majority agrees; from this one: {told}"
+        yield Finding("clock", "fail", message, f"on each machine, {_SET_CLOCK}")
+        return
+    if _is_near(0, right_ms):
+        yield Finding("clock", "ok", f"{agreeing} of {len(ahead) + 1} members' clocks agree")
+    else:
+        message = f"this clock is {_describe(-right_ms)} of most members' clocks"
+        yield Finding("clock", "fail", message, _SET_CLOCK)
+    for peer, each in ahead.items():
+        if not _is_near(each, right_ms):
+            message = f"the clock of member {peer} is {_describe(each - right_ms)} of most others"
+            yield Finding("clock", "warn", message, f"tell its operator: {_SET_CLOCK}")
+
+
+def judge_agreed(ahead_ms: int) -> Finding:
+    """Agreed time that is `ahead_ms` beyond this clock."""
+    if ahead_ms > DIFFERENCE_MS_MAX:
+        hours = ahead_ms * SLOWER_SHARE / 3_600_000
+        message = f"the agreed time is {_describe(ahead_ms)} of this clock, as clocks were"
+        remedy = (
+            "set this clock if it is wrong; once all are right there is nothing to do: deadlines "
+            f"go on, an eighth slower, until agreed time is right again in {hours:.1f} hours"
+        )
+        return Finding("clock", "warn", message, remedy)
+    if ahead_ms < -DIFFERENCE_MS_MAX:
+        message = f"the agreed time is that of the last batch, {-ahead_ms // 1_000} s ago"
+        return Finding("clock", "ok", message)
+    return Finding("clock", "ok", "the agreed time is that of this clock")
+
+
+def _is_near(one_ms: int, other_ms: int) -> bool:
+    return abs(one_ms - other_ms) <= DIFFERENCE_MS_MAX
+
+
+def _describe(ahead_ms: int) -> str:
+    return f"{abs(ahead_ms) / 1_000:.1f} s {'ahead' if ahead_ms > 0 else 'behind'}"

@@ -1,0 +1,1 @@
+"""Monitoring: metrics, alarms, traces, and the evidence that a node has seen."""

@@ -1,0 +1,164 @@
+"""What a committee ordered, as log lines: the same ids and events in the log of every node.
+
+The lines of a task are `operation_submitted` at its requester, then at every node
+`operation_ordered` and the facts by their kinds: `task_opened`, `auction_opened`, `bid_committed`,
+`awarded`, `work_committed`, `verifiers_drawn`, `work_revealed`, `accepted`, `settled`,
+`task_ended`; and `capability_ended` where the work was done.
+"""
+
+import logging
+from collections.abc import Callable, Iterator, Sequence
+from functools import cache
+from typing import Any, Protocol
+
+import msgspec
+
+from crdt.accounts import list_naming
+from crdt.facts import Fact
+from node.logger.file import write_together
+from node.logger.filter import find_bound
+from node.logger.lines import about
+from node.place import Place
+from node.schemas.facts import name_account
+from protocols.committee import Committee
+from protocols.economy.model import compute_task_id
+from protocols.economy.operations.operation import (
+    CommitBids,
+    CommitWork,
+    Inventory,
+    OpenTasks,
+    RevealBids,
+    RevealWork,
+)
+from protocols.economy.operations.tasks import GiveKeys, Heartbeat, RevealScores
+from protocols.economy.operations.votes import AskVoters, OpenAnswers, SealAnswers
+from protocols.pbft.pool import Request
+from protocols.step import Certified, Executed, Transferred
+
+logger = logging.getLogger("econode.facts")
+
+SUBJECTS = ("task", "auction", "variable", "pool", "offence")
+"""Fields of facts that name what goes on under one id for a while."""
+TOLD = (
+    *("round", "capability", "requester", "bidder", "winner", "party", "executor", "verifiers"),
+    *("agent", "account", "opener", "holder", "offender", "member", "operation", "reason"),
+    *("budget", "bid", "price", "amount", "grade", "outcome", "score", "paid_ppm", "progress_ppm"),
+    *("input", "output", "epoch", "due_ms", "deadline_ms"),
+)
+"""Further fields that stand in a line: ids, names of the protocol and numbers, no texts of others,
+nothing that is sealed."""
+QUIET = frozenset({"minted", "charged", "paid", "paid_all", "bonded", "offered", "snapshot"})
+"""Facts of nothing that goes on: told at level debug, as `operation_ordered` says it already."""
+
+
+class HasTask(Protocol):
+    """An item of an operation that is about a task."""
+
+    @property
+    def task(self) -> bytes: ...
+
+
+class FactLines:
+    """A driver's listener that writes a line for each fact and each operation of one committee."""
+
+    def __init__(self, place: Place) -> None:
+        self._place = place
+
+    def on_executed(self, executed: Executed) -> None:
+        if not logger.isEnabledFor(logging.INFO):
+            return
+        where = {"committee": self._place.name, "position": executed.position}
+        drop = find_bound().drop
+        least = logging.DEBUG if logger.isEnabledFor(logging.DEBUG) else logging.INFO
+        with write_together():
+            for digest in executed.operation_digests:
+                if not drop("operation_ordered"):
+                    _log(logging.INFO, about("operation_ordered", operation=digest, **where))
+            for level, line in list_lines(executed, self._place.name, least, drop):
+                _log(level, line)
+
+    def on_certified(self, certified: Certified) -> None:
+        """Certificates are many and say no more than the position."""
+
+    def on_transferred(self, transferred: Transferred) -> None:
+        """The driver's own line says it."""
+
+
+def _log(level: int, line: dict[str, Any]) -> None:
+    """`logger.log`, which would also search the stack for its caller."""
+    logger.handle(logger.makeRecord(logger.name, level, "", 0, "", (), None, extra=line))
+
+
+def list_lines(
+    executed: Executed, committee: str, least: int, drop: Callable[[str], bool] = lambda _: False
+) -> Iterator[tuple[int, dict[str, Any]]]:
+    """The lines about a batch's facts from level `least` on: the level, and what each says."""
+    where = {"committee": committee, "position": executed.position}
+    for fact in executed.facts:
+        kind = str(fact.__struct_config__.tag)
+        level = logging.DEBUG if kind in QUIET else logging.INFO
+        if level >= least and not drop(kind):
+            yield level, about(kind, **describe(fact), **where, agreed_ms=executed.time_ms)
+
+
+def describe(fact: Fact) -> dict[str, Any]:
+    """The fields of a fact that its line tells, what it is about first."""
+    fields: dict[str, Any] = {}
+    for name, names_accounts in _list_told(type(fact)):
+        value = getattr(fact, name)
+        if value not in (None, (), msgspec.UNSET):
+            fields[name] = _name(value) if names_accounts else value
+    return fields
+
+
+@cache
+def _list_told(kind: type[Fact]) -> tuple[tuple[str, bool], ...]:
+    """The fields of this kind of fact that are told, and whether each names accounts."""
+    naming = list_naming(kind, mentioned=True)
+    told = (name for name in (*SUBJECTS, *TOLD) if name in kind.__struct_fields__)
+    return tuple((name, name in naming) for name in told)
+
+
+def tell_submitted(request: Request, committee: Committee, name: str) -> None:
+    """A line for an own operation that goes out now, with the ids of what it is about."""
+    if not logger.isEnabledFor(logging.INFO) or find_bound().drop("operation_submitted"):
+        return
+    operation = request.operation
+    fields = {"committee": name, "operation": request.digest, "nonce": operation.nonce}
+    kind = str(operation.body.__struct_config__.tag)
+    fields |= _list_subjects(request, committee) | {"kind": kind}
+    logger.info("", extra=about("operation_submitted", **fields))
+
+
+def _list_subjects(request: Request, committee: Committee) -> dict[str, Any]:
+    operation, body = request.operation, request.operation.body
+    items: Sequence[HasTask] = ()
+    match body:
+        case OpenTasks():
+            opening = (committee.network, committee.id, request.signer, operation.nonce)
+            return {"tasks": [compute_task_id(*opening, i) for i in range(len(body.tasks))]}
+        case CommitBids() | RevealBids():
+            items = body.bids
+        case CommitWork() | RevealWork():
+            items = body.works
+        case Inventory():
+            items = body.held
+        case Heartbeat():
+            items = body.beats
+        case RevealScores():
+            items = body.scores
+        case GiveKeys():
+            items = body.keys
+        case SealAnswers() | OpenAnswers():
+            items = body.votes
+        case AskVoters():
+            items = body.asked
+    if items:
+        return {"tasks": list(dict.fromkeys(item.task for item in items))}
+    return {name: getattr(body, name) for name in SUBJECTS if name in body.__struct_fields__}
+
+
+def _name(value: Any) -> Any:
+    if isinstance(value, tuple):
+        return [name_account(key) for key in value]
+    return name_account(value)

@@ -1,0 +1,108 @@
+"""Sends spans to a collector with OpenTelemetry's own library, which the extra `otel` brings.
+
+The library keeps a bounded number of them and sends them from a thread of its own. So a collector
+that is slow or away costs spans, and nothing else.
+"""
+
+import logging
+import time
+
+import trio
+from opentelemetry import trace
+from opentelemetry.context import Context
+from opentelemetry.exporter.otlp.proto.http.trace_exporter import OTLPSpanExporter
+from opentelemetry.sdk.resources import OTELResourceDetector, Resource
+from opentelemetry.sdk.trace import TracerProvider
+from opentelemetry.sdk.trace.export import BatchSpanProcessor
+from opentelemetry.sdk.trace.id_generator import RandomIdGenerator
+
+from node.logger.lines import about
+from node.monitoring.spans import Span
+from node.version import get_version
+
+logger = logging.getLogger("econode.spans")
+
+LAST_SECONDS = 2.0
+"""For what is still to be sent when the node ends."""
+COMPLAINT_SECONDS = 600.0
+"""Between two lines in the log about spans that cannot be sent."""
+
+
+class SpanSender:
+    """Reads the environment variables of OpenTelemetry. Raises ValueError for some wrong ones."""
+
+    def __init__(self, peer_id: str) -> None:
+        about_node = {
+            "service.name": "econode",
+            "service.version": get_version(),
+            "service.instance.id": peer_id,
+        }
+        self._ids = _Ids()
+        self._provider = TracerProvider(
+            resource=Resource.create({**about_node, **OTELResourceDetector().detect().attributes}),
+            shutdown_on_exit=False,  # it would wait for a collector that is away
+            id_generator=self._ids,
+        )
+        self._provider.add_span_processor(BatchSpanProcessor(OTLPSpanExporter()))
+        self._tracer = self._provider.get_tracer("econode", get_version())
+        logging.getLogger("opentelemetry").addHandler(_Complaints())
+        logging.getLogger("opentelemetry").propagate = False
+
+    def send(self, span: Span) -> None:
+        """Queue it; does not wait."""
+        trace_id = int.from_bytes(span.task[:16])
+        sampled = self._provider.sampler.should_sample(None, trace_id, span.name)
+        if not sampled.decision.is_sampled():
+            return  # by the task's id: decided alike for all its spans, and on all nodes
+        self._ids.trace_id = trace_id
+        self._ids.span_id = None if span.id is None else int.from_bytes(span.id)
+        started = self._tracer.start_span(
+            span.name,
+            context=Context() if span.parent is None else _make_context(trace_id, span.parent),
+            attributes=span.attributes,
+            start_time=span.began_ns,
+        )
+        if span.failure is not None:
+            started.set_status(trace.StatusCode.ERROR, span.failure)
+        started.end(span.ended_ns)
+
+    async def run(self) -> None:
+        """Until cancelled; then send what is left, if that is soon done."""
+        try:
+            await trio.sleep_forever()
+        finally:
+            with trio.move_on_after(LAST_SECONDS, shield=True):
+                await trio.to_thread.run_sync(self._provider.shutdown, abandon_on_cancel=True)
+
+
+class _Ids(RandomIdGenerator):
+    """Those of the span that is made next. Without a `span_id` it gets any."""
+
+    trace_id = 0
+    span_id: int | None = None
+
+    def generate_trace_id(self) -> int:
+        return self.trace_id
+
+    def generate_span_id(self) -> int:
+        return super().generate_span_id() if self.span_id is None else self.span_id
+
+
+def _make_context(trace_id: int, parent: bytes) -> Context:
+    """Says that a span is a part of `parent`, whoever sends that one."""
+    flags = trace.TraceFlags(trace.TraceFlags.SAMPLED)
+    known = trace.SpanContext(trace_id, int.from_bytes(parent), is_remote=True, trace_flags=flags)
+    return trace.set_span_in_context(trace.NonRecordingSpan(known), Context())
+
+
+class _Complaints(logging.Handler):
+    """Turns what the library says of each batch that fails into a line once in a while."""
+
+    def __init__(self) -> None:
+        super().__init__(logging.WARNING)
+        self._next_s = float("-inf")
+
+    def emit(self, record: logging.LogRecord) -> None:
+        if time.monotonic() >= self._next_s:
+            self._next_s = time.monotonic() + COMPLAINT_SECONDS
+            logger.warning("sending spans: %s", record.getMessage(), extra=about("spans_troubled"))

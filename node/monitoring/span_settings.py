@@ -1,0 +1,48 @@
+"""Whether a node sends spans: its owner says so by the environment variables of OpenTelemetry."""
+
+import logging
+import os
+from typing import TYPE_CHECKING
+
+from node.logger.lines import about
+from node.machine.installation import describe_extra
+
+if TYPE_CHECKING:  # needs the extra `otel`
+    from node.monitoring.span_sender import SpanSender
+
+logger = logging.getLogger("econode.spans")
+
+ENDPOINTS = ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT")
+PROTOCOLS = ("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "OTEL_EXPORTER_OTLP_PROTOCOL")
+PROTOCOL = "http/protobuf"
+
+
+def open_sender(peer_id: str) -> "SpanSender | None":
+    """None where none is wanted, or none can be had, which is logged: it never keeps a node from
+    starting."""
+    named = _read("OTEL_TRACES_EXPORTER").lower() or "otlp"
+    exporters = {each.strip() for each in named.split(",")}
+    if not _read(*ENDPOINTS) or "none" in exporters or _read("OTEL_SDK_DISABLED").lower() == "true":
+        return None
+    protocol = _read(*PROTOCOLS).lower() or PROTOCOL
+    try:
+        if "otlp" not in exporters:
+            raise ValueError(f"OTEL_TRACES_EXPORTER is {named}, and nodes have otlp alone")
+        if protocol != PROTOCOL:
+            raise ValueError(f"{PROTOCOLS[1]} is {protocol}, and nodes speak {PROTOCOL} alone")
+        from node.monitoring.span_sender import SpanSender
+
+        return SpanSender(peer_id)
+    except ModuleNotFoundError:
+        reason, remedy = "the extra `otel` is not installed", describe_extra("otel")
+    except (ImportError, AttributeError, TypeError) as error:  # as another version raises them
+        reason, remedy = f"the extra `otel` does not work: {error}", describe_extra("otel")
+    except ValueError as error:
+        reason, remedy = str(error), "correct the environment variables OTEL_*"
+    logger.warning("no spans are sent: %s; %s", reason, remedy, extra=about("spans_off"))
+    return None
+
+
+def _read(*names: str) -> str:
+    """The first of these variables that is set."""
+    return next(filter(None, map(os.environ.get, names)), "").strip()

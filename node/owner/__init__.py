@@ -1,1 +1,0 @@
-"""What the running node does for its owner, committee by committee."""

@@ -1,0 +1,57 @@
+"""Events of a committee's log: the same documents go to event streams and to hooks."""
+
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass
+from typing import Any, Literal
+
+from node.schemas.answer import Answer
+from node.schemas.log import FactEvent, LogEntry
+
+LedgerTopic = Literal["entries", "tasks", "auctions"]
+
+
+@dataclass(frozen=True, slots=True)
+class Start:
+    """Where events begin: at `item` of the entry at `position`."""
+
+    position: int
+    item: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class LogEvent:
+    """An event with its document. Its id is an entry's position, and a fact's item behind a dot;
+    `next` is where those after it begin."""
+
+    name: str
+    id: str
+    document: Answer
+    next: Start
+
+
+def list_events(entry: LogEntry, topics: Collection[str], start: Start) -> Iterator[LogEvent]:
+    """Events of an entry about `topics`, from `start` on: its facts, then the entry itself."""
+    first = start.item if entry.position == start.position else 0
+    for item, fact in enumerate(entry.facts):
+        topic, name, subject = _classify(fact)
+        if item >= first and topic in topics:
+            event = FactEvent(
+                id=subject,
+                position=entry.position,
+                item=item,
+                time_ms=entry.time_ms,
+                fact=fact,
+            )
+            following = Start(entry.position, item + 1)
+            yield LogEvent(name, f"{entry.position}.{item}", event, following)
+    if "entries" in topics:
+        yield LogEvent("entry", str(entry.position), entry, Start(entry.position + 1))
+
+
+def _classify(fact: dict[str, Any]) -> tuple[LedgerTopic | None, str, str]:
+    """Topic, name of the event and id of what a fact is about."""
+    if fact.get("task") is not None:
+        return "tasks", "task", fact["task"]
+    if fact.get("auction") is not None:
+        return "auctions", "auction", fact["auction"]
+    return None, "", ""

@@ -1,0 +1,119 @@
+"""How a task is to be done: the options in a request of the local API."""
+
+from typing import Annotated, Literal, get_args
+
+import msgspec
+
+from crdt.facts.tasks import PANEL_MAX, PPM, Mechanism, TaskTerms, Verification
+from crdt.facts.votes import (
+    QUESTIONS_MAX,
+    SEATS_MAX,
+    SEATS_MIN,
+    SURE_PPM,
+    AnswerForm,
+    VoteTerms,
+    Weights,
+)
+from identity.schema import U63_MAX
+from node.schemas.answer import Answer
+from protocols.votes.fold import CHANCE_SINCE
+
+TaskState = Literal[
+    "opened",
+    "bidding",
+    "working",
+    "verifying",
+    "delivered",
+    "accepted",
+    "settled",
+    "failed",
+    "cancelled",
+]
+VERIFICATIONS: tuple[Verification, ...] = get_args(Verification)
+VOTES_DEFAULT = 5
+_Amount = Annotated[int, msgspec.Meta(ge=0, le=U63_MAX)]
+
+
+class TaskOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
+    """Durations are milliseconds of agreed time, 0 the network's default. `verification` None is
+    whatever the capability is offered with; most other fields are those of the network's
+    `TaskTerms`. `pool` credits are split among the excellent executions of the request's tasks.
+    The node chooses a `mechanism` and a `check_fee` that are None.
+
+    Where agents vote: how many do (`votes`; None: five, or as many as there are), and how many at
+    most while they are unsure (`votes_max`; None: no more). The input has `questions`, and each
+    agent answers them line by line. `weights` None: by skill from 8 questions on, else by
+    reputation. Agents are unsure with less than `sure_ppm` of all weight behind their answers.
+    `voters` invites agents by their PeerIds: nobody else votes, and without `votes` all of them."""
+
+    verification: Verification | None = None
+    or_judged: bool = False
+    lease_ms: _Amount = 0
+    grace_ms: _Amount = 0
+    heartbeat_ms: _Amount = 0
+    accept_ms: _Amount = 0
+    panel: Annotated[int, msgspec.Meta(ge=1, le=PANEL_MAX)] = 3
+    audit_ppm: Annotated[int, msgspec.Meta(ge=1, le=PPM)] = PPM
+    mechanism: Mechanism | None = None
+    bonus_ppm: Annotated[int, msgspec.Meta(ge=0, le=PPM)] | None = None
+    pool: _Amount = 0
+    votes: Annotated[int, msgspec.Meta(ge=SEATS_MIN, le=SEATS_MAX)] | None = None
+    votes_max: Annotated[int, msgspec.Meta(ge=SEATS_MIN, le=SEATS_MAX)] | None = None
+    questions: Annotated[int, msgspec.Meta(ge=1, le=QUESTIONS_MAX)] = 1
+    weights: Weights | None = None
+    sure_ppm: Annotated[int, msgspec.Meta(ge=0, le=PPM)] = SURE_PPM
+    voters: Annotated[tuple[str, ...], msgspec.Meta(max_length=SEATS_MAX)] = ()
+    check_fee: _Amount | None = None
+
+    def get_verification(self) -> Verification | None:
+        return self.verification or ("votes" if self.votes or self.voters else None)
+
+    def make_votes(
+        self, form: AnswerForm, voters: int, invited: tuple[bytes, ...] = ()
+    ) -> VoteTerms:
+        """The terms of a vote on answers of this form, which so many agents give."""
+        seats = self.votes or len(invited) or min(VOTES_DEFAULT, max(SEATS_MIN, voters))
+        return VoteTerms(
+            form=form,
+            questions=self.questions,
+            seats=seats,
+            seats_max=self.votes_max or seats,
+            weights=self.weights or ("skill" if self.questions >= CHANCE_SINCE else "reputation"),
+            sure_ppm=self.sure_ppm,
+            invited=invited or msgspec.UNSET,
+        )
+
+    def make_terms(self, offered: Verification, votes: VoteTerms | None = None) -> TaskTerms:
+        """The terms of a task on a capability that agents offer like this."""
+        return TaskTerms(
+            verification=offered,
+            or_judged=self.or_judged,
+            lease_ms=self.lease_ms,
+            grace_ms=self.grace_ms,
+            heartbeat_ms=self.heartbeat_ms,
+            accept_ms=self.accept_ms,
+            panel=self.panel,
+            audit_ppm=self.audit_ppm,
+            mechanism=self.mechanism or "vickrey",
+            bonus_ppm=self.bonus_ppm,
+            votes=votes or msgspec.UNSET,
+            check_fee=msgspec.UNSET if self.check_fee is None else self.check_fee,
+        )
+
+
+PLAIN = TaskOptions()
+
+
+class TaskAnswer(Answer, frozen=True, forbid_unknown_fields=True):
+    """The requester's answer to a delivered result: the share of the price that it pays, in ppm.
+    The rest burns; 0 rejects it."""
+
+    paid_ppm: Annotated[int, msgspec.Meta(ge=0, le=1_000_000)] = 1_000_000
+
+
+class TaskScore(Answer, frozen=True):
+    """What one judge of a panel opened, 0 to 100. Where agents vote: with how many of one's answers
+    the others agree, in percent and beyond chance."""
+
+    judge: str
+    score: int

@@ -1,0 +1,94 @@
+"""Submits the owner's operations and waits for their execution."""
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+
+from crdt.facts import Fact
+from node.consensus.account import Ordered
+from node.grants.purse import ASKER
+from node.monitoring.versions import explain_outdated
+from node.place import Place
+from node.problem import Problem
+from node.schemas.facts import describe_fact
+from node.schemas.refusals import Rejection, explain_reason, explain_refusal
+from node.schemas.service import Executed
+from node.services import once
+from protocols.economy.members.accounts import TRANSFERS_SINCE
+from protocols.economy.model import Refused
+from protocols.economy.operations.operation import AnyBody, Transfer
+
+
+@contextmanager
+def explained() -> Iterator[None]:
+    """For the committee's own checks, before anything is sent: what they refuse is a Problem."""
+    try:
+        yield
+    except Refused as refused:
+        raise explain_reason(refused.reason) from None
+
+
+async def order(place: Place, body: AnyBody) -> Ordered:
+    """Have an operation executed. Raises Problem for one that is refused."""
+    _check_open(place)
+    return await finish(place, await once.submit(place, body))
+
+
+async def order_transfer(place: Place, transfer: Transfer) -> Ordered:
+    """`order`, in one operation with the other transfers that wait. Not under rules without
+    `transfers`, and not for a token: what that spends is counted by operations."""
+    if place.committee.semantics < TRANSFERS_SINCE or ASKER.get() is not None:
+        return await order(place, transfer)
+    _check_open(place)
+    return await finish(place, await once.pay(place, transfer))
+
+
+def _check_open(place: Place) -> None:
+    outdated = explain_outdated(place)
+    if outdated is not None:
+        raise outdated
+    if place.chain.state.is_closed(place.node.key.public):
+        raise explain_reason("account_closed")
+    if place.seat.is_halted:
+        raise Problem(
+            "committee-halted",
+            f"committee {place.name} certified two heads at one position: it is halted",
+            remedy="see `econode evidence list`; its members must agree how to go on",
+            status=503,
+        )
+
+
+async def order_fact(place: Place, body: AnyBody, is_told: Callable[[Fact], bool]) -> Executed:
+    """Have an operation executed, and tell the last of its facts for which `is_told` holds."""
+    return tell_fact(await order(place, body), is_told)
+
+
+def tell_fact(ordered: Ordered, is_told: Callable[[Fact], bool]) -> Executed:
+    found = [fact for fact in ordered.facts if is_told(fact)]
+    return Executed(
+        operation=ordered.request.digest.hex(),
+        position=ordered.position,
+        fact=describe_fact(found[-1]),
+    )
+
+
+async def finish(place: Place, ordered: Ordered) -> Ordered:
+    """Wait until what was sent is executed. Raises Problem when it is refused."""
+    try:
+        await ordered.wait()
+        await place.node.ledger.flush()  # what is asked next is read from there
+    except Rejection as refused:
+        raise explain_refusal(refused) from None
+    return ordered
+
+
+def require_rules(place: Place, since: int, what: str) -> None:
+    """Raises Problem where the committee follows rules older than version `since`, with which
+    `what` came."""
+    now = place.committee.semantics
+    if now < since:
+        raise Problem(
+            "rules-too-old",
+            f"{place.name} follows version {now} of the rules, and {what} from version {since} on",
+            remedy="have the members switch first: econode upgrade status",
+            status=409,
+        )

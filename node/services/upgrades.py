@@ -1,0 +1,85 @@
+"""Versions of one committee's semantics behind the local API."""
+
+import trio
+
+from crdt.facts import EpochBegan, Fact, UpgradeConsented
+from identity.keys import compute_peer_id
+from node.place import Place
+from node.schemas import upgrades as service
+from node.schemas.refusals import explain_reason
+from node.schemas.service import Executed
+from node.services.orders import order_fact
+from node.version import get_version
+from protocols.economy.operations.upgrades import ConsentUpgrade
+from protocols.economy.semantics import SUPPORTED, VERSIONS
+
+
+class UpgradeService:
+    """Versions of one committee's semantics. See NodeService for what holds for all methods."""
+
+    def __init__(self, place: Place) -> None:
+        self._place = place
+
+    async def show(self) -> service.Upgrades:
+        await trio.lowlevel.checkpoint()
+        state = self._place.chain.state
+        now, announced, consents = state.committee, state.announced(), state.consents()
+        first = state.founding_semantics
+        return service.Upgrades(
+            committee=self._place.name,
+            semantics=now.semantics,
+            epoch=now.epoch,
+            start=now.start,
+            program=get_version(),
+            supported=SUPPORTED,
+            n=now.n,
+            q=now.q,
+            members=tuple(
+                service.UpgradeMember(
+                    peer_id=compute_peer_id(key),
+                    semantics=announced[key].semantics if key in announced else first,
+                    program=announced[key].program if key in announced else "",
+                    consents=consents.get(key),
+                )
+                for key in now.members
+            ),
+            versions=tuple(self._list_versions()),
+        )
+
+    async def consent(self, semantics: int) -> Executed:
+        """Consent to the switch. The fact is the epoch_began when this was the last consent.
+        Problems: not-a-member, semantics-passed, not-announced, too-few-announced,
+        already-consented."""
+        if semantics > SUPPORTED:
+            raise explain_reason("not_announced")
+        me = self._place.node.key.public
+        consented = UpgradeConsented(account=me, semantics=semantics)
+        return await order_fact(
+            self._place, ConsentUpgrade(semantics), lambda fact: _is_about(fact, consented)
+        )
+
+    def _list_versions(self) -> list[service.Version]:
+        state = self._place.chain.state
+        changes: dict[int, str] = {each.number: each.changes for each in VERSIONS}
+        first = state.founding_semantics
+        began = {first: 0} | {version: epoch for epoch, version in state.switches()}
+        found = []
+        for number in sorted(each for each in {*changes, *began} if each >= first):
+            epoch = began.get(number)
+            committee = None if epoch is None else self._place.chain.find_committee(epoch)
+            found.append(
+                service.Version(
+                    semantics=number,
+                    changes=changes.get(number),
+                    epoch=epoch,
+                    position=None if committee is None else committee.start,
+                )
+            )
+        return found
+
+
+def _is_about(fact: Fact, consented: UpgradeConsented) -> bool:
+    """This node's consent, or the epoch that it began."""
+    if isinstance(fact, EpochBegan):
+        return fact.semantics == consented.semantics
+    return isinstance(fact, UpgradeConsented) and fact.account == consented.account

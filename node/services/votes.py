@@ -1,0 +1,41 @@
+"""Votes about members of one committee behind the local API."""
+
+from crdt.facts import AccountSucceeded, MemberVoted
+from identity.keys import parse_peer_id
+from node.place import Place
+from node.schemas.service import Executed
+from node.services.orders import order_fact, require_rules
+from protocols.economy.members.votes import SINCE
+from protocols.economy.operations.members import TakePlace, VoteMember
+from protocols.economy.semantics import SUPPORTED
+
+
+class VoteService:
+    """See NodeService for what holds for all methods."""
+
+    def __init__(self, place: Place) -> None:
+        self._place = place
+
+    async def vote(self, member: str, successor: str | None) -> Executed:
+        """Vote that `successor` takes the place of `member`; None: it is removed; itself: it stays.
+        Problems: rules-too-old, not-a-member, own-membership, no-such-member, already-member,
+        already-voted."""
+        require_rules(self._place, SINCE, "members vote about each other")
+        wanted = None if successor is None else parse_peer_id(successor)
+        me = self._place.node.key.public
+        return await order_fact(
+            self._place,
+            VoteMember(parse_peer_id(member), wanted),
+            lambda fact: isinstance(fact, MemberVoted) and fact.account == me,
+        )
+
+    async def take_place(self, member: str) -> Executed:
+        """Become a member in the place of another one, with its credits. Problems: rules-too-old,
+        too-few-votes, already-member, banned."""
+        require_rules(self._place, SINCE, "members vote about each other")
+        me = self._place.node.key.public
+        return await order_fact(
+            self._place,
+            TakePlace(parse_peer_id(member), SUPPORTED),
+            lambda fact: isinstance(fact, AccountSucceeded) and fact.successor == me,
+        )

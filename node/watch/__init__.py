@@ -1,1 +1,0 @@
-"""What this node notices: offences, anomalies, alarms, metrics."""
