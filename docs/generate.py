@@ -73,9 +73,9 @@ process' own metrics (`process_*`) are the usual ones.
 
 def generate_metrics() -> str:
     """The page of the metrics."""
-    from node.monitoring.metrics import COMMIT_LATENCY, COMMIT_LATENCY_HELP, METRICS
+    from node.monitoring.metrics import COMMIT_LATENCY, COMMIT_LATENCY_HELP, list_metrics
 
-    rows = [(m.name, m.kind, ", ".join(m.labels), m.help) for m in METRICS]
+    rows = [(m.name, m.kind, ", ".join(m.labels), m.help) for m in list_metrics()]
     rows.append((COMMIT_LATENCY, "histogram", "", COMMIT_LATENCY_HELP))
     lines = [f"| `{name}` | {kind} | {labels} | {text} |" for name, kind, labels, text in rows]
     return METRICS_HEAD + "\n".join(lines) + "\n"

@@ -141,7 +141,7 @@ async def _serve(
         )
         home.write_info(info)
         home.write_port(port)
-        nursery.start_soon(node.ledger.troubles.contain, _run_hooks, service, stop)
+        nursery.start_soon(_run_with_api, node, service, stop)
         logger.info(
             "ready: API on %s:%d, peers on %s",
             config.api.address,
@@ -152,16 +152,16 @@ async def _serve(
         try:
             await stop.wait()
             await node.withdraw()
-            await node.actors.leave()
             await node.driver.resign()
         finally:
             home.remove_info()
             server.stop()
 
 
-async def _run_hooks(service: NodeService, stop: trio.Event) -> None:
+async def _run_with_api(node: Node, service: NodeService, stop: trio.Event) -> None:
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(service.hooks.run, service.at)
+        for run in node.services.api_runs:
+            nursery.start_soon(node.ledger.troubles.contain, run, service)
         await stop.wait()
         nursery.cancel_scope.cancel()
 

@@ -5,39 +5,28 @@ links open. Stop is the reverse; nothing is lost by being killed instead.
 """
 
 import logging
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
+from typing import TYPE_CHECKING, Any
 
 import trio
 
 from crdt.exchange import AntiEntropyMessage
 from identity import schema
 from identity.keys import PrivateKey, compute_peer_id
-from node.agents.card_writer import CardWriter
-from node.agents.departure import depart
-from node.agents.offers import Offers, list_capabilities
-from node.agents.samples import Samples
-from node.agents.trials import Trials
+from identity.legacy.services import find_former_service
+from node.agents.offers import list_capabilities
 from node.audit.pruner import HOUR_MS, Pruner
-from node.consensus.driver import Listener
+from node.committee_services import CommitteeServices
 from node.consensus.vote_log import VoteLog
-from node.features.actors.driver import Actors
-from node.features.auctions.bid_book import BidBook
-from node.features.crossings.border_guard import BorderGuard
-from node.features.crossings.carrier import Carrier
-from node.features.crossings.funding import Funder
-from node.features.crossings.homing import Homing
-from node.features.graphs.walker import Walker
+from node.feature import load_features
 from node.features.hooks.book import HookBook, open_hooks
-from node.features.invitations.book import InvitationBook
-from node.features.tasks.run_reports import RunReports
 from node.grants.book import GrantBook, open_book
 from node.grants.settler import Settler
 from node.home.capability import pair_judges
 from node.home.config import Config
-from node.home.folder import Home
+from node.home.folder import SCRATCH_NAME, Home
 from node.ledger.ledger import Ledger
-from node.links.transport import PEERS_MAX, PeerAddress
 from node.logger.lines import about
 from node.machine.beat import await_beat
 from node.machine.clock import list_shifts
@@ -49,33 +38,48 @@ from node.monitoring.disk import DiskWatch
 from node.monitoring.evidence import Docket
 from node.monitoring.metrics import Telemetry
 from node.monitoring.span_settings import open_sender
-from node.monitoring.spans import TaskSpans
+from node.monitoring.spans import RunTracer, TaskSpans
 from node.monitoring.versions import list_outdated
 from node.opener import Opener
-from node.place import Means, Place
+from node.place import NodeContext
 from node.problem import Problem
 from node.replication.blob_store import BlobError, StoreFull
-from node.staff import Staff
 from node.work.executor import Executor, read_limits
 from node.work.limits import count_workers
-from protocols.actors.messages import AboutActors
 from protocols.blob_messages import BlobChunk, BlobHave, BlobMissing, BlobOffer, BlobWant
-from protocols.economy.state import EconomyState
 from protocols.evidence import TellEvidence
 from protocols.genesis import Genesis
 from protocols.messages import GiveReceipt, WantReceipt
 from protocols.router import AnyHop
-from protocols.task_logs import GiveTaskLog, WantTaskLog
 
 logger = logging.getLogger("econode.node")
 
-SCRATCH_NAME = "scratch"
 PEERS_SECONDS = 5.0
 """Time between two looks at who is to be dialled where."""
 
 
-class Node(Means):
-    """The parts of a running node, for its service."""
+def _add_tracing(node: NodeContext) -> None:
+    sender = open_sender(compute_peer_id(node.key.public))
+    if sender is None:
+        node.services.share(RunTracer(lambda *_: None))
+    else:
+        node.services.share(RunTracer(node.services.add(TaskSpans(node, sender.send)).tell_run))
+        node.services.runs.append(sender.run)
+
+
+_CORE_SERVICES: tuple[Callable[[NodeContext], object], ...] = (
+    lambda node: DiskWatch(node.home.path),
+    lambda node: Telemetry(node, node.services[DiskWatch]),
+    Docket,
+    lambda node: Settler(node, node.services[GrantBook]),
+    _add_tracing,
+    Pruner,
+    Absences,
+)
+
+
+class Node(NodeContext):
+    """A running node: the core's services, and those of each feature."""
 
     def __init__(
         self,
@@ -90,87 +94,35 @@ class Node(Means):
     ) -> None:
         super().__init__(home, config, key, genesis, ledger, vote_log, _make_executor(home, config))
         self.driver.set_other(self)
-        self.disk = DiskWatch(home.path)
-        self.actors = Actors(self, home.path / SCRATCH_NAME, self.update_peers)
-        self.telemetry = Telemetry(self, self.disk, self.actors)
-        self.docket = Docket(self)
-        self.bids = BidBook(ledger)
-        self.offers = Offers(config, self.executor, key.public, self._list_states)
-        self.trials, self.samples = Trials(self, self.offers), Samples(self, self.offers)
-        self.offers.holds_back = self.trials.holds_back
-        self.reports = RunReports(self)
-        self.card_writer = CardWriter(self, self.offers.costs, self.executor.list_specs)
-        self.transport.reach.on_change = self.card_writer.look
-        self.carrier = Carrier(self.places)
-        self.border_guard = BorderGuard(self.places, ledger, self.docket)
-        self.funder = Funder(self)
-        self._homing = Homing(self, self.funder)
-        self.grants, self.hooks = grants, hooks
-        self.walker = Walker(self, grants)
-        self.invitations = InvitationBook(self)
-        self._settler = Settler(self, grants)
-        self._span_sender = open_sender(compute_peer_id(key.public))
-        self._spans = self._span_sender and TaskSpans(self, self._span_sender.send)
-        followers: list[Listener] = [
-            *(self.card_writer, self.carrier, self.border_guard, self.funder, self._settler),
-            self.walker,
-        ]
-        if self._spans:
-            followers.append(self._spans)
-        self._opener = Opener(self, self._hire, followers, self.docket)
-        self._pruner = Pruner(self)
-        self._absences = Absences(self)
-        self._peers: list[PeerAddress] = []
-        self._collect_alarms()
-
-    def _collect_alarms(self) -> None:
-        self.warnings += (
-            lambda: [
-                text for each in self.staff.values() for text in each.penalties.list_warnings()
-            ],
-            lambda: self.samples.warnings.values(),
-        )
-        self.alarms += (
-            lambda: [text for each in self.staff.values() for text in each.penalties.list_alarms()],
-            self.trials.list_alarms,
-            self.docket.list_alarms,
+        services = self.services
+        services.share(grants)
+        services.share(hooks)
+        services.build(_CORE_SERVICES, self)
+        self._message_handlers: list[tuple[type, Any]] = []
+        for feature in load_features():
+            services.build(feature.per_node, self)
+            self._message_handlers += [(x, services[by]) for x, by in feature.messages.items()]
+        self._opener = Opener(self, CommitteeServices, services.listeners, services[Docket])
+        services.alarms += (
             self.logs.list_alarms,
             self.ledger.troubles.list_alarms,
             lambda: list_outdated(self.places.values()),
-            self.border_guard.list_alarms,
-            self.hooks.list_alarms,
-            self.invitations.list_alarms,
-            self._absences.list_alarms,
             list_shifts,
             self.blobs.store.store.spare.list_alarms,
-            self.disk.list_alarms,
-            self.actors.list_alarms,
         )
 
     @property
-    def staff(self) -> Mapping[bytes, Staff]:
-        """Who works in each place, by committee."""
+    def staff(self) -> Mapping[bytes, CommitteeServices]:
+        """The services in each committee, by its id."""
         return self._opener.staff
-
-    def _hire(self, place: Place) -> Staff:
-        tell_run = self._spans.tell_run if self._spans else lambda *_: None
-        return Staff(
-            place, self.telemetry, self.docket, self.bids, self.offers, tell_run, self.reports
-        )
-
-    def _list_states(self) -> list[EconomyState]:
-        return [place.chain.state for place in self.places.values()]
 
     async def start(self) -> None:
         """Bring everything to where it was. Raises EconodeError or LedgerError."""
-        await self.bids.load()
+        for load in self.services.early_loads:
+            await load()
         await self._opener.open_all()
         await self.logs.load()
-        await self.docket.load()
-        await self.funder.load()
-        await self.walker.load()
-        if self._spans:
-            await self._spans.load()
+        await self.services.load()
         await self._keep_genesis()
 
     async def _keep_genesis(self) -> None:
@@ -187,73 +139,45 @@ class Node(Means):
 
     async def run(self) -> None:
         """Take part until cancelled. Raises VoteLogError, LedgerError or Diverged."""
-        async with self.ledger.troubles.open_parts() as nursery:
-            nursery.start_vital(self.blobs.run)
-            nursery.start_vital(self.driver.run)
-            nursery.start_vital(self.logs.run)
-            nursery.start_soon(self.docket.run)
-            nursery.start_vital(self._opener.run)
-            nursery.start_soon(self.carrier.run)
-            nursery.start_soon(self.border_guard.run)
-            nursery.start_soon(self.funder.run)
-            nursery.start_soon(self.walker.run)
-            nursery.start_soon(self._homing.run)
-            nursery.start_soon(self._settler.run)
-            nursery.start_soon(self.invitations.run)
-            nursery.start_soon(self._pruner.run)
-            nursery.start_soon(self.offers.run)
-            nursery.start_soon(self.trials.run)
-            nursery.start_soon(self.samples.run)
-            nursery.start_soon(self.reports.links.run)
-            nursery.start_soon(self._keep_peers)
-            nursery.start_soon(self.disk.run)
-            nursery.start_soon(keep_releasing)
-            nursery.start_soon(self.card_writer.run)
+        async with self.ledger.troubles.open_parts() as parts:
+            parts.start_vital(self.blobs.run)
+            parts.start_vital(self.driver.run)
+            parts.start_vital(self.logs.run)
+            parts.start_vital(self._opener.run)
+            self.services.start(parts)
+            parts.start_soon(self._keep_peers)
+            parts.start_soon(keep_releasing)
             if self.config.network.multicast:
-                nursery.start_soon(self.neighbours.run)
-            if self._span_sender:
-                nursery.start_soon(self._span_sender.run)
+                parts.start_soon(self.neighbours.run)
 
     async def withdraw(self) -> None:
-        """Before the node stops: take back its offers and its work, within a bounded time."""
-        await depart(self.offers, [(each.place, each.agent) for each in self.staff.values()])
+        """Before the node stops: let each service hand over its work, within a bounded time."""
+        for place in list(self.places.values()):
+            await place.services.leave()
+        await self.services.leave()
 
     def handle(self, peer: bytes, message: AnyHop) -> None:
-        """Handle hop messages that are not about consensus. Raises InvalidBytes."""
+        """Handle peer messages that are not about consensus. Raises InvalidBytes."""
         match message:
-            case AboutActors():
-                self.actors.handle(peer, message)
             case BlobOffer() | BlobWant() | BlobChunk() | BlobHave() | BlobMissing():
                 self.blobs.handle(peer, message)
             case WantReceipt() | GiveReceipt():
                 place = self.places.get(message.committee)
                 if place is not None:
                     place.receipts.handle(peer, message)
-            case WantTaskLog() | GiveTaskLog():
-                self.reports.links.handle(peer, message)
             case TellEvidence():
-                self.docket.handle(peer, message)
+                self.services[Docket].handle(peer, message)
             case _ if isinstance(message, AntiEntropyMessage):
                 self.logs.handle(peer, message)
+            case _:
+                for kind, service in self._message_handlers:
+                    if isinstance(message, kind):
+                        service.handle(peer, message)
 
     def note_link(self, peer: bytes, is_up: bool) -> None:
         """See `node.consensus.driver.OtherMessages`."""
         self.blobs.note_link(peer, is_up)
-        self._absences.note_link(peer, is_up)
-
-    def update_peers(self) -> None:
-        """Have the links follow `list_peers`, where that has changed."""
-        wanted, self.transport.guests = self.list_peers(), self.list_guests()
-        if wanted != self._peers:
-            self._peers = wanted
-            self.transport.set_peers(wanted)
-            named = {*self.config.network.peers, *(member.peer for member in self.genesis.members)}
-            if len(named) > PEERS_MAX:
-                logger.warning(
-                    "%d peers of [network] peers are not called: a node keeps %d links",
-                    *(len(named) - PEERS_MAX, PEERS_MAX),
-                    extra=about("too_many_peers"),
-                )
+        self.services[Absences].note_link(peer, is_up)
 
     async def _keep_peers(self) -> None:
         """Members and their cards come later."""
@@ -272,6 +196,9 @@ class Node(Means):
             for auction in place.chain.state.auctions():
                 found.update((auction.opener, *auction.bidders))
         return frozenset(found)
+
+    if not TYPE_CHECKING:
+        __getattr__ = find_former_service
 
 
 @asynccontextmanager
@@ -298,7 +225,8 @@ async def open_node(
                     await nursery.start(node.executor.run)
                     await nursery.start(node.transport.run)
                     node.update_peers()
-                    await nursery.start(node.actors.run)
+                    for run in node.services.vital_runs:
+                        await nursery.start(run)
                     nursery.start_soon(node.run)
                     yield node
                     nursery.cancel_scope.cancel()

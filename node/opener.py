@@ -10,11 +10,11 @@ from collections.abc import Callable, Sequence
 import trio
 
 from crdt.facts import CommitteeFormed
+from node.committee_services import CommitteeServices
 from node.consensus.driver import Listener
 from node.logger.lines import about
 from node.monitoring.evidence import Docket
-from node.place import Means, Place, open_place
-from node.staff import Staff
+from node.place import NodeContext, Place, open_place
 from protocols.economy.members.committees import derive_founding
 from protocols.economy.model import Formed
 from protocols.genesis import MAIN_COMMITTEE
@@ -28,19 +28,19 @@ waiting room of the executor they share, and no more."""
 
 
 class Opener:
-    """A driver's listener in every committee, as the `followers` are; `run` has the staff that
-    `hire` gives work in each place."""
+    """Opens a place in each of the node's committees. `hire` builds a place's services, and the
+    `followers` are subscribed to every committee's log."""
 
     def __init__(
         self,
-        node: Means,
-        hire: Callable[[Place], Staff],
+        node: NodeContext,
+        hire: Callable[[Place], CommitteeServices],
         followers: Sequence[Listener],
         docket: Docket,
     ) -> None:
         self._node, self._hire, self._docket = node, hire, docket
         self._followers = (self, *followers)
-        self.staff: dict[bytes, Staff] = {}
+        self.staff: dict[bytes, CommitteeServices] = {}
         """By committee."""
         self._news = trio.Event()
 

@@ -1,17 +1,19 @@
-"""A node's places in its committees, and what they share: links, disk, key, workers.
+"""The context that all parts of a node share, and the node's place in each committee.
 
-A place is the node's copy of a committee's log, its seat and its account there. Its agents are
-added later (`node/staff.py`), so that all code that deals with committees can import this module.
+Services are added later, by `node/node.py` and `node/committee_services.py`, so that all code that
+deals with committees can import this module.
 """
 
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from functools import partial
+from typing import TYPE_CHECKING
 
 import trio
 
 from identity.errors import InvalidBytes
 from identity.keys import PrivateKey, compute_peer_id, parse_peer_id
+from identity.legacy import find_former
 from node.consensus.account import Account
 from node.consensus.accuser import Accuser
 from node.consensus.driver import Driver
@@ -35,6 +37,7 @@ from node.replication.blobs import Blobs
 from node.replication.peer_logs import Logs
 from node.replication.receipts import Receipts
 from node.replication.seals import Seals
+from node.service_set import ServiceSet
 from node.work.executor import Executor
 from protocols import blob_messages
 from protocols.committee import Committee
@@ -51,8 +54,8 @@ logger = logging.getLogger("econode.place")
 FLUSH_PAUSE_SECONDS = 0.01
 
 
-class Means:
-    """What the parts of a node share, in whichever committee they work: `Node` without them."""
+class NodeContext:
+    """The home, key, links, ledger and workers that all services of a node share."""
 
     def __init__(
         self,
@@ -70,10 +73,10 @@ class Means:
         self.main_id = compute_committee_id(self.network, MAIN_COMMITTEE)
         self.places: dict[bytes, Place] = {}
         """By committee; the founding one's is there once the node has started."""
-        self.alarms: list[Callable[[], Iterable[str]]] = []
-        """Each gives what one part knows that the owner must know at once, in words."""
-        self.warnings: list[Callable[[], Iterable[str]]] = []
-        """The same for what the owner should look at, while the node works."""
+        self.services = ServiceSet()
+        """The services that the node has once."""
+        self.alarms, self.warnings = self.services.alarms, self.services.warnings
+        self._peers: list[PeerAddress] = []
         self.actor_peers: dict[bytes, bool] = {}
         """Hosts of actors, which this node dials, too, and whether it hosts a group with them."""
         self.started_ms = read_timer_ms()
@@ -140,6 +143,20 @@ class Means:
             for address in self._list_addresses(key, chosen.get(key), told.get(key))
         ]
 
+    def update_peers(self) -> None:
+        """Have the links follow `list_peers`, where that has changed."""
+        wanted, self.transport.guests = self.list_peers(), self.list_guests()
+        if wanted != self._peers:
+            self._peers = wanted
+            self.transport.set_peers(wanted)
+            named = {*self.config.network.peers, *(member.peer for member in self.genesis.members)}
+            if len(named) > PEERS_MAX:
+                logger.warning(
+                    "%d peers of [network] peers are not called: a node keeps %d links",
+                    *(len(named) - PEERS_MAX, PEERS_MAX),
+                    extra=about("too_many_peers"),
+                )
+
     def list_guests(self) -> frozenset[bytes]:
         """Those of `list_peers` whose actors this node only calls."""
         called = (peer for peer, is_fellow in self.actor_peers.items() if not is_fellow)
@@ -176,11 +193,11 @@ def _read_limits(config: Config) -> RelayLimits | None:
 
 
 class Place:
-    """Made by `open_place`. `join` has the node's driver drive it."""
+    """This node's log, seat and account in one committee. Made by `open_place`."""
 
     def __init__(
         self,
-        node: Means,
+        node: NodeContext,
         name: str,
         make_chain: Callable[[], Chain],
         chain: Chain,
@@ -188,6 +205,8 @@ class Place:
     ) -> None:
         """`chain` stands where a replay brought what `make_chain` gives, the genesis."""
         self.node = node
+        self.services = ServiceSet(node.services)
+        """The services that the node has in this committee; lookups find the node's, too."""
         self._start = replayed.start
         self.name = name
         """What people call the committee, unique in the network: see `name_child`."""
@@ -262,10 +281,16 @@ class Place:
             await trio.sleep(FLUSH_PAUSE_SECONDS)  # executed, and on its way to the ledger
 
 
-async def open_place(node: Means, name: str, founding: Founding, committee: Committee) -> Place:
+async def open_place(
+    node: NodeContext, name: str, founding: Founding, committee: Committee
+) -> Place:
     """The place in `committee`, as far as the ledger knows. Raises EconodeError or LedgerError."""
     make_chain = partial(Chain, founding, committee, partial(check_receipt, committee))
     chain = make_chain()
     replayed = await replay(node.ledger, node.home.ledger_path, chain)
     await node.ledger.mend_projections(make_chain)
     return Place(node, name, make_chain, chain, replayed)
+
+
+if not TYPE_CHECKING:
+    __getattr__ = find_former(__name__)

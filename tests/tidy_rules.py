@@ -12,6 +12,8 @@ import tokenize
 from collections.abc import Callable, Iterator
 from pathlib import PurePosixPath
 
+from node.features import FEATURES
+
 Rule = Callable[[PurePosixPath, str], list[str]]
 
 LAYERS = ("econode", "identity", "crdt", "protocols", "node", "devnet")
@@ -19,29 +21,61 @@ LEFT_EXCEPTIONS = frozenset({"econode/proofs.py"})
 """Loads the code of the protocol when it is first used, and not with the package."""
 PURE_LAYERS = ("identity", "crdt", "protocols")
 NODE_ORDER = (
-    *("problem", "version", "pages", "machine", "text", "home", "logger", "answers", "client"),
-    *("ledger", "links", "nearby", "consensus", "replication", "work", "place"),
-    *("actors", "grants", "hooks"),
-    *("invitations", "watch"),
-    *(
-        "agents",
-        "audit",
-        "care",
-        "crossings",
-        "graphs",
-        "staff",
-        "opener",
-        "node",
-        "owner",
-        "api",
-        "joining",
-        "main",
-        "commands",
-        "cli",
-    ),
+    "file_stats",
+    "problem",
+    "version",
+    "pages",
+    "machine",
+    "text",
+    "features",  # only the list of their names
+    "scripts.python",
+    "scripts.wasm",
+    "scripts.promises",
+    "home",
+    "logger",
+    "scripts",
+    "schemas",
+    "routes",
+    "client",
+    "ledger",
+    "links",
+    "nearby",
+    "consensus",
+    "replication",
+    "work",
+    "service_set",
+    "place",
+    "feature",
+    "grants",
+    "monitoring",
+    "audit",
+    "services",
+    "agents",
+    "features.*",
+    "committee_services",
+    "staff",
+    "opener",
+    "node",
+    "api",
+    "maintenance",
+    "main",
+    "commands",
+    "cli",
     "entry",
+    "healthcheck",
 )
-"""Rooms of `node/`, and modules beside them: each may import what stands before it."""
+"""Folders and modules of `node/`: each may import those before it."""
+FEATURE_PARTS = {
+    "schemas": "schemas",
+    "anomaly_schemas": "schemas",
+    "refusals": "schemas",
+    "routes": "routes",
+    "handlers": "api",
+    "feature": "api",
+    "commands": "commands",
+}
+"""Modules of a feature that rank with a layer. Its other modules rank as "features.*", where each
+feature may import those before it in FEATURES."""
 BANNED_IN_PURE = frozenset(
     [
         *("asyncio", "datetime", "logging", "os", "random", "socket", "sqlite3", "threading"),
@@ -107,15 +141,30 @@ def check_arrows(path: PurePosixPath, text: str) -> list[str]:
     ]
 
 
+def _rank(module: str) -> tuple[int, int] | None:
+    """The place of a module of `node`, or of a name in it, in NODE_ORDER; None if it has none."""
+    _, room, inner, part, *_ = [*module.split("."), "", "", ""]
+    if room == "features" and inner in FEATURES:
+        return NODE_ORDER.index(FEATURE_PARTS.get(part, "features.*")), (
+            0 if part in FEATURE_PARTS else FEATURES.index(inner)
+        )
+    if room == "features" and part:
+        return None
+    found = [name for name in (f"{room}.{inner}", room) if name in NODE_ORDER]
+    return (NODE_ORDER.index(found[0]), 0) if found else None
+
+
 def check_rooms(path: PurePosixPath, text: str) -> list[str]:
     """Inside `node/` imports go by NODE_ORDER, in functions and for types, too."""
-    if path.parts[0] != "node" or (room := path.parts[1].removesuffix(".py")) not in NODE_ORDER:
+    if path.parts[0] != "node" or str(path) == "node/__init__.py":
         return []
-    later = NODE_ORDER[NODE_ORDER.index(room) + 1 :]
+    own = _rank(".".join(path.with_suffix("").parts))
+    if own is None:
+        return [f"{path}: neither in NODE_ORDER nor in FEATURES"]
     return [
-        f"{path}:{line}: {room} imports {name}"
+        f"{path}:{line}: imports {name}"
         for line, name in _imports(_parse(text))
-        if name.startswith("node.") and name.split(".")[1] in later
+        if name.startswith("node.") and (_rank(name) or own) > own
     ]
 
 

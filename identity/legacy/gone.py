@@ -14,3 +14,7 @@ RECONNECT_S = 0.5
 REPEATS_MAX = 3
 Order = Callable[..., Awaitable[object]]
 Ask = Callable[..., object]
+CONTENT_ADDRESSED = frozenset({"/v1/blobs", "/v1/blobs/several"})
+UNKEPT = CONTENT_ADDRESSED | {"/v1/hooks", "/v1/tokens"}
+OF_ACTORS = frozenset(f"/v1/actors{end}" for end in ("", "/call", "/send", "/move", "/stop"))
+RENEWED = "/v1/offers"

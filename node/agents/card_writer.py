@@ -11,7 +11,7 @@ from node.consensus.driver import read_clock_ms
 from node.home.capability import CapabilitySpec
 from node.machine.beat import await_beat
 from node.machine.clock import read_timer_ms
-from node.place import Means
+from node.place import NodeContext
 from protocols.agents.price_list import PRICES, encode_prices
 from protocols.agents.strategies import Costs
 from protocols.step import Certified, Executed, Transferred
@@ -30,7 +30,10 @@ class CardWriter:
     those of what its agents do, by capability."""
 
     def __init__(
-        self, node: Means, costs: Costs, list_specs: Callable[[], Iterable[CapabilitySpec]] = tuple
+        self,
+        node: NodeContext,
+        costs: Costs,
+        list_specs: Callable[[], Iterable[CapabilitySpec]] = tuple,
     ) -> None:
         self._node, self._costs, self._list_specs = node, costs, list_specs
         self._checked_ms = 0

@@ -15,7 +15,7 @@ from node.agents.offers import Offers
 from node.home.capability import make_spec
 from node.logger.lines import about
 from node.machine.beat import await_beat
-from node.place import Means
+from node.place import NodeContext
 from node.text.differences import show_digest
 from node.work.executor import Completed, ExecutorClosed
 from protocols.agents.samples import SAMPLES, Sample, decode_samples, encode_samples
@@ -33,7 +33,7 @@ class Samples:
     """A lent capability brings its sample's digests. One of config.toml is run on its `sample`, or
     on the usual one once another offer has published a result for that."""
 
-    def __init__(self, node: Means, offers: Offers) -> None:
+    def __init__(self, node: NodeContext, offers: Offers) -> None:
         self._node, self._offers = node, offers
         entries = node.config.capability if node.config.agent.enabled else ()
         self._unsampled = {

@@ -19,7 +19,7 @@ from node.agents.offers import Offers
 from node.home.config import Capability
 from node.ledger.history import read_checked_tasks, read_task_facts
 from node.logger.lines import about
-from node.place import Means, Place
+from node.place import NodeContext, Place
 from node.replication.blob_store import StoreFull
 from node.replication.blobs import BlobUnavailable
 from node.text.differences import show_both, show_digest
@@ -52,7 +52,7 @@ class _Case:
 class Trials:
     """Of all `exact` capabilities of a node; `run` it."""
 
-    def __init__(self, node: Means, offers: Offers) -> None:
+    def __init__(self, node: NodeContext, offers: Offers) -> None:
         self._node, self._offers = node, offers
         self._begun: dict[bytes, Capability] = {}
         self._verdicts: dict[bytes, tuple[Capability, str]] = {}

@@ -8,10 +8,11 @@ import trio
 from crdt import facts
 from crdt.facts import Fact, load_own_fact
 from crdt.log import Entry
-from crdt.tasks import TaskRow
 from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id, parse_peer_id
+from node.committee_services import CommitteeServices
 from node.consensus.account import Ordered
+from node.features.auctions.bidder import Bidder
 from node.features.auctions.service import AuctionService
 from node.features.cells.service import CellService
 from node.features.crossings.funding import Funder
@@ -19,89 +20,71 @@ from node.features.crossings.service import CrossingService, list_borders
 from node.features.graphs.service import GraphService
 from node.features.graphs.walker import Walker
 from node.features.history.service import HistoryService
+from node.features.market.anomalies import AnomalyDesk
+from node.features.market.reporter import Reporter
 from node.features.market.service import MarketService
 from node.features.market.variables import VariableService
 from node.features.offers.offered import list_offered
-from node.features.tasks.descriptions import describe_task, explain_no_result
-from node.features.tasks.logs import read_task_log
-from node.features.tasks.pacing import count_escrow, take_affordable
-from node.features.tasks.schemas import TaskLog
-from node.features.tasks.specs import list_cuts, list_notes, make_specs
-from node.features.tasks.waits import Waits
-from node.ledger.file import explain_absence
+from node.features.tasks.service import TaskService
 from node.machine.clock import read_timer_ms
 from node.machine.memory import read_rss_bytes
 from node.monitoring.alarms import list_alarms, list_warnings
 from node.pages import cut_page
 from node.place import Place
 from node.problem import Problem
-from node.replication.blob_store import BlobAbsent, StoreFull
-from node.replication.blobs import BlobUnavailable
-from node.replication.receipts import NotHeld
 from node.schemas import service
-from node.schemas.refusals import explain_reason
-from node.schemas.task_options import TaskState
-from node.services import once
 from node.services.log_news import LogNews
-from node.services.orders import order, order_fact, order_transfer, require_rules, tell_fact
+from node.services.orders import order_fact, order_transfer, require_rules, tell_fact
 from node.services.proofs import ProofService
 from node.services.upgrades import UpgradeService
 from node.services.views import ViewsService
 from node.services.votes import VoteService
-from node.staff import Staff
 from node.version import get_version
 from protocols.economy.members.accounts import PAY_ALL_SINCE
-from protocols.economy.model import compute_task_id
 from protocols.economy.operations.operation import (
     AnyBody,
     Bond,
     JoinCommittee,
     LeaveCommittee,
-    OpenTasks,
-    TaskSpec,
     Transfer,
     Unbond,
 )
 from protocols.economy.operations.payments import PayAll, Payment
-from protocols.economy.operations.tasks import AcceptWork, CancelTask
 from protocols.economy.semantics import SUPPORTED
 from protocols.messages import Submit
 from protocols.requests import parse_request
 from protocols.step import Send, Step
 
 OwnFact = facts.MemberJoined | facts.MemberLeft | facts.Bonded | facts.UnbondingBegan
-RESULT_SECONDS_MAX = 60.0
 PAGE_BYTES_MAX = 64 * 1024 * 1024
 
 
-class CommitteeService:
+class CommitteeService(TaskService):
     """What this node's owner can ask and do in one committee, and the classes with more of it. See
     NodeService for what holds for all methods."""
 
     def __init__(
-        self, place: Place, staff: Staff, funder: Funder, walker: Walker, proofs: ProofService
+        self,
+        place: Place,
+        staff: CommitteeServices,
+        funder: Funder,
+        walker: Walker,
+        proofs: ProofService,
     ) -> None:
-        self._node = place.node
-        self._place, self._staff = place, staff
-        self._committee = place.id
+        super().__init__(place)
+        self.services = staff.services
+        """The services by class. New features find theirs here, and add no attribute."""
         self.news = LogNews(place)
-        self._waits = Waits(place.chain, place.node.logs.directory, staff.failures.recall)
-        self._promised = 0
-        """Credits for the tasks that are being opened."""
         self.views = ViewsService(place)
-        self.auctions = AuctionService(place, staff.bidder, self.news)
-        self.market = MarketService(place, staff.anomalies)
-        self.variables = VariableService(place, staff.reporter)
+        self.auctions = AuctionService(place, staff.services[Bidder], self.news)
+        self.market = MarketService(place, staff.services[AnomalyDesk])
+        self.variables = VariableService(place, staff.services[Reporter])
         self.crossings = CrossingService(place, funder)
         self.graphs = GraphService(place, walker)
         self.upgrades = UpgradeService(place)
         self.votes = VoteService(place)
         self.cells = CellService(place, self.news)
         self.history = HistoryService(place, self._waits, proofs)
-
-    def get_id(self) -> bytes:
-        """The committee's id."""
-        return self._committee
 
     # --- the committee ------------------------------------------------------------------------
 
@@ -148,130 +131,6 @@ class CommitteeService:
             dialable=node.transport.reach.is_dialable,
             relays=tuple(map(compute_peer_id, node.transport.reach.relays)),
         )
-
-    # --- tasks --------------------------------------------------------------------------------
-
-    async def submit_tasks(self, wanted: service.TaskBatch) -> service.TasksSubmitted:
-        """Open tasks. Problems: unknown-capability, not-found (a blob), too-few-verifiers,
-        too-dear, insufficient-credits, must-wait; then none of them was opened."""
-        notes = list_notes(self._place, wanted)
-        specs = await make_specs(self._place, wanted)
-        if wanted.paced and not wanted.options.pool and not once.is_repeated():
-            specs = take_affordable(self._place, specs, self._promised)
-        promised = (
-            count_escrow(self._place, specs) + self._place.chain.state.parameters.operation_fee
-        )
-        self._promised += promised
-        try:
-            return await self._open_tasks(specs, wanted, notes + list_cuts(wanted, specs))
-        finally:
-            self._promised -= promised
-
-    async def _open_tasks(
-        self, specs: Sequence[TaskSpec], wanted: service.TaskBatch, notes: tuple[str, ...]
-    ) -> service.TasksSubmitted:
-        node, place = self._node, self._place
-        others = [key for key in place.committee.members if key != node.key.public]
-        try:
-            receipts = await place.receipts.gather(
-                {spec.input: spec.input_bytes for spec in specs}, others
-            )
-        except NotHeld as error:
-            raise Problem(
-                "inputs-not-held",
-                str(error),
-                remedy="see `econode peers`: are enough members connected?",
-                status=503,
-            ) from None
-        ordered = await order(
-            self._place, OpenTasks(tuple(specs), tuple(receipts), wanted.options.pool)
-        )
-        nonce = ordered.request.operation.nonce
-        ids = [
-            compute_task_id(node.network, place.id, node.key.public, nonce, i).hex()
-            for i in range(len(wanted.tasks))
-        ]
-        opened = {f.task.hex() for f in ordered.facts if isinstance(f, facts.TaskOpened)}
-        return service.TasksSubmitted(
-            tasks=tuple(task for task in ids if task in opened),
-            position=ordered.position,
-            notes=notes,
-        )
-
-    async def tasks(
-        self, state: TaskState | None, limit: int, cursor: str | None
-    ) -> service.TaskPage:
-        after = bytes.fromhex(cursor) if cursor else None
-        await self._node.ledger.flush()
-        rows = await self._node.ledger.read_tasks(
-            self._committee, count_max=limit, after=after, state=state
-        )
-        await self._waits.recall_names(self._place, rows)
-        following = rows[-1].task.hex() if len(rows) == limit else None
-        return service.TaskPage(
-            tasks=tuple(describe_task(row, self._waits) for row in rows), next=following
-        )
-
-    async def task(self, prefix: str) -> service.Task:
-        """The one task whose id begins with `prefix` (PREFIX_MIN or more hex digits).
-        Problems: not-found, ambiguous."""
-        row = await self._find_task(prefix)
-        await self._waits.recall_names(self._place, [row])
-        await self._staff.failures.explain(row)
-        return describe_task(row, self._waits)
-
-    async def task_log(self, prefix: str, agent: str | None, offset: int) -> TaskLog:
-        """See `read_task_log`."""
-        return await read_task_log(self._staff, await self._find_task(prefix), agent, offset)
-
-    async def result(self, prefix: str) -> bytes:
-        """The output of a task, fetched from its holders if this node lacks it. Problems:
-        not-found, ambiguous, no-result (not yet, or failed)."""
-        node, row = self._node, await self._find_task(prefix)
-        if row.output is None:
-            raise explain_no_result(await self.task(row.task.hex()))
-        keys = [row.holders[i : i + 32] for i in range(0, len(row.holders), 32)]
-        holders = [key for key in keys if key != node.key.public]
-        reason = "none delivered it in time"
-        with trio.move_on_after(RESULT_SECONDS_MAX):
-            try:
-                data = await node.blobs.fetch(row.output, row.output_bytes, holders)
-                if row.requester == node.key.public:
-                    node.blobs.store.store.keep(row.output)
-                    return node.seals.open_own(data) or data
-                return data
-            except (BlobUnavailable, BlobAbsent, StoreFull) as error:
-                reason = str(error)
-        asked = ", ".join(map(compute_peer_id, holders)) or "nobody: this node held it"
-        raise Problem(
-            "result-unavailable",
-            f"{reason}. Asked: {asked}",
-            remedy="see `econode peers`: are they connected?",
-            status=503,
-        )
-
-    def _check_own_task(self, row: TaskRow) -> None:
-        """Raises Problem where the committee would refuse any answer to the task, at the cost of a
-        fee."""
-        task = self._place.chain.state.get_task(row.task)
-        if task is None:
-            raise explain_reason("unknown_task", f"the task has ended: it is {row.state}")
-        if task.requester != self._node.key.public:
-            raise explain_reason("not_requester")
-
-    async def answer_task(self, prefix: str, paid_ppm: int) -> service.Task:
-        """Say what a delivered result is worth, and return the task. Raises Problem."""
-        row = await self._find_task(prefix)
-        self._check_own_task(row)
-        await order(self._place, AcceptWork(row.task, row.round, paid_ppm))
-        return await self.task(row.task.hex())
-
-    async def cancel_task(self, prefix: str) -> service.Task:
-        """Take a task back, and return it. Raises Problem."""
-        row = await self._find_task(prefix)
-        self._check_own_task(row)
-        await order(self._place, CancelTask(row.task))
-        return await self.task(row.task.hex())
 
     async def capabilities(self) -> service.Capabilities:
         await trio.lowlevel.checkpoint()
@@ -463,24 +322,6 @@ class CommitteeService:
                 remedy="see the account with `econode stake show`; nonces count from 1, in order",
                 status=409,
             )
-
-    # --- small ones ---------------------------------------------------------------------------
-
-    async def _find_task(self, prefix: str) -> TaskRow:
-        """As of the position that `status` tells, or later: who asks for that first, then for the
-        task, and then follows the log from there, misses nothing."""
-        await self._node.ledger.flush()
-        rows = await self._node.ledger.find_tasks(self._committee, prefix)
-        if not rows:
-            state = await self._node.ledger.get_begin(self._committee)
-            begin = None if state is None else state.position
-            known = "`econode task list` shows those there are"
-            raise explain_absence(begin, "task", prefix, known)
-        if len(rows) > 1:
-            raise Problem(
-                "ambiguous", f"several tasks begin with {prefix}", remedy="give more digits"
-            )
-        return rows[0]
 
 
 def _tell_paid(ordered: Ordered, transfer: Transfer) -> service.Executed:

@@ -13,14 +13,13 @@ from fastapi import FastAPI, Response
 from crdt.facts.market import VariableTerms
 from node.api.idempotency import KEY_CHARS_MAX
 from node.api.late_route import LateRoute
-from node.api.rights import Right, get_right
 from node.audit.proven import Proven
+from node.routes.route import BYTES, EVENTS, Right
+from node.routes.table import get_right
 from node.schemas.answer import CHANGES, KEY_HEADER, Answer, ProblemDocument
 from node.schemas.fact_schema import make_fact_schemas
 from protocols.graphs.graph import Graph
 
-BYTES = "application/octet-stream"
-EVENTS = "text/event-stream"
 JSON = "application/json"
 RIGHT = "x-right"
 """Where an operation's description says what its token must be allowed to do."""

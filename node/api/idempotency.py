@@ -9,37 +9,24 @@ log when the request is repeated (node/services/once.py).
 import hashlib
 import re
 from functools import partial
+from typing import TYPE_CHECKING
 
 import msgspec
 import trio
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from node.api.rights import RIGHTS
+from identity.legacy import find_former
 from node.grants.purse import ASKER
 from node.ledger.kept_answers import AnswerStore
 from node.problem import Problem
+from node.routes.route import Replay
+from node.routes.table import find_route
 from node.schemas.answer import CHANGES, KEY_HEADER, TEMPORARY
 from node.schemas.kept import KeptAnswer, make_done
 from node.services.once import ASKED, Asked, Begun, explain_unknown
 from protocols.bounded import put_newest
 
 KEY_CHARS_MAX = 128
-CONTENT_ADDRESSED = frozenset({"/v1/blobs", "/v1/blobs/several"})
-"""Here the answer follows from the body alone, so a repetition changes nothing without a key."""
-QUESTIONS = frozenset(route.removeprefix("POST ") for route in RIGHTS["read"] if route[0] == "P")
-"""Posted, and change nothing."""
-OF_ACTORS = frozenset({"/v1/actors/call", "/v1/actors/send"})
-"""An actor's hosts remember its calls themselves."""
-UNKEPT = CONTENT_ADDRESSED | QUESTIONS | OF_ACTORS
-"""Where this middleware keeps nothing."""
-RENEWED = "/v1/offers"
-"""Nor here: it is asked each second, and means the same each time."""
-ROUTINE = frozenset({"/v1/cells/value", "/v1/data"})
-"""See `KeptAnswer.is_routine`."""
-RESUMED = frozenset({"/v1/actors", "/v1/actors/move", "/v1/actors/stop"})
-"""Requests of several steps, which find out from the state how far an earlier attempt came."""
-WITH_SECRET = frozenset({"/v1/hooks", "/v1/tokens"})
-"""The response holds a new secret: it is kept in memory, and the disk says only that it is done."""
 SECRETS_KEPT_MAX = 64
 UNFINISHED = 504
 """The status of a request that goes on when it is repeated."""
@@ -91,9 +78,8 @@ class Idempotent:
     ) -> None:
         """`keyed`: the key, and its request. `earlier` is what an attempt left that was cut off."""
         key, request = keyed
-        path = scope["path"]
-        is_routine = path in ROUTINE or path.startswith(RENEWED)
-        make = partial(KeptAnswer, request, is_routine=is_routine)
+        replay = _find_replay(scope)
+        make = partial(KeptAnswer, request, is_routine=replay == "routine")
         begun = None if earlier is None else _read_begun(earlier)
 
         async def note(begun: Begun) -> None:
@@ -103,7 +89,7 @@ class Idempotent:
         if earlier is None:  # if a crash loses this, the repetition begins anew, as it would anyway
             await self._store.queue(key, make(media=NOTHING_BEGUN))
         asked = Asked(begun, note, key)
-        token = ASKED.set(None if path in RESUMED else asked)
+        token = ASKED.set(None if replay == "resumed" else asked)
         try:
             await self._app(scope, answer.receive, answer.send)
         finally:  # a fault, too: the framework answers 500, and then passes it on
@@ -113,7 +99,7 @@ class Idempotent:
                 if kept.status not in TEMPORARY and kept.status != UNFINISHED:
                     if not asked.is_known and kept.status >= 400:
                         raise explain_unknown("the node ended in the middle of it")
-                    await self._keep(key, self._hide(key, kept) if path in WITH_SECRET else kept)
+                    await self._keep(key, self._hide(key, kept) if replay == "secret" else kept)
                 elif asked.begun is None:
                     await self._keep(key, None)
                 await _send(send, kept)
@@ -181,10 +167,15 @@ class _Answer:
         return self._head["status"], headers.get(b"content-type", ""), bytes(self._body)
 
 
+def _find_replay(scope: Scope) -> Replay:
+    route = find_route(scope["method"], scope["path"])
+    return "stored" if route is None else route.replay
+
+
 def _read_kept_key(scope: Scope) -> str | None:
     if scope["type"] != "http" or scope["method"] not in CHANGES:
         return None
-    return None if scope["path"] == RENEWED or scope["path"] in UNKEPT else read_key(scope)
+    return None if _find_replay(scope) == "never" else read_key(scope)
 
 
 def read_key(scope: Scope) -> str | None:
@@ -239,3 +230,7 @@ async def _send(send: Send, kept: KeptAnswer) -> None:
     ]
     await send({"type": "http.response.start", "status": kept.status, "headers": headers})
     await send({"type": "http.response.body", "body": kept.body})
+
+
+if not TYPE_CHECKING:
+    __getattr__ = find_former(__name__)

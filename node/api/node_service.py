@@ -9,13 +9,19 @@ from crdt.facts import Fact
 from identity.keys import compute_peer_id, parse_peer_id
 from node.api.committee_service import CommitteeService
 from node.features.actors.deployments import DeploymentService
+from node.features.actors.driver import Actors
 from node.features.actors.service import ActorService
 from node.features.ask.service import AskService
+from node.features.crossings.funding import Funder
 from node.features.data.service import DataService
 from node.features.evidence.service import EvidenceService
+from node.features.graphs.walker import Walker
+from node.features.hooks.book import HookBook
 from node.features.invitations.service import InvitationService
 from node.features.offers.service import OfferService
+from node.grants.book import GrantBook
 from node.ledger.kept_answers import AnswerStore
+from node.monitoring.metrics import Telemetry
 from node.monitoring.versions import list_outdated
 from node.node import Node
 from node.opener import PLACES_MAX
@@ -41,6 +47,8 @@ class NodeService:
     def __init__(self, node: Node, stop: trio.Event) -> None:
         self._node = node
         self._stop = stop
+        self.services = node.services
+        """The node's services by class. New features find theirs here, and add no attribute."""
         self._committees: dict[bytes, CommitteeService] = {}
         self.proofs = ProofService(node.home.ledger_path, node.genesis, self._settle)
         self.evidence = EvidenceService(node)
@@ -50,16 +58,18 @@ class NodeService:
         """Tasks whose terms the node chooses."""
         self.offers = OfferService(node)
         """Capabilities that other programs of the owner lend."""
-        self.kept_answers = AnswerStore(node.ledger, lambda: (x.id for x in node.grants.list()))
+        self.kept_answers = AnswerStore(
+            node.ledger, lambda: (x.id for x in node.services[GrantBook].list())
+        )
         """Answers to requests with an idempotency key."""
-        self.grants = node.grants
+        self.grants = node.services[GrantBook]
         """Tokens of the local API."""
-        self.hooks = node.hooks
+        self.hooks = node.services[HookBook]
         """Where events are sent."""
         self.invitations = InvitationService(node)
         """Credits for newcomers."""
-        self.actors = ActorService(node, node.actors)
-        self.deployments = DeploymentService(node, node.actors, self.actors)
+        self.actors = ActorService(node, node.services[Actors])
+        self.deployments = DeploymentService(node, node.services[Actors], self.actors)
 
     @property
     def peer_id(self) -> str:
@@ -72,8 +82,8 @@ class NodeService:
             self._committees[place.id] = CommitteeService(
                 place,
                 self._node.staff[place.id],
-                self._node.funder,
-                self._node.walker,
+                self._node.services[Funder],
+                self._node.services[Walker],
                 self.proofs,
             )
         return self._committees[place.id]
@@ -115,7 +125,7 @@ class NodeService:
     async def metrics(self) -> bytes:
         """Metrics in the text format of Prometheus."""
         await trio.lowlevel.checkpoint()
-        return self._node.telemetry.render()
+        return self._node.services[Telemetry].render()
 
     async def list_missing(self) -> list[str]:
         """What keeps the node from taking part now, in words; nothing when it does."""

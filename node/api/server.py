@@ -11,7 +11,7 @@ import socket
 import sys
 from collections.abc import Callable
 from contextlib import AbstractContextManager
-from typing import Any, cast
+from typing import TYPE_CHECKING, Any, cast
 
 import trio
 from fastapi import FastAPI
@@ -19,58 +19,36 @@ from hypercorn.config import Config as ServerConfig
 from hypercorn.trio import serve
 from starlette.types import ASGIApp
 
-from crdt.items import VALUE_BYTES_MAX
 from econode.address import make_url
-from econode.blobs import SEVERAL_BYTES_MAX
-from identity.envelope import STATEMENT_OVERHEAD_BYTES
+from identity.legacy import find_former
 from node.api.contract import Contract
 from node.api.event_stream import EventStream, OpenStream, ReadEvents
 from node.api.guard import LOOPBACK, Guard, Hosts, Limits, Tokens
-from node.api.handlers.dashboard import DashboardRoutes
-from node.api.handlers.log import LogRoutes
-from node.api.handlers.mcp import BODY_BYTES_MAX as MCP_BYTES_MAX
-from node.api.handlers.mcp import PATH as MCP_PATH
+from node.api.handlers.dashboard import DashboardHandlers
+from node.api.handlers.log import LogHandlers
 from node.api.handlers.mcp import McpDoor
-from node.api.handlers.node import NodeRoutes
-from node.api.handlers.stake import StakeRoutes
-from node.api.handlers.telemetry import TelemetryRoutes
-from node.api.handlers.tokens import TokenRoutes
-from node.api.handlers.upgrades import UpgradeRoutes
-from node.api.handlers.views import ViewRoutes
+from node.api.handlers.node import NodeHandlers
+from node.api.handlers.stake import StakeHandlers
+from node.api.handlers.telemetry import TelemetryHandlers
+from node.api.handlers.tokens import TokenHandlers
+from node.api.handlers.upgrades import UpgradeHandlers
+from node.api.handlers.views import ViewHandlers
 from node.api.http import HttpRules
 from node.api.idempotency import Idempotent
 from node.api.node_service import NodeService
 from node.api.problems import answer_problems
 from node.api.rights import Gate
 from node.api.watching import Watching
-from node.features.actors.handlers import ActorRoutes
-from node.features.actors.schemas import BODY_BYTES_MAX as ACTOR_BYTES_MAX
-from node.features.ask.handlers import AskRoutes
-from node.features.auctions.handlers import AuctionRoutes
-from node.features.cells.handlers import CellRoutes
-from node.features.crossings.handlers import CrossingRoutes
-from node.features.data.handlers import DataRoutes
-from node.features.evidence.handlers import EvidenceRoutes
-from node.features.evidence.schemas import EVIDENCE_BODY_BYTES_MAX
-from node.features.graphs.handlers import GraphRoutes
-from node.features.graphs.schemas import GRAPH_BYTES_MAX
-from node.features.history.handlers import HistoryRoutes
-from node.features.hooks.handlers import HookRoutes
-from node.features.invitations.handlers import InvitationRoutes
-from node.features.market.handlers import MarketRoutes
-from node.features.offers.handlers import OfferRoutes
-from node.features.tasks.handlers import TaskRoutes
+from node.feature import load_features
 from node.grants.purse import ASKER
 from node.grants.records import Grant
 from node.machine.clock import read_clock_ms
 from node.problem import Problem
+from node.routes.table import compute_body_bytes_max
 from node.version import get_version
-from protocols.economy.operations.operation import BLOB_BYTES_MAX, OPERATION_BYTES_MAX
-from protocols.light import BUNDLE_BYTES_MAX
 
 STREAMS_MAX = 32
 """Event streams of one token."""
-JSON_BYTES_MAX = 64 * 1024
 STOP_GRACE_S = 0.5
 """Time for answers under way once the server stops."""
 IDLE_S_MAX = 125.0
@@ -82,31 +60,6 @@ STALLED_MS_MAX = 30_000
 TCP_USER_TIMEOUT): the server waits for it without an end, and an event stream holds its place."""
 
 logger = logging.getLogger("econode.api")
-
-
-def compute_body_bytes_max(method: str, path: str) -> int:
-    """The largest body taken at a path; nothing is read beyond it."""
-    if method in ("GET", "HEAD", "DELETE", "OPTIONS"):
-        return 0
-    if path == "/v1/blobs":
-        return BLOB_BYTES_MAX
-    if path == "/v1/blobs/several":
-        return SEVERAL_BYTES_MAX * 4 // 3 + JSON_BYTES_MAX  # in base64
-    if path == "/v1/data":
-        return VALUE_BYTES_MAX
-    if path == "/v1/operations":
-        return OPERATION_BYTES_MAX + STATEMENT_OVERHEAD_BYTES
-    if path == "/v1/proofs/verify":
-        return BUNDLE_BYTES_MAX
-    if path == "/v1/evidence":
-        return EVIDENCE_BODY_BYTES_MAX
-    if path == "/v1/graphs":
-        return GRAPH_BYTES_MAX
-    if path in ("/v1/actors", "/v1/actors/call", "/v1/actors/send"):
-        return ACTOR_BYTES_MAX
-    if path == MCP_PATH:
-        return MCP_BYTES_MAX
-    return JSON_BYTES_MAX
 
 
 def bind(address: str, port: int, key: str = "port") -> socket.socket:
@@ -148,31 +101,18 @@ def make_app(
     )
     answer_problems(app)
     add = Contract(app).add
-    for routes in (
-        NodeRoutes(node),
-        ActorRoutes(node),
-        OfferRoutes(node),
-        TaskRoutes(node),
-        AskRoutes(node),
-        GraphRoutes(node),
-        AuctionRoutes(node),
-        MarketRoutes(node),
-        StakeRoutes(node),
-        CellRoutes(node),
-        CrossingRoutes(node),
-        ViewRoutes(node, open_stream),
-        LogRoutes(node, open_stream),
-        DataRoutes(node, open_stream),
-        EvidenceRoutes(node),
-        DashboardRoutes(node),
-        TelemetryRoutes(node),
-        UpgradeRoutes(node),
-        HistoryRoutes(node),
-        TokenRoutes(node, end_streams),
-        HookRoutes(node),
-        InvitationRoutes(node),
+    for handlers in (
+        NodeHandlers(node),
+        StakeHandlers(node),
+        ViewHandlers(node, open_stream),
+        LogHandlers(node, open_stream),
+        DashboardHandlers(node),
+        TelemetryHandlers(node),
+        UpgradeHandlers(node),
+        TokenHandlers(node, end_streams),
+        *(each.handlers(node, open_stream) for each in load_features() if each.handlers),
     ):
-        routes.add(add)
+        handlers.add(add)
     return app
 
 
@@ -283,3 +223,7 @@ def _with_trigger(trigger: Callable[[], Any]) -> Callable[..., Any]:
         await serve(app, config, shutdown_trigger=trigger, task_status=task_status, mode="asgi")
 
     return run
+
+
+if not TYPE_CHECKING:
+    __getattr__ = find_former(__name__)

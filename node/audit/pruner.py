@@ -14,7 +14,7 @@ from node.consensus.driver import read_clock_ms
 from node.home.folder import Home
 from node.ledger.states import StoredState
 from node.logger.lines import about
-from node.place import Means
+from node.place import NodeContext
 
 logger = logging.getLogger("econode.pruner")
 
@@ -30,7 +30,7 @@ COPY_DAYS = 30
 class Pruner:
     """`run` does all of it, every LOOK_SECONDS."""
 
-    def __init__(self, node: Means) -> None:
+    def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._ledger_ms = node.config.ledger.retention_hours * HOUR_MS
         self._blob_ms = node.config.storage.blob_retention_hours * HOUR_MS

@@ -1,10 +1,10 @@
 """A client of the local API's routes about actors. Synchronous."""
 
 from node.client.http import HttpClient
-from node.features.actors import schemas
+from node.features.actors import routes, schemas
 from node.schemas.service import Executed
 
-PATH = "/v1/actors"
+PATH = routes.DEPLOY.path
 
 
 class ActorClient:
@@ -14,30 +14,31 @@ class ActorClient:
         self._client = client
 
     def list(self, owner: str | None = None) -> schemas.ActorDeployments:
-        return self._client.ask_list(PATH, schemas.ActorDeployments, "deployments", owner=owner)
+        return self._client.call_pages(routes.LIST, "deployments", owner=owner)
 
     def deploy(self, wanted: schemas.ActorOrder) -> schemas.ActorDeployment:
-        return self._client.change("POST", PATH, schemas.ActorDeployment, wanted)
+        return self._client.call(routes.DEPLOY, wanted)
 
     def stop(self, name: str, delete: bool = False) -> schemas.ActorDeployment:
         wanted = schemas.ActorStop(name, delete)
-        return self._client.change("POST", f"{PATH}/stop", schemas.ActorDeployment, wanted)
+        return self._client.call(routes.STOP, wanted)
 
     def consent(self, owner: str, is_willing: bool = True) -> schemas.ActorConsent:
         wanted = schemas.ActorConsent(owner, is_willing)
-        return self._client.change("POST", f"{PATH}/owners", schemas.ActorConsent, wanted)
+        return self._client.call(routes.CONSENT, wanted)
 
     def deliver(self, verb: str, message: schemas.ActorMessage, key: str) -> schemas.ActorReply:
         """`verb` is call or send."""
-        return self._client.post_once(f"{PATH}/{verb}", schemas.ActorReply, message, key)
+        route = {"call": routes.CALL, "send": routes.SEND}[verb]
+        return self._client.post_once(route.path, route.response, message, key)
 
     def read(self, actor: str) -> schemas.ActorState:
-        return self._client.ask(f"{PATH}/state", schemas.ActorState, actor=actor)
+        return self._client.call(routes.READ, actor=actor)
 
     def move(self, actor: str, to: str | None = None) -> schemas.ActorReply:
         wanted = schemas.ActorMove(actor, to)
-        return self._client.change("POST", f"{PATH}/move", schemas.ActorReply, wanted)
+        return self._client.call(routes.MOVE, wanted)
 
     def pay(self, actor: str, amount: int) -> Executed:
         wanted = schemas.ActorPayment(actor, amount)
-        return self._client.change("POST", f"{PATH}/payments", Executed, wanted)
+        return self._client.call(routes.PAY, wanted)

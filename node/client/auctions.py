@@ -1,7 +1,7 @@
 """A client of the local API's routes about general auctions. Synchronous."""
 
 from node.client.http import HttpClient, quote
-from node.features.auctions import schemas
+from node.features.auctions import routes, schemas
 from node.schemas.task_options import TaskOptions
 
 
@@ -12,7 +12,7 @@ class AuctionClient:
         self._client = client
 
     def open(self, wanted: schemas.AuctionOrder) -> schemas.AuctionOpened:
-        return self._client.change("POST", "/v1/auctions", schemas.AuctionOpened, wanted)
+        return self._client.call(routes.OPEN, wanted)
 
     def list(
         self,
@@ -23,10 +23,10 @@ class AuctionClient:
         cursor: str | None = None,
     ) -> schemas.AuctionPage:
         params = {"state": state, "mine": mine, "limit": limit, "cursor": cursor}
-        return self._client.ask("/v1/auctions", schemas.AuctionPage, **params)
+        return self._client.call(routes.LIST, **params)
 
     def show(self, prefix: str) -> schemas.Auction:
-        return self._client.ask(_find(prefix), schemas.Auction)
+        return self._client.call(routes.SHOW, prefix=quote(prefix))
 
     def bid(
         self,
@@ -36,23 +36,20 @@ class AuctionClient:
     ) -> schemas.AuctionBidDone:
         """Without a price and bundles: pass."""
         wanted = schemas.AuctionBidOrder(price=price, bundles=bundles)
-        path = _find(prefix, "/bids")
-        return self._client.change("POST", path, schemas.AuctionBidDone, wanted)
+        return self._client.call(routes.BID, wanted, prefix=quote(prefix))
 
     def cancel(self, prefix: str) -> schemas.AuctionSummary:
-        return self._client.change("POST", _find(prefix, "/cancel"), schemas.AuctionSummary)
+        return self._client.call(routes.CANCEL, prefix=quote(prefix))
 
     def deliver(
         self, prefix: str, winner: str | None = None, blob: str | None = None, note: str = ""
     ) -> schemas.AuctionAward:
         wanted = schemas.AuctionDeliverOrder(winner=winner, blob=blob, note=note)
-        path = _find(prefix, "/deliveries")
-        return self._client.change("POST", path, schemas.AuctionAward, wanted)
+        return self._client.call(routes.DELIVER, wanted, prefix=quote(prefix))
 
     def accept(self, prefix: str, winner: str | None, paid_ppm: int) -> schemas.AuctionAward:
         wanted = schemas.AuctionAcceptOrder(winner=winner, paid_ppm=paid_ppm)
-        path = _find(prefix, "/acceptances")
-        return self._client.change("POST", path, schemas.AuctionAward, wanted)
+        return self._client.call(routes.ACCEPT, wanted, prefix=quote(prefix))
 
     def plan_tasks(
         self,
@@ -71,14 +68,10 @@ class AuctionClient:
             options=options or TaskOptions(),
             input_bytes=input_bytes,
         )
-        return self._client.change("POST", "/v1/tasks/plan", schemas.TaskPlan, wanted)
+        return self._client.call(routes.PLAN_TASKS, wanted)
 
     def result(self, prefix: str, winner: str | None = None) -> bytes:
-        return self._client.ask_bytes(_find(prefix, "/result"), winner=winner)
+        return self._client.call(routes.RESULT, prefix=quote(prefix), winner=winner)
 
     def certificate(self, prefix: str, *, wait: bool = False) -> bytes:
-        return self._client.ask_bytes(_find(prefix, "/certificate"), wait=wait)
-
-
-def _find(prefix: str, rest: str = "") -> str:
-    return f"/v1/auctions/{quote(prefix)}{rest}"
+        return self._client.call(routes.CERTIFICATE, prefix=quote(prefix), wait=wait)

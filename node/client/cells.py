@@ -1,7 +1,7 @@
 """A client of the local API's routes about cells. Synchronous."""
 
 from node.client.http import HttpClient
-from node.features.cells import schemas
+from node.features.cells import routes, schemas
 from node.schemas.service import Executed
 
 
@@ -13,14 +13,14 @@ class CellClient:
         self._client = client
 
     def list(self, owner: str | None = None) -> schemas.Cells:
-        return self._client.ask_list("/v1/cells", schemas.Cells, "cells", owner=owner)
+        return self._client.call_pages(routes.LIST, "cells", owner=owner)
 
     def get(
         self, name: str, owner: str | None = None, changed_from: int | None = None
     ) -> schemas.Cell:
         """With `changed_from` once the revision is another one, or after some time."""
         wanted = {"name": name, "owner": owner, "changed_from": changed_from}
-        return self._client.ask("/v1/cells/value", schemas.Cell, **wanted)
+        return self._client.call(routes.GET, **wanted)
 
     def write(
         self,
@@ -31,14 +31,14 @@ class CellClient:
         lasts_ms: int = 0,
     ) -> schemas.CellWritten:
         wanted = {"name": name, "owner": owner, "expected": expected, "lasts_ms": lasts_ms}
-        return self._client.change("PUT", "/v1/cells/value", schemas.CellWritten, value, **wanted)
+        return self._client.call(routes.WRITE, value, **wanted)
 
     def delete(
         self, name: str, owner: str | None = None, expected: int | None = None
     ) -> schemas.CellWritten:
         wanted = {"name": name, "owner": owner, "expected": expected}
-        return self._client.change("DELETE", "/v1/cells/value", schemas.CellWritten, **wanted)
+        return self._client.call(routes.DELETE, **wanted)
 
     def name_writer(self, writer: str, may_write: bool) -> Executed:
         wanted = schemas.CellWriter(writer=writer, may_write=may_write)
-        return self._client.change("POST", "/v1/cells/writers", Executed, wanted)
+        return self._client.call(routes.NAME, wanted)

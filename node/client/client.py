@@ -18,6 +18,7 @@ from node.client.market import MarketClient
 from node.client.offers import OfferClient
 from node.client.tokens import TokenClient
 from node.client.unanswered import Unanswered
+from node.features.crossings import routes as crossings_routes
 from node.features.crossings.schemas import (
     Crossing,
     CrossingRequest,
@@ -28,11 +29,15 @@ from node.features.crossings.schemas import (
     Reopened,
     ReopenRequest,
 )
+from node.features.data import routes as data_routes
 from node.features.data import schemas as service_data
+from node.features.evidence import routes as evidence_routes
 from node.features.evidence.schemas import EvidenceItem, EvidenceList
+from node.features.tasks import routes as tasks_routes
 from node.features.tasks.schemas import TaskLog
 from node.home.folder import Home
 from node.problem import Problem
+from node.routes import core as routes
 from node.schemas import service
 from node.schemas import upgrades as service_upgrades
 from node.schemas import views as service_views
@@ -76,13 +81,13 @@ class NodeClient(HttpClient):
     """One method for each of the API's routes."""
 
     def health(self) -> service.Health:
-        return self.ask("/health", service.Health)
+        return self.call(routes.HEALTH)
 
     def status(self) -> service.Status:
-        return self.ask("/v1/status", service.Status)
+        return self.call(routes.STATUS)
 
     def peers(self) -> service.Peers:
-        return self.ask_list("/v1/peers", service.Peers, "peers")
+        return self.call_pages(routes.PEERS, "peers")
 
     @property
     def auctions(self) -> AuctionClient:
@@ -127,7 +132,7 @@ class NodeClient(HttpClient):
     def put_blob(self, data: bytes, sealed: bool = False) -> service.BlobStored:
         """`sealed`: only agents that work on it can read it."""
         params = {"sealed": "true"} if sealed else {}
-        return self.change("PUT", "/v1/blobs", service.BlobStored, data, **params)
+        return self.call(routes.PUT_BLOB, data, **params)
 
     def submit_tasks(
         self,
@@ -140,7 +145,7 @@ class NodeClient(HttpClient):
         batch = service.TaskBatch(
             tasks=tuple(tasks), budget=budget, duration_ms=duration_ms, options=options, paced=paced
         )
-        done = self.change("POST", "/v1/tasks", service.TasksSubmitted, batch)
+        done = self.call(tasks_routes.SUBMIT, batch)
         for note in done.notes:
             self._tell(note)
         return done
@@ -149,59 +154,57 @@ class NodeClient(HttpClient):
         self, state: str | None = None, limit: int = 100, cursor: str | None = None
     ) -> service.TaskPage:
         params = {"state": state, "limit": limit, "cursor": cursor}
-        return self.ask("/v1/tasks", service.TaskPage, **params)
+        return self.call(tasks_routes.LIST, **params)
 
     def answer_task(self, prefix: str, paid_ppm: int) -> service.Task:
         body = service.TaskAnswer(paid_ppm=paid_ppm)
-        return self.change("POST", f"/v1/tasks/{quote(prefix)}/answer", service.Task, body)
+        return self.call(tasks_routes.ANSWER, body, prefix=quote(prefix))
 
     def cancel_task(self, prefix: str) -> service.Task:
-        return self.change("POST", f"/v1/tasks/{quote(prefix)}/cancel", service.Task)
+        return self.call(tasks_routes.CANCEL, prefix=quote(prefix))
 
     def task(self, prefix: str) -> service.Task:
-        return self.ask(f"/v1/tasks/{quote(prefix)}", service.Task)
+        return self.call(tasks_routes.SHOW, prefix=quote(prefix))
 
     def task_log(self, prefix: str, agent: str | None = None, offset: int = 0) -> TaskLog:
-        return self.ask(f"/v1/tasks/{quote(prefix)}/logs", TaskLog, agent=agent, offset=offset)
+        return self.call(tasks_routes.LOGS, prefix=quote(prefix), agent=agent, offset=offset)
 
     def result(self, prefix: str) -> bytes:
-        return self.ask_bytes(f"/v1/tasks/{quote(prefix)}/result")
+        return self.call(tasks_routes.RESULT, prefix=quote(prefix))
 
     def views(self) -> tuple[int, bytes]:
         """(position, Yjs v1 update) of the views of the committee's log."""
-        answer = self._send("GET", "/v1/views", {})
+        answer = self._send("GET", routes.VIEWS.path, {})
         return int(answer.headers["Econode-Position"]), answer.content
 
     def watch_views(self) -> Iterator[tuple[int, bytes]]:
         """(position, Yjs v1 update): the whole of the views, then what changes; without end. After
         a connection that broke the whole comes again. Raises Problem as `events` does."""
         while True:
-            for each in self._stream("/v1/views/events", {}, service_views.ViewsUpdate):
+            for each in self._stream(routes.WATCH_VIEWS.path, {}, service_views.ViewsUpdate):
                 yield each.position, base64.b64decode(each.update)
 
     def stake(self, account: str | None = None) -> service.Stake:
-        return self.ask_list("/v1/stake", service.Stake, "accounts", account=account)
+        return self.call_pages(routes.STAKE, "accounts", account=account)
 
     def transfer(self, to: str, amount: int) -> service.Executed:
         body = service.Transfer(to=to, amount=amount)
-        return self.change("POST", "/v1/transfers", service.Executed, body)
+        return self.call(routes.TRANSFER, body)
 
     def pay_all(self, payments: Mapping[str, int]) -> service.Executed:
         """Accounts, and what each gets."""
         each = tuple(service.Transfer(to=to, amount=amount) for to, amount in payments.items())
-        return self.change(
-            "POST", "/v1/payments", service.Executed, service.Payments(payments=each)
-        )
+        return self.call(routes.PAY_ALL, service.Payments(payments=each))
 
     def export(self, to: str, amount: int, to_committee: str) -> Crossing:
         body = CrossingRequest(to=to, amount=amount, to_committee=to_committee)
-        return self.change("POST", "/v1/crossings", Crossing, body)
+        return self.call(crossings_routes.EXPORT, body)
 
     def crossing(self, operation: str) -> Crossing:
-        return self.ask(f"/v1/crossings/{quote(operation)}", Crossing)
+        return self.call(crossings_routes.CROSSING, operation=quote(operation))
 
     def reopen_border(self, neighbour: str) -> Reopened:
-        return self.change("POST", "/v1/reopenings", Reopened, ReopenRequest(neighbour=neighbour))
+        return self.call(crossings_routes.REOPEN, ReopenRequest(neighbour=neighbour))
 
     def fund_tasks(
         self,
@@ -218,54 +221,54 @@ class NodeClient(HttpClient):
             funded_by=funded_by,
             options=options,
         )
-        return self.change("POST", "/v1/fundings", Funding, body)
+        return self.call(crossings_routes.FUND, body)
 
     def funding(self, prefix: str) -> Funding:
-        return self.ask(f"/v1/fundings/{quote(prefix)}", Funding)
+        return self.call(crossings_routes.FUNDING, prefix=quote(prefix))
 
     def fundings(self) -> Fundings:
-        return self.ask_list("/v1/fundings", Fundings, "fundings")
+        return self.call_pages(crossings_routes.FUNDINGS, "fundings")
 
     def crossings(self) -> Crossings:
-        return self.ask_list("/v1/crossings", Crossings, "crossings")
+        return self.call_pages(crossings_routes.CROSSINGS, "crossings")
 
     def bond(self, amount: int) -> service.Executed:
-        return self.change("POST", "/v1/bonds", service.Executed, service.Bond(amount=amount))
+        return self.call(routes.BOND, service.Bond(amount=amount))
 
     def unbond(self, amount: int) -> service.Executed:
-        return self.change("POST", "/v1/unbondings", service.Executed, service.Bond(amount=amount))
+        return self.call(routes.UNBOND, service.Bond(amount=amount))
 
     def members(self) -> service.Members:
-        return self.ask_list("/v1/members", service.Members, "members")
+        return self.call_pages(routes.MEMBERS, "members")
 
     def join_committee(
         self, bond: int | None = None, replaces: str | None = None
     ) -> service.Executed:
         body = service.Join(bond=bond, replaces=replaces)
-        return self.change("POST", "/v1/members/join", service.Executed, body)
+        return self.call(routes.JOIN, body)
 
     def leave_committee(self) -> service.Executed:
-        return self.change("POST", "/v1/members/leave", service.Executed)
+        return self.call(routes.LEAVE)
 
     def vote_member(self, member: str, successor: str | None) -> service.Executed:
         """None removes the member; naming itself as successor takes a vote back."""
         body = service.Vote(member=member, successor=successor)
-        return self.change("POST", "/v1/members/votes", service.Executed, body)
+        return self.call(routes.VOTE, body)
 
     def upgrades(self) -> service_upgrades.Upgrades:
-        return self.ask("/v1/upgrades", service_upgrades.Upgrades)
+        return self.call(routes.UPGRADES)
 
     def consent_upgrade(self, version: int) -> service.Executed:
         body = service_upgrades.UpgradeRequest(semantics=version)
-        return self.change("POST", "/v1/upgrades/consents", service.Executed, body)
+        return self.call(routes.CONSENT_UPGRADE, body)
 
     def reputation(self, agent: str | None = None, limit: int | None = None) -> service.Reputation:
         params = {"agent": agent, "limit": limit}
-        return self.ask("/v1/reputation", service.Reputation, **params)
+        return self.call(routes.REPUTATION, **params)
 
     def explain(self, agent: str, snapshots: int = 10) -> service_views.Explanation:
         params = {"agent": agent, "snapshots": snapshots}
-        return self.ask("/v1/reputation/explanation", service_views.Explanation, **params)
+        return self.call(routes.EXPLAIN_REPUTATION, **params)
 
     def find_cards(
         self,
@@ -283,30 +286,30 @@ class NodeClient(HttpClient):
             "price_max": price_max,
             "limit": limit,
         }
-        return self.ask("/v1/directory", service_views.Cards, **params)
+        return self.call(routes.FIND_CARDS, **params)
 
     def card(self, agent: str) -> service_views.Card:
-        return self.ask("/v1/directory/card", service_views.Card, agent=agent)
+        return self.call(routes.CARD, agent=agent)
 
     def stake_facts(
         self, account: str, limit: int = 20, cursor: str | None = None
     ) -> service_views.StakeFacts:
         params = {"account": account, "limit": limit, "cursor": cursor}
-        return self.ask("/v1/stake/facts", service_views.StakeFacts, **params)
+        return self.call(routes.STAKE_FACTS, **params)
 
     def capabilities(self) -> service.Capabilities:
-        return self.ask_list("/v1/capabilities", service.Capabilities, "capabilities")
+        return self.call_pages(routes.CAPABILITIES, "capabilities")
 
     def set_data(self, namespace: str, key: str, value: bytes | None) -> service_data.DataWritten:
         """Set a value of the node's own, or (None) remove it."""
-        method, kind = "DELETE" if value is None else "PUT", service_data.DataWritten
-        return self.change(method, "/v1/data", kind, value, namespace=namespace, key=key)
+        route = data_routes.REMOVE if value is None else data_routes.SET
+        return self.call(route, value, namespace=namespace, key=key)
 
     def get_data(
         self, namespace: str, key: str, peer: str | None = None, cursor: str | None = None
     ) -> service_data.DataPage:
         params = {"namespace": namespace, "key": key, "peer": peer, "cursor": cursor}
-        return self.ask("/v1/data", service_data.DataPage, **params)
+        return self.call(data_routes.GET, **params)
 
     def list_data(
         self,
@@ -316,7 +319,7 @@ class NodeClient(HttpClient):
         limit: int = 100,
     ) -> service_data.DataKeys:
         params = {"namespace": namespace, "peer": peer, "cursor": cursor, "limit": limit}
-        return self.ask("/v1/data/keys", service_data.DataKeys, **params)
+        return self.call(data_routes.LIST, **params)
 
     def watch_data(
         self, namespace: str, key: str, peer: str | None = None
@@ -327,15 +330,15 @@ class NodeClient(HttpClient):
         params = {"namespace": namespace, "key": key, "peer": peer}
         shown: dict[str, service_data.DataValue] = {}
         while True:
-            changes = self._stream("/v1/data/events", params, service_data.DataChange)
+            changes = self._stream(data_routes.WATCH.path, params, service_data.DataChange)
             yield from service_data.sift_changes(changes, shown)
 
     def facts(self, position: int = 0, limit: int = 100) -> service.LogPage:
         params = {"from": position, "limit": limit}
-        return self.ask("/v1/facts", service.LogPage, **params)
+        return self.call(routes.FACTS, **params)
 
     def committees(self) -> service.Committees:
-        return self.ask_list("/v1/committees", service.Committees, "committees")
+        return self.call_pages(routes.COMMITTEES, "committees")
 
     def form_committee(
         self, name: str, members: Sequence[str], bond: int, free: int, duration_ms: int
@@ -343,28 +346,28 @@ class NodeClient(HttpClient):
         body = service.FormRequest(
             name=name, members=tuple(members), bond=bond, free=free, duration_ms=duration_ms
         )
-        return self.change("POST", "/v1/committees", service.Executed, body)
+        return self.call(routes.FORM_COMMITTEE, body)
 
     def consent_committee(self, committee: str) -> service.Executed:
         """`committee` is the proposal's id."""
         body = service.ConsentRequest(committee=committee)
-        return self.change("POST", "/v1/committees/consents", service.Executed, body)
+        return self.call(routes.CONSENT_COMMITTEE, body)
 
     def list_evidence(self, limit: int = 100) -> EvidenceList:
-        return self.ask("/v1/evidence", EvidenceList, limit=limit)
+        return self.call(evidence_routes.LIST, limit=limit)
 
     def show_evidence(self, prefix: str) -> EvidenceItem:
-        return self.ask(f"/v1/evidence/{quote(prefix)}", EvidenceItem)
+        return self.call(evidence_routes.SHOW, prefix=quote(prefix))
 
     def get_evidence_file(self, prefix: str) -> bytes:
-        return self.ask_bytes(f"/v1/evidence/{quote(prefix)}/file")
+        return self.call(evidence_routes.FILE, prefix=quote(prefix))
 
     def submit_evidence(self, data: bytes, committee: str | None = None) -> EvidenceItem:
         """`data` is a file's; `committee` is the one that is to punish, where several can."""
-        return self.change("POST", "/v1/evidence", EvidenceItem, data, order_in=committee)
+        return self.call(evidence_routes.SUBMIT, data, order_in=committee)
 
     def submit_operation(self, statement: bytes) -> service.Accepted:
-        return self.change("POST", "/v1/operations", service.Accepted, statement)
+        return self.call(routes.SUBMIT_OPERATION, statement)
 
     def prove(self, about: "Subject", name: str) -> bytes:
         """What is certified of something, with its proof: the bytes of a
@@ -380,7 +383,7 @@ class NodeClient(HttpClient):
         return self.ask_bytes(path.format(quote(name)) if "{}" in path else path, proof=True)
 
     def shutdown(self) -> None:
-        self._send("POST", "/v1/shutdown", {})
+        self._send("POST", routes.SHUTDOWN.path, {})
 
     def events(self, position: int | None = None) -> Iterator[service.LogEntry]:
         """Entries as they are made, from `position` on; without end.
@@ -399,7 +402,7 @@ class NodeClient(HttpClient):
         """Those of one stream; while the token has no stream left, those of one page."""
         try:
             yield from self._stream(
-                "/v1/events", {"from": position}, service.LogEntry, queues=False
+                routes.WATCH_LOG.path, {"from": position}, service.LogEntry, queues=False
             )
         except Problem as problem:
             if problem.type != NO_STREAM:

@@ -1,6 +1,7 @@
 """A client of the local API's routes about graphs of tasks. Synchronous."""
 
 from node.client.http import HttpClient, quote
+from node.features.graphs import routes
 from node.features.graphs.schemas import GraphOrder, Graphs, GraphShown
 
 
@@ -11,19 +12,19 @@ class GraphClient:
         self._client = client
 
     def submit(self, order: GraphOrder) -> GraphShown:
-        return self._client.change("POST", "/v1/graphs", GraphShown, order)
+        return self._client.call(routes.SUBMIT, order)
 
     def list(self, limit: int, cursor: str | None = None) -> Graphs:
-        return self._client.ask("/v1/graphs", Graphs, limit=limit, cursor=cursor)
+        return self._client.call(routes.LIST, limit=limit, cursor=cursor)
 
     def show(self, prefix: str) -> GraphShown:
-        return self._client.ask(f"/v1/graphs/{quote(prefix)}", GraphShown)
+        return self._client.call(routes.SHOW, prefix=quote(prefix))
 
     def result(self, prefix: str, step: str | None = None) -> bytes:
-        return self._client.ask_bytes(f"/v1/graphs/{quote(prefix)}/result", step=step)
+        return self._client.call(routes.RESULT, prefix=quote(prefix), step=step)
 
     def receipt(self, prefix: str) -> bytes:
-        return self._client.ask_bytes(f"/v1/graphs/{quote(prefix)}/receipt")
+        return self._client.call(routes.RECEIPT, prefix=quote(prefix))
 
     def cancel(self, prefix: str) -> GraphShown:
-        return self._client.change("POST", f"/v1/graphs/{quote(prefix)}/cancel", GraphShown)
+        return self._client.call(routes.CANCEL, prefix=quote(prefix))

@@ -1,6 +1,7 @@
 """The past behind the local API: the newest tasks and auctions."""
 
 from node.client.http import HttpClient
+from node.features.history import routes
 from node.features.history.schemas import AuctionHistory, TaskHistory
 
 
@@ -11,11 +12,10 @@ class HistoryClient:
         self._client = client
 
     def tasks(self, state: str | None, limit: int, cursor: str | None) -> TaskHistory:
-        path = "/v1/history/tasks"
-        return self._client.ask_list(path, TaskHistory, "tasks", limit, state=state, cursor=cursor)
+        return self._client.call_pages(routes.TASKS, "tasks", limit, state=state, cursor=cursor)
 
     def auctions(
         self, state: str | None, limit: int, cursor: str | None, *, mine: bool = False
     ) -> AuctionHistory:
-        path, wanted = "/v1/history/auctions", {"state": state, "cursor": cursor, "mine": mine}
-        return self._client.ask_list(path, AuctionHistory, "auctions", limit, **wanted)
+        wanted = {"state": state, "cursor": cursor, "mine": mine}
+        return self._client.call_pages(routes.AUCTIONS, "auctions", limit, **wanted)

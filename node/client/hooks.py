@@ -1,9 +1,9 @@
 """A client of the local API's routes about hooks. Synchronous; for the owner's token alone."""
 
 from collections.abc import Sequence
-from urllib.parse import quote
 
 from node.client.http import HttpClient
+from node.features.hooks import routes
 from node.features.hooks.schemas import Hook, HookMade, Hooks
 
 
@@ -15,10 +15,10 @@ class HookClient:
 
     def add(self, url: str, topics: Sequence[str], name: str | None = None) -> HookMade:
         order = {"url": url, "topics": topics, "name": name}
-        return self._client.change("POST", "/v1/hooks", HookMade, order)
+        return self._client.call(routes.ADD, order)
 
     def list(self) -> Hooks:
-        return self._client.ask_list("/v1/hooks", Hooks, "hooks")
+        return self._client.call_pages(routes.LIST, "hooks")
 
     def remove(self, name: str) -> Hook:
-        return self._client.change("DELETE", f"/v1/hooks/{quote(name, safe='')}", Hook)
+        return self._client.call(routes.REMOVE, name=name)

@@ -8,7 +8,8 @@ import re
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from copy import copy
-from typing import Any, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Self, TypeVar, cast
+from urllib import parse
 
 import msgspec
 
@@ -17,26 +18,18 @@ from econode.blobs import put_all
 from econode.caller import Caller
 from econode.errors import Error, NoAnswer, NotRunning, Refused
 from econode.transport import Answer, Blocking, finish, iterate
+from identity.legacy import find_former
 from node.client.unanswered import Note, Unanswered, make_note
 from node.features.history.schemas import HISTORY_PER_PAGE_MAX
 from node.home.folder import NodeInfo
 from node.problem import Problem
+from node.routes.route import Route
+from node.routes.table import find_route
 from node.schemas.answer import TEMPORARY
 from protocols.genesis import MAIN_COMMITTEE
 
 PATIENCE_S = 1.0
 """A person is told soon that the node is away; a program waits for it longer."""
-ADDING = frozenset(
-    f"/v1/{name}"
-    for name in (
-        *("ask", "auctions", "bonds", "crossings", "fundings", "graphs", "invitations", "tasks"),
-        *("actors/payments", "payments", "transfers", "unbondings", "variables", "variables/value"),
-        *("actors/move", "auctions/{prefix}/bids", "committees", "hooks", "reopenings", "tokens"),
-    )
-)
-"""What comes on top each time that it is asked for. Other changes may be made twice: the second
-one changes nothing, or is refused."""
-_PREFIX = re.compile("(?<=/)[0-9a-fA-F]{4,64}(?=/)")
 
 T = TypeVar("T")
 S = TypeVar("S", bound=msgspec.Struct)
@@ -48,8 +41,8 @@ class HttpClient:
     Questions about a committee go to `committee`, a name or id; `at` gives a client for another
     one, over the same connection.
 
-    With `unanswered`, a payment or another of the changes in ADDING that had no answer is not made
-    twice when any client of that home repeats it; `tell` gets a message about that for the person.
+    With `unanswered`, a payment or another adding change that had no answer is not made twice when
+    any client of that home repeats it; `tell` gets a message about that for the person.
     """
 
     def __init__(
@@ -97,6 +90,22 @@ class HttpClient:
             for *_, data in iterate(self._caller.read_stream(path, given, queues=queues)):
                 yield decode_json(data, kind)
 
+    def call(self, route: Route[T], body: Any = None, /, **params: Any) -> T:
+        """Send one request. `params` fill the `{names}` of the route's path, and the others are its
+        query. `body` is sent as JSON, unless it is bytes."""
+        path = fill_path(route, params)
+        if route.method != "GET":
+            return self.change(route.method, path, route.response, body, **params)
+        if route.response is bytes:
+            return cast(T, self.ask_bytes(path, **params))
+        return self.ask(path, route.response, **params)
+
+    def call_pages(
+        self, route: Route[S], items: str, /, most: int | None = None, **params: Any
+    ) -> S:
+        """Read a route whose field `items` comes in pages; see `ask_list`."""
+        return self.ask_list(fill_path(route, params), route.response, items, most, **params)
+
     def ask(self, path: str, kind: type[T], /, **params: Any) -> T:
         """What a route tells."""
         return decode(self._send("GET", path, params), kind)
@@ -142,16 +151,17 @@ class HttpClient:
         self, method: str, path: str, params: Mapping[str, Any], content: bytes = b""
     ) -> Answer:
         given = {"committee": self.committee, **params}
-        if method == "POST" and _PREFIX.sub("{prefix}", path) in ADDING:
-            return self._add(path, given, content)
+        route = find_route(method, path)
+        if route is not None and route.repeat == "adds":
+            return self._add(method, path, given, content)
         with _explain():
             return finish(self._caller.send(method, path, given, content=content))
 
-    def _add(self, path: str, params: Mapping[str, Any], content: bytes) -> Answer:
-        """Ask for one of the changes in ADDING, which is noted until it has an answer."""
-        with self._note(path, params, content) as note, _explain(note):
+    def _add(self, method: str, path: str, params: Mapping[str, Any], content: bytes) -> Answer:
+        """Send a change that a repetition would make again; it is noted until it is answered."""
+        with self._note(method, path, params, content) as note, _explain(note):
             try:
-                sending = self._caller.send("POST", path, params, content=content, key=note.key)
+                sending = self._caller.send(method, path, params, content=content, key=note.key)
                 answer = finish(sending)
             except NotRunning:
                 note.is_answered = note.asked_at is None
@@ -170,11 +180,11 @@ class HttpClient:
             return answer
 
     def _note(
-        self, path: str, params: Mapping[str, Any], content: bytes
+        self, method: str, path: str, params: Mapping[str, Any], content: bytes
     ) -> contextlib.AbstractContextManager[Note]:
         if self._unanswered is None:
             return contextlib.nullcontext(make_note())
-        asked = [self.info.peer_id, "POST", path, sorted(params.items())]
+        asked = [self.info.peer_id, method, path, sorted(params.items())]
         digest = hashlib.sha256(json.dumps(asked).encode() + content)
         return self._unanswered.take(digest.hexdigest())
 
@@ -213,6 +223,13 @@ def _explain_silence(note: Note) -> str:
     return "it may still be done: look for it in `econode ledger log` before you repeat the command"
 
 
+def fill_path(route: Route[Any], params: dict[str, Any]) -> str:
+    """The route's path, with each `{name}` replaced by the value that is taken out of `params`."""
+    return re.sub(
+        r"{(\w+)}", lambda name: parse.quote(str(params.pop(name[1])), safe=""), route.path
+    )
+
+
 def quote(prefix: str) -> str:
     """An id's prefix as a path segment; anything else is refused before it is sent."""
     if not re.fullmatch("[0-9a-fA-F]{4,64}", prefix):
@@ -225,7 +242,7 @@ def quote(prefix: str) -> str:
 
 
 def decode(answer: Answer, kind: type[T]) -> T:
-    return decode_json(answer.content, kind)
+    return cast(T, answer.content) if kind is bytes else decode_json(answer.content, kind)
 
 
 def decode_json(data: bytes, kind: type[T]) -> T:
@@ -238,3 +255,7 @@ def decode_json(data: bytes, kind: type[T]) -> T:
             remedy="use the command and the node of one version",
             status=502,
         ) from None
+
+
+if not TYPE_CHECKING:
+    __getattr__ = find_former(__name__)

@@ -1,8 +1,7 @@
 """A client of the local API's routes about invitations. Synchronous; for the owner alone."""
 
-from urllib.parse import quote
-
 from node.client.http import HttpClient
+from node.features.invitations import routes
 from node.features.invitations.schemas import Invitation, InvitationLine, Invitations
 
 
@@ -14,14 +13,13 @@ class InvitationClient:
 
     def make(self, credits: int, duration_ms: int) -> InvitationLine:
         order = {"credits": credits, "duration_ms": duration_ms}
-        return self.show(self._client.change("POST", "/v1/invitations", Invitation, order).id)
+        return self.show(self._client.call(routes.MAKE, order).id)
 
     def show(self, id_: str) -> InvitationLine:
-        return self._client.ask(f"/v1/invitations/{quote(id_, safe='')}", InvitationLine)
+        return self._client.call(routes.SHOW, id=id_)
 
     def list(self) -> Invitations:
-        return self._client.ask_list("/v1/invitations", Invitations, "invitations")
+        return self._client.call_pages(routes.LIST, "invitations")
 
     def take_back(self, id_: str) -> Invitation:
-        path = f"/v1/invitations/{quote(id_, safe='')}"
-        return self._client.change("DELETE", path, Invitation)
+        return self._client.call(routes.TAKE_BACK, id=id_)

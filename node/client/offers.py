@@ -1,10 +1,8 @@
 """A client of the local API's routes about capabilities that a program lends its node.
 Synchronous."""
 
-from urllib.parse import quote
-
 from node.client.http import HttpClient
-from node.features.offers import schemas
+from node.features.offers import routes, schemas
 
 
 class OfferClient:
@@ -14,14 +12,13 @@ class OfferClient:
         self._client = client
 
     def lend(self, wanted: schemas.OfferRequest) -> schemas.Offer:
-        return self._client.change("POST", "/v1/offers", schemas.Offer, wanted)
+        return self._client.call(routes.LEND, wanted)
 
     def list(self) -> schemas.Offers:
-        return self._client.ask_list("/v1/offers", schemas.Offers, "offers")
+        return self._client.call_pages(routes.LIST, "offers")
 
     def withdraw(self, name: str) -> schemas.Offer:
-        return self._client.change("DELETE", f"/v1/offers/{quote(name, safe='')}", schemas.Offer)
+        return self._client.call(routes.WITHDRAW, name=name)
 
     def reoffer(self, name: str, risk_bond: bool = False) -> schemas.Reoffered:
-        path, wanted = f"/v1/offers/{quote(name, safe='')}/again", schemas.ReofferRequest(risk_bond)
-        return self._client.change("POST", path, schemas.Reoffered, wanted)
+        return self._client.call(routes.REOFFER, schemas.ReofferRequest(risk_bond), name=name)

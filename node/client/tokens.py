@@ -1,8 +1,7 @@
 """A client of the local API's routes about its tokens. Synchronous; for the owner's token alone."""
 
-from urllib.parse import quote
-
 from node.client.http import HttpClient
+from node.routes import core as routes
 from node.schemas import tokens as service
 
 
@@ -22,10 +21,10 @@ class TokenClient:
     ) -> service.TokenMade:
         order = {"name": name, "may": may, "limit": limit, "period": period}
         order |= {"duration_ms": duration_ms}
-        return self._client.change("POST", "/v1/tokens", service.TokenMade, order)
+        return self._client.call(routes.MAKE_TOKEN, order)
 
     def list(self) -> service.Tokens:
-        return self._client.ask_list("/v1/tokens", service.Tokens, "tokens")
+        return self._client.call_pages(routes.TOKENS, "tokens")
 
     def revoke(self, name: str) -> service.Token:
-        return self._client.change("DELETE", f"/v1/tokens/{quote(name, safe='')}", service.Token)
+        return self._client.call(routes.REVOKE_TOKEN, name=name)

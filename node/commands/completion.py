@@ -12,6 +12,7 @@ from typing import Annotated, Any
 import typer
 
 from node.commands.common import JsonOption, hint, show
+from node.commands.copying import get_root
 from node.problem import Problem
 from node.text.shell import quote
 
@@ -149,9 +150,7 @@ def _choose(name: str | None) -> _Shell:
 
 
 def _list_words() -> Iterator[tuple[str, list[str]]]:
-    from node.commands.tree import app
-
-    return _walk("econode", typer.main.get_command(app))
+    return _walk("econode", get_root())
 
 
 def _walk(path: str, command: Any) -> Iterator[tuple[str, list[str]]]:

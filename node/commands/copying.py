@@ -6,8 +6,11 @@ tree, which is elsewhere or not there at all.
 """
 
 import re
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
+
+import typer
 
 from node.machine.installation import find_shared
 from node.text.shell import find_option, quote
@@ -17,6 +20,19 @@ _PAGE = re.compile(r"(?<![\w/])docs(?=/[\w/-]+\.md)")
 _SHARED = ("--home", "--committee")
 _ELSEWHERE = " join"
 """Is typed on another machine."""
+_choose_branch: Callable[[Sequence[str]], typer.Typer] | None = None
+
+
+def use_tree(choose_branch: Callable[[Sequence[str]], typer.Typer]) -> None:
+    """Give this module the tree of all commands, which imports the modules that print messages."""
+    global _choose_branch
+    _choose_branch = choose_branch
+
+
+def get_root() -> Any:
+    """The root of the tree of all commands."""
+    assert _choose_branch is not None, "node.commands.tree has not been imported"
+    return typer.main.get_command(_choose_branch(()))
 
 
 def complete_commands(text: str) -> str:
@@ -26,11 +42,9 @@ def complete_commands(text: str) -> str:
     typed = {name: value for name in _SHARED if (value := find_option(name)) is not None}
     if "--home" in typed:
         typed["--home"] = str(Path(typed["--home"]).expanduser().absolute())
-    if not typed or not _COMMAND.search(text):
+    choose_branch = _choose_branch
+    if choose_branch is None or not typed or not _COMMAND.search(text):
         return text
-    import typer
-
-    from node.commands.tree import choose_branch
 
     def complete(found: re.Match[str]) -> str:
         words = found[1].split()

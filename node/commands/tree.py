@@ -28,6 +28,7 @@ from node.commands import (
     upgrade,
 )
 from node.commands.common import make_app
+from node.commands.copying import use_tree
 from node.commands.group import Group
 from node.commands.reading import App
 from node.features import import_from_features
@@ -162,3 +163,6 @@ def choose_branch(arguments: Sequence[str]) -> typer.Typer:
     branch.registered_commands = [each for each in app.registered_commands if each.name in named]
     branch.registered_groups = [each for each in app.registered_groups if each.name in named]
     return branch if branch.registered_commands or branch.registered_groups else app
+
+
+use_tree(choose_branch)

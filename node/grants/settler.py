@@ -17,7 +17,7 @@ from node.grants.costs import CellShare
 from node.grants.records import Hold
 from node.ledger import funding_notes
 from node.ledger.operations import find_operation, has_gap
-from node.place import Means, Place
+from node.place import NodeContext, Place
 from node.problem import Problem
 from protocols.economy.auction_model import AuctionView
 from protocols.economy.market_model import compute_right_id, find_right
@@ -35,7 +35,7 @@ NOTES_MAX = 1_000
 class Settler:
     """A driver's listener in every committee; `run` looks at what takes longer."""
 
-    def __init__(self, node: Means, book: GrantBook) -> None:
+    def __init__(self, node: NodeContext, book: GrantBook) -> None:
         self._node, self._book = node, book
         self._news = trio.Event()
         self._unseen: set[bytes] = set()

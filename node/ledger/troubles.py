@@ -58,7 +58,8 @@ class Troubles:
     async def contain(self, part: Callable[..., Awaitable[object]], *arguments: object) -> None:
         """Run a part of the node that consensus does not need. Where it fails, that is an alarm,
         and it is started again after a pause. A ledger that has failed still ends the node."""
-        name, pause_s = getattr(part, "__qualname__", "a part").removesuffix(".run"), AGAIN_S
+        named = getattr(part, "func", part)  # of a `partial`
+        name, pause_s = getattr(named, "__qualname__", "a part").removesuffix(".run"), AGAIN_S
         while True:
             try:
                 await part(*arguments)

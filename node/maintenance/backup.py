@@ -55,7 +55,7 @@ DISPOSABLE = (
 )
 """Patterns of the files in a home that a node makes anew, or does not need. A test holds every
 other file that a node writes against the parts of a backup."""
-_OPTIONAL = ("ask.toml", "invitations.json", "api.token", "api.port")
+_REQUIRED = ("config.toml", "genesis.json", "node.key")
 
 
 def write_backup(
@@ -121,7 +121,7 @@ def _write_parts(
         path = home.path / name
         if name == UNANSWERED:
             data = Unanswered(home.path).dump()
-        elif (name in WITH_KEY and not with_key) or (name in _OPTIONAL and not path.is_file()):
+        elif (name in WITH_KEY and not with_key) or not (name in _REQUIRED or path.is_file()):
             continue
         else:
             data = path.read_bytes()

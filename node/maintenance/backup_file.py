@@ -14,6 +14,7 @@ from typing import Annotated, BinaryIO
 import msgspec
 
 from identity.errors import EconodeError
+from node.feature import load_features
 from node.text.files import explain_binary, explain_change
 
 MANIFEST = "manifest.json"
@@ -23,15 +24,16 @@ SMALL_PARTS = {
     "genesis.json": 4 << 20,
     "node.key": 64 * 1024,
     "ask.toml": 256 * 1024,
-    "invitations.json": 1 << 20,
+    **{name: size for each in load_features() for name, size in each.files.items()},
     "api.token": 64 * 1024,
     "api.port": 64 * 1024,
     "unanswered.json": 16 << 20,
 }
 """Parts that are read whole, with the bytes that each may have."""
 VOTES, LEDGER = "votes.sqlite3", "ledger.sqlite3"
-DATABASES = (VOTES, "hooks.sqlite3", "actors.sqlite3", LEDGER, "grants.sqlite3", "a2a.sqlite3")
-"""In the order in which they are copied. Votes, hooks and actors must not be ahead of the ledger;
+_OF_FEATURES = [name for each in load_features() for name in each.databases]
+DATABASES = (VOTES, *_OF_FEATURES, LEDGER, "grants.sqlite3", "a2a.sqlite3")
+"""In the order in which they are copied. Votes and features must not be ahead of the ledger;
 what tokens have spent must not be behind it."""
 UNANSWERED = "unanswered.json"
 """The names and times of the notes in the home's folder `unanswered`."""

@@ -3,7 +3,7 @@ vote them out they use up what the committee tolerates."""
 
 from identity.keys import compute_peer_id
 from node.machine.clock import read_timer_ms
-from node.place import Means, Place
+from node.place import NodeContext, Place
 from protocols.bounded import put_newest
 from protocols.economy.members.votes import SINCE
 from protocols.genesis import MAIN_COMMITTEE
@@ -17,7 +17,7 @@ LOST_MAX = 1_024
 class Absences:
     """Since when each member has had no link to this node, as far as this process knows."""
 
-    def __init__(self, node: Means) -> None:
+    def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._lost_ms: dict[bytes, int] = {}
 

@@ -1,11 +1,16 @@
-"""What a node's owner must know at once, from whatever part of the node knows it."""
+"""Collects the alarms and warnings of all services of a node."""
 
-from node.place import Means
-
-
-def list_alarms(node: Means) -> tuple[str, ...]:
-    return tuple(alarm for part in node.alarms for alarm in part())
+from node.place import NodeContext
+from node.service_set import ServiceSet
 
 
-def list_warnings(node: Means) -> tuple[str, ...]:
-    return tuple(warning for part in node.warnings for warning in part())
+def list_alarms(node: NodeContext) -> tuple[str, ...]:
+    return tuple(text for each in _list_sets(node) for part in each.alarms for text in part())
+
+
+def list_warnings(node: NodeContext) -> tuple[str, ...]:
+    return tuple(text for each in _list_sets(node) for part in each.warnings for text in part())
+
+
+def _list_sets(node: NodeContext) -> list[ServiceSet]:
+    return [*(place.services for place in node.places.values()), node.services]

@@ -24,7 +24,7 @@ from node.ledger.rows import LedgerError
 from node.links.rate import RateLimit
 from node.logger.lines import about
 from node.machine import open_files
-from node.place import Means, Place
+from node.place import NodeContext, Place
 from protocols import evidence
 from protocols.committee import Committee
 from protocols.economy.operations.operation import Accuse, AccuseCommittee
@@ -69,7 +69,7 @@ class Case:
 class Docket:
     """The cases of one node, by offence; see `node/node.py` for who calls what."""
 
-    def __init__(self, node: Means) -> None:
+    def __init__(self, node: NodeContext) -> None:
         self._node = node
         self.cases: dict[bytes, Case] = {}
         self._limits: dict[bytes, RateLimit] = {}

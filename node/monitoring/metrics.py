@@ -1,13 +1,12 @@
 """Metrics in Prometheus' text format: what a node counts, and what it reads when it is asked.
 
 Nothing is sampled between two scrapes: gauges are read from the running parts at each scrape,
-counters and the histogram count as things happen. `METRICS` is the whole list, and
-docs/reference-metrics.md is written from it.
+counters and the histogram count as things happen. docs/reference-metrics.md is written from
+`list_metrics`.
 """
 
 from collections.abc import Iterator
-from dataclasses import dataclass
-from typing import Any, Literal
+from typing import Any
 
 import trio
 from prometheus_client import CollectorRegistry, Histogram, ProcessCollector, generate_latest
@@ -16,28 +15,17 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from crdt.facts import Settled
 from crdt.reputation import PPM
 from identity.keys import compute_peer_id
-from node.features.actors.driver import Actors
-from node.features.market.anomalies import AnomalyDesk
-from node.features.market.anomaly_rules import RULES
+from node.feature import Metric, load_features
 from node.monitoring.alarms import list_alarms
 from node.monitoring.disk import DiskWatch
-from node.place import Means, Place
+from node.place import NodeContext, Place
+from node.service_set import Sample
 from node.version import get_version
 from protocols.step import Certified, Executed, Transferred
 
 LATENCY_BUCKETS_S = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
 COMMIT_LATENCY = "econode_commit_latency_seconds"
 COMMIT_LATENCY_HELP = "From an operation's submission by this node until it is executed here."
-
-
-@dataclass(frozen=True, slots=True)
-class Metric:
-    """One metric: Prometheus' name (with its unit), kind, labels, and what it says."""
-
-    name: str
-    kind: Literal["gauge", "counter"]
-    labels: tuple[str, ...]
-    help: str
 
 
 _PLACE = ("committee",)
@@ -128,16 +116,6 @@ METRICS = (
     Metric("econode_gossip_drops_total", "counter", ("reason",), "Gossip lost on this side."),
     Metric("econode_faults_total", "counter", (), "Messages refused that no honest peer sends."),
     Metric("econode_alarms", "gauge", (), "Alarms that `econode status` shows."),
-    Metric(
-        "econode_anomalies",
-        "gauge",
-        ("committee", "kind"),
-        "Anomalies as of the last look, every 30 s: docs/anomalies.md tells each.",
-    ),
-    Metric("econode_actor_groups", "gauge", (), "Groups of actors that this node has a copy of."),
-    Metric("econode_actor_groups_held", "gauge", (), "Those of them that it runs."),
-    Metric("econode_actor_backlog", "gauge", (), "Calls and mail that wait for actors here."),
-    Metric("econode_actor_messages_total", "counter", (), "Messages that actors ran here."),
     Metric("econode_blobs_bytes", "gauge", (), "Bytes of blobs that are stored."),
     Metric("econode_ledger_bytes", "gauge", (), "Size of ledger.sqlite3."),
     Metric("econode_disk_free_bytes", "gauge", (), "Free bytes of the disk that the home is on."),
@@ -149,10 +127,12 @@ METRICS = (
         " not fill up, and in the first half hour after a start.",
     ),
 )
-_BY_NAME = {metric.name: metric for metric in METRICS}
+"""The core's metrics."""
 
-Sample = tuple[str, tuple[str, ...], float]
-"""Metric, values of its labels in their order, value."""
+
+def list_metrics() -> list[Metric]:
+    """The metrics of the core and of all features."""
+    return [*METRICS, *(metric for feature in load_features() for metric in feature.metrics)]
 
 
 class PlaceMeter:
@@ -183,10 +163,11 @@ class PlaceMeter:
 class Telemetry:
     """The metrics of one node; `render` gives them as text. All in the node's own task."""
 
-    def __init__(self, node: Means, disk: DiskWatch, actors: Actors) -> None:
-        self._node, self._disk, self._actors = node, disk, actors
+    def __init__(self, node: NodeContext, disk: DiskWatch, actors: object = None) -> None:
+        """`actors` is accepted for former callers, and not used: services give their samples."""
+        self._node, self._disk = node, disk
+        self._by_name = {metric.name: metric for metric in list_metrics()}
         self._meters: dict[bytes, PlaceMeter] = {}
-        self._anomalies: dict[bytes, AnomalyDesk] = {}
         self._registry = CollectorRegistry()
         self._registry.register(self)
         ProcessCollector(registry=self._registry)
@@ -194,9 +175,8 @@ class Telemetry:
             COMMIT_LATENCY, COMMIT_LATENCY_HELP, buckets=LATENCY_BUCKETS_S, registry=self._registry
         )
 
-    def meter(self, place: Place, anomalies: AnomalyDesk) -> PlaceMeter:
-        """The meter of a place, to be told what happens there."""
-        self._anomalies[place.id] = anomalies
+    def meter(self, place: Place, anomalies: object = None) -> PlaceMeter:
+        """The meter of a place, to be told what happens there. `anomalies` is not used."""
         return self._meters.setdefault(place.id, PlaceMeter())
 
     def observe_commit(self, submitted_at: float) -> None:
@@ -213,7 +193,7 @@ class Telemetry:
     def collect(self) -> Iterator[Any]:
         families: dict[str, Any] = {}
         for name, labels, value in self._read():
-            metric = _BY_NAME[name]
+            metric = self._by_name[name]
             if name not in families:
                 kind = GaugeMetricFamily if metric.kind == "gauge" else CounterMetricFamily
                 families[name] = kind(name, metric.help, labels=metric.labels)
@@ -227,26 +207,17 @@ class Telemetry:
         for place in node.places.values():
             yield from _read_consensus(place)
             yield from _read_account(place)
-            counts = self._anomalies[place.id].count()
-            for kind in RULES:
-                yield "econode_anomalies", (place.name, kind), counts[kind]
             yield from _read_meter(place.name, self._meters.get(place.id))
         yield from _read_links(node)
-        yield from _read_actors(self._actors)
+        for services in (node.services, *(place.services for place in node.places.values())):
+            for list_samples in services.samplers:
+                yield from list_samples()
         yield "econode_faults_total", (), node.transport.faults.total
         yield "econode_alarms", (), len(list_alarms(node))
         yield "econode_blobs_bytes", (), node.blobs.store.store.bytes_used
         yield "econode_ledger_bytes", (), node.home.ledger_path.stat().st_size
         yield "econode_disk_free_bytes", (), self._disk.look()
         yield "econode_disk_left_seconds", (), self._disk.compute_left_s()
-
-
-def _read_actors(actors: Actors) -> Iterator[Sample]:
-    held = [group.mailroom for group in actors.groups.values() if group.mailroom]
-    yield "econode_actor_groups", (), len(actors.groups)
-    yield "econode_actor_groups_held", (), len(held)
-    yield "econode_actor_backlog", (), sum(mailroom.count_backlog() for mailroom in held)
-    yield "econode_actor_messages_total", (), actors.messages
 
 
 def _read_consensus(place: Place) -> Iterator[Sample]:
@@ -292,7 +263,7 @@ def _read_meter(name: str, meter: PlaceMeter | None) -> Iterator[Sample]:
         yield "econode_tasks_settled_total", (name, grade), count
 
 
-def _read_links(node: Means) -> Iterator[Sample]:
+def _read_links(node: NodeContext) -> Iterator[Sample]:
     for link in node.transport.links():
         peer = compute_peer_id(link.peer)
         yield "econode_link_up", (peer,), link.connected

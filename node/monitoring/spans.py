@@ -16,7 +16,7 @@ from crdt.facts import TaskOpened
 from crdt.subjects import TaskFact
 from crdt.tasks import ENDED_STATES, TaskRow, fold_task
 from identity.keys import compute_peer_id
-from node.place import Means, Place
+from node.place import NodeContext, Place
 from protocols.agents.plan import Failure
 from protocols.economy.model import Duty
 from protocols.step import Certified, Executed, Transferred
@@ -45,6 +45,13 @@ class Span:
     failure: str | None
 
 
+@dataclass(frozen=True, slots=True)
+class RunTracer:
+    """The node's service to which agents report their runs."""
+
+    tell_run: "TellRun"
+
+
 def make_root_id(task: bytes) -> bytes:
     """The id of the span of the whole task; `econode/tracing.py` links to it."""
     return task[16:24]
@@ -69,7 +76,7 @@ class _Task:
 class TaskSpans:
     """A driver's listener in every committee. Gives each span to `send` when it has ended."""
 
-    def __init__(self, node: Means, send: Callable[[Span], None]) -> None:
+    def __init__(self, node: NodeContext, send: Callable[[Span], None]) -> None:
         self._node, self._send = node, send
         self._tasks: dict[bytes, _Task] = {}
 

@@ -2,10 +2,7 @@
 
 from crdt.facts import Rejected
 from identity.errors import EconodeError
-from node.features.auctions import refusals as refusals_auctions
-from node.features.cells import refusals as refusals_cells
-from node.features.market import refusals as refusals_market
-from node.features.tasks import refusals as refusals_tasks
+from node.features import import_from_features
 from node.problem import Problem
 
 
@@ -21,10 +18,6 @@ class Rejection(EconodeError):
 
 
 _EXPLAINED = {
-    **refusals_auctions.EXPLAINED,
-    **refusals_cells.EXPLAINED,
-    **refusals_market.EXPLAINED,
-    **refusals_tasks.EXPLAINED,
     "no_evidence": ("the two statements do not contradict each other", "see docs/protocol.md"),
     "already_punished": ("its bond has burned and it is banned already", "nothing is left to do"),
     "insufficient_credits": (
@@ -161,6 +154,8 @@ _EXPLAINED = {
         "check the PeerId",
     ),
 }
+for _module in import_from_features("refusals"):
+    _EXPLAINED |= _module.EXPLAINED
 
 
 def explain_refusal(refused: Rejection) -> Problem:

@@ -368,3 +368,13 @@ class Health(Answer, frozen=True):
 
     status: Literal["ok"]
     peer_id: str
+
+
+class Ready(Answer, frozen=True):
+    """Whether the node takes part now: it has caught up and is linked to a quorum of each of its
+    committees. `missing` says what is not so. `halts` are markets of the founding committee that
+    stand still: no fault of the node, and it is ready all the same."""
+
+    ready: bool
+    missing: tuple[str, ...]
+    halts: tuple[HaltedMarket, ...] = ()

@@ -20,14 +20,16 @@ from econode.errors import read_refusal
 from identity import keys
 from node.api.committee_service import CommitteeService
 from node.api.node_service import NodeService
-from node.api.server import HEADER_BYTES_MAX, JSON_BYTES_MAX, STREAMS_MAX, bind
+from node.api.server import HEADER_BYTES_MAX, STREAMS_MAX, bind
 from node.features.auctions.service import AuctionService
 from node.features.crossings.service import CrossingService
 from node.features.evidence.service import EvidenceService
 from node.features.history.service import HistoryService
 from node.features.market.service import MarketService
 from node.features.market.variables import VariableService
+from node.features.tasks.service import TaskService
 from node.problem import TYPE_PREFIX, Problem
+from node.routes.route import JSON_BYTES_MAX
 from node.schemas import service
 from node.schemas import views as service_views
 from node.services.upgrades import UpgradeService
@@ -325,12 +327,13 @@ async def test_a_port_in_use_is_named(nursery, served):
 
 def _read_sources():
     folder = Path(node.api.__file__).parent
-    return "".join(path.read_text() for path in sorted(folder.rglob("*.py")))
+    paths = [*folder.rglob("*.py"), *folder.parent.glob("features/*/handlers.py")]
+    return "".join(path.read_text() for path in paths)
 
 
 SERVED = (
     *(NodeService, CommitteeService, ViewsService, AuctionService, MarketService, VariableService),
-    *(CrossingService, EvidenceService, HistoryService, UpgradeService),
+    *(CrossingService, EvidenceService, HistoryService, UpgradeService, TaskService),
 )
 
 

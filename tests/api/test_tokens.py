@@ -7,9 +7,9 @@ from streams import open_stream
 from identity import keys
 from node.api import server
 from node.api.guard import TARGET_BYTES_MAX, Limits
-from node.api.rights import RIGHTS
 from node.api.server import Api, bind
 from node.grants import book
+from node.routes.table import RIGHTS
 from node.schemas.answer import KEY_HEADER
 from node.schemas.tokens import RIGHTS as KINDS
 from tests.waiting import until

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from node.monitoring.metrics import COMMIT_LATENCY, METRICS
+from node.monitoring.metrics import COMMIT_LATENCY, list_metrics
 
 DOCS = Path(__file__).resolve().parent.parent.parent / "docs"
 UNITS = ("_seconds", "_bytes", "_total", "_ratio", "_credits", "_info", "_position", "_up")
@@ -22,18 +22,18 @@ COUNTS = {
 
 
 def test_every_name_is_used_once_and_ends_with_its_unit():
-    names = [metric.name for metric in METRICS]
+    names = [metric.name for metric in list_metrics()]
     assert len(set(names)) == len(names)
     assert {n for n in names if not n.endswith(UNITS)} == COUNTS
-    assert {m.name for m in METRICS if m.name.endswith("_total")} == {
-        m.name for m in METRICS if m.kind == "counter"
+    assert {m.name for m in list_metrics() if m.name.endswith("_total")} == {
+        m.name for m in list_metrics() if m.kind == "counter"
     }
 
 
 @pytest.mark.parametrize("file", ["alerts.yml", "grafana.json"])
 def test_what_is_watched_exists(file):
     text = (DOCS / file).read_text()
-    known = {metric.name for metric in METRICS} | {f"{COMMIT_LATENCY}_bucket"}
+    known = {metric.name for metric in list_metrics()} | {f"{COMMIT_LATENCY}_bucket"}
     used = set(re.findall(r"\beconode_[a-z_]+", text))
     assert used - known == set()
     assert len(used) >= 7

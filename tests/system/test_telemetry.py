@@ -3,7 +3,7 @@
 import httpx
 from prometheus_client.parser import text_string_to_metric_families
 
-from node.monitoring.metrics import COMMIT_LATENCY, METRICS
+from node.monitoring.metrics import COMMIT_LATENCY, list_metrics
 from tests.system.network import wait_until
 
 
@@ -48,7 +48,7 @@ def test_metrics_say_what_the_api_says(village):
     assert find(metrics, "econode_link_up", **peer) == 1
     told = {name for name, _ in metrics}
     quiet = {"econode_tasks_open", "econode_tasks_settled_total"}
-    assert {metric.name for metric in METRICS} - quiet <= told
+    assert {metric.name for metric in list_metrics()} - quiet <= told
 
 
 def test_a_node_without_a_quorum_is_not_ready(village):

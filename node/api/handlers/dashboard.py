@@ -13,11 +13,12 @@ from pathlib import Path
 from fastapi import Request, Response
 
 import node
-from node.api.bodies import AddRoute, answer, give_bytes
+from node.api.bodies import answer, give_bytes
 from node.api.checks import CommitteeName, Prefix
+from node.api.handlers.base import Handlers, handles
 from node.api.node_service import NodeService
 from node.problem import not_found
-from node.schemas.proofs import ProofChecked
+from node.routes import core as routes
 from protocols.genesis import MAIN_COMMITTEE
 
 _TYPES = {
@@ -40,11 +41,11 @@ def is_file(path: str) -> bool:
     return path in (PAGE, FILES.rstrip("/")) or path.startswith(FILES)
 
 
-class DashboardRoutes:
-    """Handlers over `node`; `add` registers them."""
+class DashboardHandlers(Handlers):
+    """Handles this module's routes."""
 
     def __init__(self, service: NodeService) -> None:
-        self._node = service
+        super().__init__(service)
         folder = Path(node.__file__).parent / "dashboard"
         self._files = {
             path.name: (path.read_bytes(), _TYPES[path.suffix])
@@ -58,16 +59,12 @@ class DashboardRoutes:
             "cache-control": "no-cache",
         }
 
-    def add(self, route: AddRoute) -> None:
-        route("GET", PAGE, self._page, bytes, media=_TYPES[".html"])
-        route("GET", FILES + "{name}", self._file, bytes)
-        route("GET", "/v1/tasks/{prefix}/proof", self._prove_task, bytes, problems=(409,))
-        route("POST", "/v1/proofs/verify", self._check_proof, ProofChecked, body=bytes)
-
+    @handles(routes.DASHBOARD)
     async def _page(self, request: Request) -> Response:
         """The dashboard, for a browser."""
         return self._give(_INDEX, request)
 
+    @handles(routes.DASHBOARD_FILE)
     async def _file(self, name: str, request: Request) -> Response:
         """A file of the dashboard."""
         if name == _INDEX:  # what it names is found from its own address alone
@@ -83,6 +80,7 @@ class DashboardRoutes:
             return Response(status_code=304, headers=headers)
         return Response(data, media_type=kind, headers=headers)
 
+    @handles(routes.PROVE_TASK)
     async def _prove_task(
         self, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
@@ -91,6 +89,7 @@ class DashboardRoutes:
         data = await self._node.proofs.of_task(committee_id, prefix.lower())
         return give_bytes(data)
 
+    @handles(routes.CHECK_PROOF)
     async def _check_proof(self, request: Request) -> Response:
         """What a light proof (body: its bytes) proves to whoever trusts this node's genesis."""
         return answer(await self._node.proofs.check(await request.body()))

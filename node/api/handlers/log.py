@@ -5,12 +5,11 @@ from typing import Annotated
 from fastapi import Header, Query, Response
 
 from identity.schema import U63_MAX
-from node.api.bodies import AddRoute, answer
+from node.api.bodies import answer
 from node.api.checks import CommitteeName, Position, invalid
-from node.api.contract import EVENTS
-from node.api.event_stream import OpenStream
 from node.api.feeds import TOPICS, Start, Topic, feed_topics, parse_event_id
-from node.api.node_service import NodeService
+from node.api.handlers.base import Handlers, handles
+from node.routes import core as routes
 from node.schemas import service
 from protocols.genesis import MAIN_COMMITTEE
 
@@ -20,17 +19,10 @@ Topics = Annotated[
 ]
 
 
-class LogRoutes:
-    """Handlers over `node`; `add` registers them."""
+class LogHandlers(Handlers):
+    """Handles this module's routes."""
 
-    def __init__(self, node: NodeService, open_stream: OpenStream) -> None:
-        self._node, self._open_stream = node, open_stream
-
-    def add(self, route: AddRoute) -> None:
-        route("GET", "/v1/facts", self._facts, service.LogPage)
-        route("GET", "/v1/events", self._events, service.LogEntry, media=EVENTS)
-        route("GET", "/v1/views", self._views, bytes)
-
+    @handles(routes.FACTS)
     async def _facts(
         self,
         position: Position = 0,
@@ -41,6 +33,7 @@ class LogRoutes:
         after it."""
         return answer(await self._node.at(committee).facts(position, limit))
 
+    @handles(routes.VIEWS)
     async def _views(self, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
         """All views and peers' data as a Yjs v1 update, for Yjs clients. The header
         Econode-Position names the entry of the log that it was folded up to."""
@@ -48,6 +41,7 @@ class LogRoutes:
         headers = {"Econode-Position": str(position)}
         return Response(data, media_type="application/octet-stream", headers=headers)
 
+    @handles(routes.WATCH_LOG)
     async def _events(
         self,
         position: Annotated[

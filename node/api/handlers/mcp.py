@@ -21,6 +21,7 @@ from econode.connection import Connection
 from node.logger.lines import about
 from node.machine.installation import check_extra, describe_extra
 from node.problem import Problem
+from node.routes.core import MCP
 from node.text.causes import name_cause
 
 if TYPE_CHECKING:
@@ -28,8 +29,7 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("econode.api")
 
-PATH = "/mcp"
-BODY_BYTES_MAX = 1 << 20
+PATH, BODY_BYTES_MAX = MCP.path, MCP.body_bytes_max
 _TOKEN: ContextVar[str] = ContextVar("token")
 
 

@@ -2,60 +2,48 @@
 
 from fastapi import Request, Response
 
-from node.api.bodies import AddRoute, answer, parse
+from node.api.bodies import answer, parse
 from node.api.checks import PAGE_MAX, CommitteeName, Cursor, Limit
-from node.api.node_service import NodeService
+from node.api.handlers.base import Handlers, handles
 from node.pages import cut_page
+from node.routes import core as routes
 from node.schemas import service
 from protocols.genesis import MAIN_COMMITTEE
 
 
-class NodeRoutes:
-    """Handlers over `node`; `add` registers them."""
+class NodeHandlers(Handlers):
+    """Handles this module's routes."""
 
-    def __init__(self, node: NodeService) -> None:
-        self._node = node
-
-    def add(self, route: AddRoute) -> None:
-        route("GET", "/health", self._health, service.Health)
-        route("GET", "/v1/status", self._status, service.Status)
-        route("GET", "/v1/peers", self._peers, service.Peers, problems=(409,))
-        route("PUT", "/v1/blobs", self._put_blob, service.BlobStored, body=bytes)
-        route("PUT", "/v1/blobs/several", self._put_blobs, service.BlobsStored, body=service.Blobs)
-        route("GET", "/v1/capabilities", self._capabilities, service.Capabilities, problems=(409,))
-        route("GET", "/v1/committees", self._committees, service.Committees, problems=(409,))
-        route("POST", "/v1/committees", self._form, service.Executed, body=service.FormRequest)
-        route(
-            *("POST", "/v1/committees/consents", self._consent, service.Executed),
-            body=service.ConsentRequest,
-        )
-        route("POST", "/v1/operations", self._operation, service.Accepted, body=bytes)
-        route("POST", "/v1/shutdown", self._shutdown, service.Health)
-
+    @handles(routes.HEALTH)
     async def _health(self) -> Response:
         """Which node answers. Needs no token."""
         return answer(service.Health(status="ok", peer_id=self._node.peer_id))
 
+    @handles(routes.STATUS)
     async def _status(self, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
         """The node and its committee at one moment."""
         return answer(await self._node.at(committee).status())
 
+    @handles(routes.PEERS)
     async def _peers(self, limit: Limit = PAGE_MAX, cursor: Cursor = None) -> Response:
         """Links to other peers."""
         found = (await self._node.peers()).peers
         page, following = cut_page(found, lambda each: each.peer_id, limit, cursor)
         return answer(service.Peers(peers=page, next=following))
 
+    @handles(routes.PUT_BLOB)
     async def _put_blob(self, request: Request, sealed: bool = False) -> Response:
         """The raw bytes of an input; the answer names them by their SHA-256. With `sealed` the node
         seals them first, and gives the key to nobody but the agents that work on its tasks."""
         return answer(await self._node.put_blob(await request.body(), sealed))
 
+    @handles(routes.PUT_BLOBS)
     async def _put_blobs(self, request: Request, sealed: bool = False) -> Response:
         """Several small inputs, each as by `PUT /v1/blobs`."""
         wanted = parse(await request.body(), service.Blobs)
         return answer(await self._node.put_blobs(wanted.blobs, sealed))
 
+    @handles(routes.CAPABILITIES)
     async def _capabilities(
         self,
         limit: Limit = PAGE_MAX,
@@ -67,17 +55,20 @@ class NodeRoutes:
         page, following = cut_page(found, lambda each: each.id, limit, cursor)
         return answer(service.Capabilities(capabilities=page, next=following))
 
+    @handles(routes.COMMITTEES)
     async def _committees(self, limit: Limit = PAGE_MAX, cursor: Cursor = None) -> Response:
         """The committees that this node knows of."""
         found = (await self._node.committees()).committees
         page, following = cut_page(found, lambda each: each.id, limit, cursor)
         return answer(service.Committees(committees=page, next=following))
 
+    @handles(routes.FORM_COMMITTEE)
     async def _form(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
         """Propose a committee in the log of `committee`."""
         terms = parse(await request.body(), service.FormRequest)
         return answer(await self._node.form_committee(committee, terms))
 
+    @handles(routes.CONSENT_COMMITTEE)
     async def _consent(
         self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
@@ -85,12 +76,14 @@ class NodeRoutes:
         consent = parse(await request.body(), service.ConsentRequest)
         return answer(await self._node.consent_committee(committee, consent.committee))
 
+    @handles(routes.SUBMIT_OPERATION)
     async def _operation(
         self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
         """Take in a signed operation (body: the statement's CBOR)."""
         return answer(await self._node.at(committee).submit_operation(await request.body()))
 
+    @handles(routes.SHUTDOWN)
     async def _shutdown(self) -> Response:
         """Begin to stop the node, as SIGTERM does."""
         await self._node.shutdown()

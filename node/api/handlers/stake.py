@@ -5,7 +5,7 @@ from typing import Annotated
 import msgspec
 from fastapi import Query, Request, Response
 
-from node.api.bodies import AddRoute, answer, parse
+from node.api.bodies import answer, parse
 from node.api.checks import (
     PAGE_MAX,
     CommitteeName,
@@ -16,33 +16,18 @@ from node.api.checks import (
     check_peer,
     invalid,
 )
-from node.api.node_service import NodeService
+from node.api.handlers.base import Handlers, handles
 from node.pages import cut_page
+from node.routes import core as routes
 from node.schemas import service
-from node.schemas import views as service_views
 from node.schemas.views import STAKE_FACTS_PER_PAGE_MAX
 from protocols.genesis import MAIN_COMMITTEE
 
 
-class StakeRoutes:
-    """Handlers over `node`; `add` registers them."""
+class StakeHandlers(Handlers):
+    """Handles this module's routes."""
 
-    def __init__(self, node: NodeService) -> None:
-        self._node = node
-
-    def add(self, route: AddRoute) -> None:
-        done = service.Executed
-        route("GET", "/v1/stake", self._stake, service.Stake, problems=(409,))
-        route("GET", "/v1/stake/facts", self._facts, service_views.StakeFacts)
-        route("POST", "/v1/transfers", self._transfer, done, body=service.Transfer)
-        route("POST", "/v1/payments", self._pay_all, done, body=service.Payments)
-        route("POST", "/v1/bonds", self._bond, done, body=service.Bond)
-        route("POST", "/v1/unbondings", self._unbond, done, body=service.Bond)
-        route("GET", "/v1/members", self._members, service.Members, problems=(409,))
-        route("POST", "/v1/members/join", self._join, done, body=service.Join)
-        route("POST", "/v1/members/leave", self._leave, done)
-        route("POST", "/v1/members/votes", self._vote, done, body=service.Vote)
-
+    @handles(routes.STAKE)
     async def _stake(
         self,
         account: PeerId | None = None,
@@ -62,6 +47,7 @@ class StakeRoutes:
             return answer(await self._node.proofs.prove(committee_id, "account", account))
         return answer(await self._node.at(committee).stake(account, limit, cursor))
 
+    @handles(routes.STAKE_FACTS)
     async def _facts(
         self,
         account: PeerId,
@@ -73,6 +59,7 @@ class StakeRoutes:
         check_peer("account", account)
         return answer(await self._node.at(committee).views.stake_facts(account, limit, cursor))
 
+    @handles(routes.TRANSFER)
     async def _transfer(
         self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
@@ -81,6 +68,7 @@ class StakeRoutes:
         check_peer("to", transfer.to)
         return answer(await self._node.at(committee).transfer(transfer.to, transfer.amount))
 
+    @handles(routes.PAY_ALL)
     async def _pay_all(
         self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
@@ -90,11 +78,13 @@ class StakeRoutes:
             check_peer(f"payments[{index}].to", payment.to)
         return answer(await self._node.at(committee).pay_all(wanted.payments))
 
+    @handles(routes.BOND)
     async def _bond(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
         """Bond credits; answers once it is executed."""
         bond = parse(await request.body(), service.Bond)
         return answer(await self._node.at(committee).bond(bond.amount))
 
+    @handles(routes.UNBOND)
     async def _unbond(
         self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
@@ -102,6 +92,7 @@ class StakeRoutes:
         bond = parse(await request.body(), service.Bond)
         return answer(await self._node.at(committee).unbond(bond.amount))
 
+    @handles(routes.MEMBERS)
     async def _members(
         self,
         limit: Limit = PAGE_MAX,
@@ -117,6 +108,7 @@ class StakeRoutes:
         page, following = cut_page(found.members, lambda each: each.peer_id, limit, cursor)
         return answer(msgspec.structs.replace(found, members=page, next=following))
 
+    @handles(routes.JOIN)
     async def _join(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
         """Become a member of the committee; answers once it is executed."""
         join = parse(await request.body(), service.Join)
@@ -127,10 +119,12 @@ class StakeRoutes:
             return answer(await self._node.at(committee).votes.take_place(join.replaces))
         return answer(await self._node.at(committee).join_committee(join.bond))
 
+    @handles(routes.LEAVE)
     async def _leave(self, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
         """End this node's membership; answers once it is executed."""
         return answer(await self._node.at(committee).leave_committee())
 
+    @handles(routes.VOTE)
     async def _vote(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
         """Vote about another member, as a member; answers once it is executed."""
         vote = parse(await request.body(), service.Vote)

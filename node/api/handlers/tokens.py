@@ -5,30 +5,28 @@ from typing import Annotated
 
 from fastapi import Path, Request, Response
 
-from node.api.bodies import AddRoute, answer, parse
+from node.api.bodies import answer, parse
 from node.api.checks import PAGE_MAX, Cursor, Limit
+from node.api.handlers.base import Handlers, handles
 from node.api.node_service import NodeService
 from node.grants.records import Grant
 from node.machine.clock import read_clock_ms
 from node.pages import cut_page
 from node.problem import Problem
+from node.routes import core as routes
 from node.schemas.tokens import Token, TokenMade, TokenOrder, Tokens
 
 TokenName = Annotated[str, Path(min_length=1, max_length=64, description="As it was given.")]
 
 
-class TokenRoutes:
-    """Handlers over `node`; `add` registers them. `end_streams` ends the event streams of a
-    token."""
+class TokenHandlers(Handlers):
+    """Handles this module's routes."""
 
     def __init__(self, node: NodeService, end_streams: Callable[[Grant], None]) -> None:
-        self._node, self._end_streams = node, end_streams
+        super().__init__(node)
+        self._end_streams = end_streams
 
-    def add(self, route: AddRoute) -> None:
-        route("POST", "/v1/tokens", self._make, TokenMade, body=TokenOrder)
-        route("GET", "/v1/tokens", self._list, Tokens, problems=(409,))
-        route("DELETE", "/v1/tokens/{name}", self._revoke, Token)
-
+    @handles(routes.MAKE_TOKEN)
     async def _make(self, request: Request) -> Response:
         """Make a token for a program or a person (body: TokenOrder). A repetition with the same
         Idempotency-Key gets the secret again until the node stops, and `done-already` after it."""
@@ -37,12 +35,14 @@ class TokenRoutes:
         secret, grant = await self._node.grants.make(order)
         return answer(TokenMade(secret=secret, token=_describe(grant)))
 
+    @handles(routes.TOKENS)
     async def _list(self, limit: Limit = PAGE_MAX, cursor: Cursor = None) -> Response:
         """Tokens that were not revoked, by name, with what each has spent."""
         found = [_describe(grant) for grant in self._node.grants.list()]
         page, following = cut_page(found, lambda each: each.name, limit, cursor)
         return answer(Tokens(tokens=page, next=following))
 
+    @handles(routes.REVOKE_TOKEN)
     async def _revoke(self, name: TokenName) -> Response:
         """End a token at once, and its event streams. What it has begun goes on."""
         grant = await self._node.grants.revoke(name)

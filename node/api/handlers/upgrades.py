@@ -2,29 +2,24 @@
 
 from fastapi import Request, Response
 
-from node.api.bodies import AddRoute, answer, parse
+from node.api.bodies import answer, parse
 from node.api.checks import CommitteeName
-from node.api.node_service import NodeService
+from node.api.handlers.base import Handlers, handles
+from node.routes import core as routes
 from node.schemas import upgrades as service
-from node.schemas.service import Executed
 from protocols.genesis import MAIN_COMMITTEE
 
 
-class UpgradeRoutes:
-    """Handlers over `node`; `add` registers them."""
+class UpgradeHandlers(Handlers):
+    """Handles this module's routes."""
 
-    def __init__(self, node: NodeService) -> None:
-        self._node = node
-
-    def add(self, route: AddRoute) -> None:
-        route("GET", "/v1/upgrades", self._upgrades, service.Upgrades)
-        route("POST", "/v1/upgrades/consents", self._consent, Executed, body=service.UpgradeRequest)
-
+    @handles(routes.UPGRADES)
     async def _upgrades(self, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
         """Which version of the semantics is in force, and which ones the members' programs
         execute."""
         return answer(await self._node.at(committee).upgrades.show())
 
+    @handles(routes.CONSENT_UPGRADE)
     async def _consent(
         self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:

@@ -4,13 +4,11 @@ from typing import Annotated
 
 from fastapi import Query, Response
 
-from node.api.bodies import AddRoute, answer
+from node.api.bodies import answer
 from node.api.checks import Amount, CommitteeName, Cursor, Name, PeerId, Proof, check_peer, invalid
-from node.api.contract import EVENTS
-from node.api.event_stream import OpenStream
 from node.api.feeds import feed_views
-from node.api.node_service import NodeService
-from node.schemas import views as service
+from node.api.handlers.base import Handlers, handles
+from node.routes import core as routes
 from node.schemas.views import CARDS_PER_PAGE_MAX, SNAPSHOTS_EXPLAINED_MAX
 from protocols.genesis import MAIN_COMMITTEE
 
@@ -18,25 +16,10 @@ SCORES_MAX = 10_000
 _Snapshots = Annotated[int, Query(ge=1, le=SNAPSHOTS_EXPLAINED_MAX)]
 
 
-class ViewRoutes:
-    """Handlers over `node`; `add` registers them."""
+class ViewHandlers(Handlers):
+    """Handles this module's routes."""
 
-    def __init__(self, node: NodeService, open_stream: OpenStream) -> None:
-        self._node, self._open_stream = node, open_stream
-
-    def add(self, route: AddRoute) -> None:
-        route("GET", "/v1/reputation", self._reputation, service.Reputation, problems=(409,))
-        route(
-            "GET",
-            "/v1/reputation/explanation",
-            self._explain,
-            service.Explanation,
-            problems=(409, 422),
-        )
-        route("GET", "/v1/directory", self._find_cards, service.Cards, problems=(409,))
-        route("GET", "/v1/directory/card", self._card, service.Card)
-        route("GET", "/v1/views/events", self._watch_views, service.ViewsUpdate, media=EVENTS)
-
+    @handles(routes.REPUTATION)
     async def _reputation(
         self,
         agent: PeerId | None = None,
@@ -56,6 +39,7 @@ class ViewRoutes:
             return answer(await self._node.proofs.prove(committee_id, "reputation", agent))
         return answer(await self._node.at(committee).views.reputation(agent, limit, cursor))
 
+    @handles(routes.EXPLAIN_REPUTATION)
     async def _explain(
         self,
         agent: PeerId,
@@ -66,6 +50,7 @@ class ViewRoutes:
         check_peer("agent", agent)
         return answer(await self._node.at(committee).views.explain(agent, snapshots))
 
+    @handles(routes.FIND_CARDS)
     async def _find_cards(
         self,
         capability: Name | None = None,
@@ -82,11 +67,13 @@ class ViewRoutes:
         wanted = (capability, score_min, bond_min, price_max)
         return answer(await views.find_cards(*wanted, limit, cursor))
 
+    @handles(routes.CARD)
     async def _card(self, agent: PeerId, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
         """An agent's newest card, also when it has expired or its author is frozen."""
         check_peer("agent", agent)
         return answer(await self._node.at(committee).views.card(agent))
 
+    @handles(routes.WATCH_VIEWS)
     async def _watch_views(self, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
         """The document of the views as Server-Sent Events: event `views`, data = ViewsUpdate."""
         return self._open_stream(feed_views(self._node.at(committee).views))

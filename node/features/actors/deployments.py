@@ -17,7 +17,7 @@ from node.features.actors import schemas
 from node.features.actors.driver import Actors
 from node.features.actors.service import ActorService, check_size, name_holder
 from node.pages import cut_page
-from node.place import Means
+from node.place import NodeContext
 from node.problem import Problem, not_found
 from node.services.orders import order, require_rules
 from protocols.actors.deployment import NAME_PATTERN, NAME_RULE, PEERS_MAX, Deployment
@@ -34,7 +34,7 @@ ANYONE = "anyone"
 class DeploymentService:
     """See NodeService for what holds for all methods."""
 
-    def __init__(self, node: Means, actors: Actors, calls: ActorService) -> None:
+    def __init__(self, node: NodeContext, actors: Actors, calls: ActorService) -> None:
         self._node, self._actors, self._calls = node, actors, calls
         self._me, self._registry = node.key.public, actors.registry
         self._turns: dict[str, trio.Lock] = defaultdict(trio.Lock)

@@ -24,7 +24,7 @@ from node.features.actors.spares import LAG_S, Sends, Spares
 from node.features.actors.store import ActorStore
 from node.logger.lines import about
 from node.machine.clock import read_timer_ms
-from node.place import Means
+from node.place import NodeContext
 from node.text.causes import name_cause
 from node.work.limits import METHOD_SECONDS, read_method_limits
 from protocols.actors.deployment import ActorAddress, Deployment, compute_id
@@ -59,7 +59,7 @@ Input = Callable[[Host], None]
 class Actors:
     """A listener of the founding committee. `on_peers` is called when `node.actor_peers` grew."""
 
-    def __init__(self, node: Means, scratch: Path, on_peers: Callable[[], None]) -> None:
+    def __init__(self, node: NodeContext, scratch: Path, on_peers: Callable[[], None]) -> None:
         self._node, self._scratch, self._on_peers = node, scratch, on_peers
         self.registry = Registry(node)
         self.groups: dict[bytes, Group] = {}

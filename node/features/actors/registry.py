@@ -6,7 +6,7 @@ from functools import lru_cache
 
 from crdt.facts import CellWritten
 from identity.keys import compute_peer_id
-from node.place import Means
+from node.place import NodeContext
 from protocols.actors import signed
 from protocols.actors.deployment import ActorAddress, Deployment
 from protocols.economy.cells import rules
@@ -25,7 +25,7 @@ _open_deployment = lru_cache(1_024)(signed.open_deployment)
 class Registry:
     """Reads the committee's state as it is now, and makes the operations that change it."""
 
-    def __init__(self, node: Means) -> None:
+    def __init__(self, node: NodeContext) -> None:
         self._node, self._me = node, node.key.public
 
     @property

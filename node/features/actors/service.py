@@ -11,7 +11,7 @@ from identity.keys import compute_peer_id, parse_peer_id
 from node.features.actors import schemas
 from node.features.actors.driver import Actors
 from node.grants.purse import ASKER
-from node.place import Means
+from node.place import NodeContext
 from node.problem import Problem, not_found
 from node.schemas.service import Executed
 from node.services.orders import order_fact
@@ -29,7 +29,7 @@ T = TypeVar("T")
 class ActorService:
     """See NodeService for what holds for all methods."""
 
-    def __init__(self, node: Means, actors: Actors) -> None:
+    def __init__(self, node: NodeContext, actors: Actors) -> None:
         self._node, self._actors, self._me = node, actors, node.key.public
 
     async def deliver(

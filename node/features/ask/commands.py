@@ -20,6 +20,7 @@ from node.commands.common import (
     show_bytes,
 )
 from node.commands.reading import read_id
+from node.features.ask import routes
 from node.features.tasks.commands.inputs import find_files, read_file
 from node.features.tasks.commands.outcomes import DONE, show_result
 from node.features.tasks.commands.prices import tell_prices
@@ -95,7 +96,7 @@ def ask(
     """
     from msgspec.structs import replace
 
-    from node.features.ask.schemas import AskOrder, AskPlan, AskPlanOrder
+    from node.features.ask.schemas import AskOrder, AskPlanOrder
 
     if rules == (capability is not None):
         raise typer.BadParameter("give either a CAPABILITY or --rules")
@@ -109,7 +110,7 @@ def ask(
     with open_client(home) as client:
         if plan:
             wanted = AskPlanOrder(capability, *terms, len(data), sealed)
-            found = client.change("POST", "/v1/ask/plan", AskPlan, wanted, committee=committee)
+            found = client.call(routes.PLAN, wanted, committee=committee)
             show(found, json, lambda: [found.why])
             hint(tell_prices(found.asks, found.recent, len(data)), json)
             return
@@ -162,10 +163,9 @@ def _attempt(
     client: "NodeClient", order: "AskOrder", committee: str | None, json: bool
 ) -> "tuple[Asked, Task]":
     """Have a task opened, tell how, and wait for its end or its delivery."""
-    from node.features.ask.schemas import Asked
 
     try:
-        asked = client.change("POST", "/v1/ask", Asked, order, committee=committee)
+        asked = client.call(routes.SUBMIT, order, committee=committee)
     except KeyboardInterrupt:
         tell_unsure()
         raise

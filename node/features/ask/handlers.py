@@ -4,10 +4,11 @@ from typing import Annotated
 
 from fastapi import Query, Request, Response
 
-from node.api.bodies import AddRoute, answer, parse
+from node.api.bodies import answer, parse
 from node.api.checks import COMMITTEE_CHARS_MAX
-from node.api.node_service import NodeService
-from node.features.ask.schemas import Asked, AskOrder, AskPlan, AskPlanOrder
+from node.api.handlers.base import Handlers, handles
+from node.features.ask import routes
+from node.features.ask.schemas import AskOrder, AskPlanOrder
 
 AnyCommittee = Annotated[
     str | None,
@@ -19,21 +20,16 @@ AnyCommittee = Annotated[
 ]
 
 
-class AskRoutes:
-    """Handlers over `node`; `add` registers them."""
+class AskHandlers(Handlers):
+    """Answers the routes of this feature's routes.py."""
 
-    def __init__(self, node: NodeService) -> None:
-        self._node = node
-
-    def add(self, route: AddRoute) -> None:
-        route("POST", "/v1/ask", self._submit, Asked, body=AskOrder)
-        route("POST", "/v1/ask/plan", self._plan, AskPlan, body=AskPlanOrder)
-
+    @handles(routes.SUBMIT)
     async def _submit(self, request: Request, committee: AnyCommittee = None) -> Response:
         """Open a task whose mode, agents, auction and committee the node's rules choose."""
         wanted = parse(await request.body(), AskOrder)
         return answer(await self._node.ask.submit(wanted, committee))
 
+    @handles(routes.PLAN)
     async def _plan(self, request: Request, committee: AnyCommittee = None) -> Response:
         """What the node's rules would choose, and why. Nothing is paid."""
         wanted = parse(await request.body(), AskPlanOrder)

@@ -11,13 +11,13 @@ from msgspec.structs import replace
 from crdt.facts import OfferedCapability, TaskTerms
 from identity.schema import U63_MAX
 from node.agents.supply import gather_supply, quote_task
-from node.api.committee_service import CommitteeService
 from node.features.ask.schemas import Asked, AskOrder, AskPlan, AskPlanOrder
 from node.features.tasks.capability_names import choose_capability, list_names
+from node.features.tasks.service import TaskService
 from node.features.tasks.specs import is_sealed_here
 from node.home.ask_rules import load_rules
 from node.ledger.history import read_cost, read_own_tasks
-from node.place import Means, Place
+from node.place import NodeContext, Place
 from node.problem import Problem, not_found
 from node.schemas.service import TaskBatch, TaskRequest
 from node.schemas.task_options import VERIFICATIONS, TaskOptions
@@ -35,7 +35,7 @@ class AskService:
     part in. Problems: not-found, unknown-capability, invalid-rules, no-rule-fits,
     no-second-attempt."""
 
-    def __init__(self, node: Means, at: Callable[[str], CommitteeService]) -> None:
+    def __init__(self, node: NodeContext, at: Callable[[str], TaskService]) -> None:
         self._node, self._at = node, at
 
     async def plan(self, wanted: AskPlanOrder, committee: str | None) -> AskPlan:

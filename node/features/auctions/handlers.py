@@ -5,58 +5,25 @@ from typing import Annotated
 from fastapi import Query, Request, Response
 from msgspec.structs import replace
 
-from node.api.bodies import AddRoute, answer, give_bytes, parse
+from node.api.bodies import answer, give_bytes, parse
 from node.api.checks import CommitteeName, HexCursor, PeerId, Prefix, Proof, check_peer
-from node.api.node_service import NodeService
+from node.api.handlers.base import Handlers, handles
 from node.api.rights import includes
-from node.features.auctions import schemas
+from node.features.auctions import routes, schemas
 from node.grants.purse import ASKER
 from protocols.genesis import MAIN_COMMITTEE
 
 
-class AuctionRoutes:
-    """Handlers over `node`; `add` registers them."""
+class AuctionHandlers(Handlers):
+    """Answers the routes of this feature's routes.py."""
 
-    def __init__(self, node: NodeService) -> None:
-        self._node = node
-
-    def add(self, route: AddRoute) -> None:
-        route(
-            "POST", "/v1/tasks/plan", self._plan_tasks, schemas.TaskPlan, body=schemas.TaskPlanOrder
-        )
-        route("POST", "/v1/auctions", self._open, schemas.AuctionOpened, body=schemas.AuctionOrder)
-        route("GET", "/v1/auctions", self._list, schemas.AuctionPage)
-        route("GET", "/v1/auctions/{prefix}", self._show, schemas.Auction)
-        route(
-            "POST",
-            "/v1/auctions/{prefix}/bids",
-            self._bid,
-            schemas.AuctionBidDone,
-            body=schemas.AuctionBidOrder,
-        )
-        route("POST", "/v1/auctions/{prefix}/cancel", self._cancel, schemas.AuctionSummary)
-        route(
-            "POST",
-            "/v1/auctions/{prefix}/deliveries",
-            self._deliver,
-            schemas.AuctionAward,
-            body=schemas.AuctionDeliverOrder,
-        )
-        route(
-            "POST",
-            "/v1/auctions/{prefix}/acceptances",
-            self._accept,
-            schemas.AuctionAward,
-            body=schemas.AuctionAcceptOrder,
-        )
-        route("GET", "/v1/auctions/{prefix}/result", self._result, bytes, problems=(409,))
-        route("GET", "/v1/auctions/{prefix}/certificate", self._certificate, bytes, problems=(409,))
-
+    @handles(routes.OPEN)
     async def _open(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
         """Open an auction (body: AuctionOrder); answers once it is executed."""
         wanted = parse(await request.body(), schemas.AuctionOrder)
         return answer(await self._node.at(committee).auctions.open(wanted))
 
+    @handles(routes.LIST)
     async def _list(
         self,
         state: schemas.AuctionState | None = None,
@@ -69,6 +36,7 @@ class AuctionRoutes:
         found = await self._node.at(committee).auctions.list(state, mine, limit, cursor)
         return answer(found)
 
+    @handles(routes.SHOW)
     async def _show(
         self, prefix: Prefix, proof: Proof = False, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
@@ -83,6 +51,7 @@ class AuctionRoutes:
             found = replace(found, own=())  # sealed bids are secret
         return answer(found)
 
+    @handles(routes.BID)
     async def _bid(
         self, request: Request, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
@@ -92,10 +61,12 @@ class AuctionRoutes:
         auctions = self._node.at(committee).auctions
         return answer(await auctions.bid(prefix.lower(), wanted))
 
+    @handles(routes.CANCEL)
     async def _cancel(self, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
         """Take back an auction that nobody has bid in."""
         return answer(await self._node.at(committee).auctions.cancel(prefix.lower()))
 
+    @handles(routes.DELIVER)
     async def _deliver(
         self, request: Request, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
@@ -104,6 +75,7 @@ class AuctionRoutes:
         auctions = self._node.at(committee).auctions
         return answer(await auctions.deliver(prefix.lower(), wanted))
 
+    @handles(routes.ACCEPT)
     async def _accept(
         self, request: Request, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
@@ -112,6 +84,7 @@ class AuctionRoutes:
         auctions = self._node.at(committee).auctions
         return answer(await auctions.accept(prefix.lower(), wanted))
 
+    @handles(routes.RESULT)
     async def _result(
         self,
         prefix: Prefix,
@@ -123,6 +96,7 @@ class AuctionRoutes:
             check_peer("winner", winner)
         return give_bytes(await self._node.at(committee).auctions.result(prefix.lower(), winner))
 
+    @handles(routes.CERTIFICATE)
     async def _certificate(
         self, prefix: Prefix, wait: bool = False, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
@@ -130,6 +104,7 @@ class AuctionRoutes:
         data = await self._node.at(committee).auctions.certificate(prefix.lower(), wait)
         return give_bytes(data)
 
+    @handles(routes.PLAN_TASKS)
     async def _plan_tasks(
         self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:

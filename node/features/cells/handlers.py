@@ -8,7 +8,7 @@ from pydantic import BeforeValidator
 
 from crdt.facts.cells import NAME_CHARS_MAX, NAME_PATTERN, VALUE_BYTES_MAX
 from identity.schema import U63_MAX
-from node.api.bodies import AddRoute, answer, parse
+from node.api.bodies import answer, parse
 from node.api.checks import (
     PAGE_MAX,
     CommitteeName,
@@ -20,10 +20,9 @@ from node.api.checks import (
     check_peer,
     invalid,
 )
-from node.api.node_service import NodeService
-from node.features.cells import schemas
+from node.api.handlers.base import Handlers, handles
+from node.features.cells import routes, schemas
 from node.pages import cut_page
-from node.schemas.service import Executed
 from protocols.genesis import MAIN_COMMITTEE
 
 WAIT_S_MAX = 30
@@ -40,19 +39,10 @@ _Revision = Annotated[
 ]
 
 
-class CellRoutes:
-    """Handlers over `node`; `add` registers them."""
+class CellHandlers(Handlers):
+    """Answers the routes of this feature's routes.py."""
 
-    def __init__(self, node: NodeService) -> None:
-        self._node = node
-
-    def add(self, route: AddRoute) -> None:
-        route("GET", "/v1/cells", self._list, schemas.Cells, problems=(409,))
-        route("GET", "/v1/cells/value", self._get, schemas.Cell)
-        route("PUT", "/v1/cells/value", self._write, schemas.CellWritten, body=bytes)
-        route("DELETE", "/v1/cells/value", self._delete, schemas.CellWritten)
-        route("POST", "/v1/cells/writers", self._name, Executed, body=schemas.CellWriter)
-
+    @handles(routes.LIST)
     async def _list(
         self,
         owner: PeerId | None = None,
@@ -65,6 +55,7 @@ class CellRoutes:
         page, following = cut_page(found.cells, lambda cell: cell.name, limit, cursor)
         return answer(msgspec.structs.replace(found, cells=page, next=following))
 
+    @handles(routes.GET)
     async def _get(
         self,
         name: _Name,
@@ -83,6 +74,7 @@ class CellRoutes:
             return answer(await self._node.proofs.prove(at.get_id(), "cell", id_))
         return answer(found)
 
+    @handles(routes.WRITE)
     async def _write(
         self,
         request: Request,
@@ -100,6 +92,7 @@ class CellRoutes:
         cells = self._node.at(committee).cells
         return answer(await cells.write(_check(owner), name, value, expected, lasts_ms))
 
+    @handles(routes.DELETE)
     async def _delete(
         self,
         name: _Name,
@@ -111,6 +104,7 @@ class CellRoutes:
         cells = self._node.at(committee).cells
         return answer(await cells.write(_check(owner), name, None, expected))
 
+    @handles(routes.NAME)
     async def _name(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
         """Let an account write this node's cells, or no longer."""
         wanted = parse(await request.body(), schemas.CellWriter)

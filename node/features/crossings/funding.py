@@ -26,7 +26,7 @@ from node.ledger.funding_notes import ENDED, Funding
 from node.ledger.projections import compute_deltas
 from node.ledger.troubles import is_fatal
 from node.logger.lines import about
-from node.place import Means, Place
+from node.place import NodeContext, Place
 from node.problem import Problem
 from node.replication.receipts import NotHeld
 from node.schemas.refusals import Rejection
@@ -55,7 +55,7 @@ class _Failed(EconodeError):
 class Funder:
     """A driver's listener in every committee; `run` takes the steps."""
 
-    def __init__(self, node: Means) -> None:
+    def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._open: dict[bytes, Funding] = {}
         self._resumed: dict[bytes, Ordered] = {}

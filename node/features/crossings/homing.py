@@ -12,7 +12,7 @@ from identity.errors import EconodeError
 from node.features.crossings.border_state import find_obstacle
 from node.features.crossings.funding import Funder
 from node.logger.lines import about
-from node.place import Means, Place
+from node.place import NodeContext, Place
 from protocols.economy.operations.operation import Export
 
 logger = logging.getLogger("econode.homing")
@@ -27,7 +27,7 @@ FEES_MIN = 20
 class Homing:
     """`run` sends. Does nothing for a node without a home."""
 
-    def __init__(self, node: Means, funder: Funder) -> None:
+    def __init__(self, node: NodeContext, funder: Funder) -> None:
         self._node, self._funder = node, funder
         settings = node.config.committees
         self._home, self._keep = settings.home, settings.keep_free

@@ -4,38 +4,29 @@ from typing import Annotated
 
 from fastapi import Query, Request, Response
 
-from node.api.bodies import AddRoute, answer
+from node.api.bodies import answer
 from node.api.checks import Cursor, Name, PeerId, check_peer
-from node.api.contract import EVENTS
-from node.api.event_stream import OpenStream
 from node.api.feeds import feed_data
-from node.api.node_service import NodeService
-from node.features.data import schemas
+from node.api.handlers.base import Handlers, handles
+from node.features.data import routes
 from node.features.data.schemas import KEYS_PER_PAGE_MAX
 
 
-class DataRoutes:
-    """Handlers over `node`; `add` registers them."""
+class DataHandlers(Handlers):
+    """Answers the routes of this feature's routes.py."""
 
-    def __init__(self, node: NodeService, open_stream: OpenStream) -> None:
-        self._node, self._open_stream = node, open_stream
-
-    def add(self, route: AddRoute) -> None:
-        route("PUT", "/v1/data", self._set, schemas.DataWritten, body=bytes)
-        route("DELETE", "/v1/data", self._remove, schemas.DataWritten)
-        route("GET", "/v1/data", self._get, schemas.DataPage)
-        route("GET", "/v1/data/keys", self._list, schemas.DataKeys)
-        route("GET", "/v1/data/events", self._watch, schemas.DataChange, media=EVENTS)
-
+    @handles(routes.SET)
     async def _set(self, request: Request, namespace: Name, key: Name) -> Response:
         """Set a value of this node's own (body: its bytes)."""
         body = await request.body()
         return answer(await self._node.data.set(namespace, key, body))
 
+    @handles(routes.REMOVE)
     async def _remove(self, namespace: Name, key: Name) -> Response:
         """Remove a value of this node's own."""
         return answer(await self._node.data.set(namespace, key, None))
 
+    @handles(routes.GET)
     async def _get(
         self, namespace: Name, key: Name, peer: PeerId | None = None, cursor: Cursor = None
     ) -> Response:
@@ -43,6 +34,7 @@ class DataRoutes:
         _check_peer(peer)
         return answer(await self._node.data.get(namespace, key, peer, cursor))
 
+    @handles(routes.LIST)
     async def _list(
         self,
         namespace: Name,
@@ -54,6 +46,7 @@ class DataRoutes:
         _check_peer(peer)
         return answer(await self._node.data.list(namespace, peer, cursor, limit))
 
+    @handles(routes.WATCH)
     async def _watch(self, namespace: Name, key: Name, peer: PeerId | None = None) -> Response:
         """What is there under a key, and from then on its changes, as Server-Sent Events: event
         `data`, data = DataChange."""

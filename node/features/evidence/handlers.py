@@ -4,10 +4,11 @@ from typing import Annotated
 
 from fastapi import Query, Request, Response
 
-from node.api.bodies import AddRoute, answer, give_bytes
+from node.api.bodies import answer, give_bytes
 from node.api.checks import COMMITTEE_CHARS_MAX, Cursor, Prefix, Proof
-from node.api.node_service import NodeService
-from node.features.evidence.schemas import CASES_PER_PAGE_MAX, EvidenceItem, EvidenceList
+from node.api.handlers.base import Handlers, handles
+from node.features.evidence import routes
+from node.features.evidence.schemas import CASES_PER_PAGE_MAX
 from protocols.genesis import MAIN_COMMITTEE
 
 Order = Annotated[
@@ -16,18 +17,10 @@ Order = Annotated[
 ]
 
 
-class EvidenceRoutes:
-    """Handlers over `node`; `add` registers them."""
+class EvidenceHandlers(Handlers):
+    """Answers the routes of this feature's routes.py."""
 
-    def __init__(self, node: NodeService) -> None:
-        self._node = node
-
-    def add(self, route: AddRoute) -> None:
-        route("GET", "/v1/evidence", self._list, EvidenceList, problems=(409,))
-        route("GET", "/v1/evidence/{prefix}", self._show, EvidenceItem)
-        route("GET", "/v1/evidence/{prefix}/file", self._file, bytes)
-        route("POST", "/v1/evidence", self._submit, EvidenceItem, body=bytes)
-
+    @handles(routes.LIST)
     async def _list(
         self,
         limit: Annotated[int, Query(ge=1, le=CASES_PER_PAGE_MAX)] = 100,
@@ -36,6 +29,7 @@ class EvidenceRoutes:
         """Proven offences that this node knows of, the newest first."""
         return answer(await self._node.evidence.recent(limit, cursor))
 
+    @handles(routes.SHOW)
     async def _show(self, prefix: Prefix, proof: Proof = False) -> Response:
         """A proven offence. With `proof`: the fact that the founding committee punished it."""
         found = await self._node.evidence.show(prefix.lower())
@@ -44,11 +38,13 @@ class EvidenceRoutes:
             return answer(await self._node.proofs.prove(committee_id, "evidence", found.id))
         return answer(found)
 
+    @handles(routes.FILE)
     async def _file(self, prefix: Prefix) -> Response:
         """The evidence as a file, for anybody to check."""
         data = await self._node.evidence.get_file(prefix.lower())
         return give_bytes(data)
 
+    @handles(routes.SUBMIT)
     async def _submit(self, request: Request, order_in: Order = None) -> Response:
         """Take a file of evidence (body: its bytes) and have it ordered; answers once it is."""
         return answer(await self._node.evidence.submit(await request.body(), order_in))

@@ -10,10 +10,9 @@ from crdt.replica import ReplicaFull
 from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id
 from node.features.evidence.schemas import EvidenceItem, EvidenceList, EvidenceState, Punishment
-from node.monitoring.evidence import Case
-from node.node import Node
+from node.monitoring.evidence import Case, Docket
 from node.pages import cut_page
-from node.place import Place
+from node.place import NodeContext, Place
 from node.problem import Problem, not_found
 from node.services.orders import order
 from protocols import evidence
@@ -26,7 +25,7 @@ SLASHES_READ_MAX = 1_000
 class EvidenceService:
     """Evidence that this node knows of. See NodeService for what holds for all methods."""
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: NodeContext) -> None:
         self._node = node
 
     async def recent(self, limit: int, cursor: str | None = None) -> EvidenceList:
@@ -70,7 +69,7 @@ class EvidenceService:
     # --- submitting ---------------------------------------------------------------------------
 
     async def _check(self, told: Evidence) -> Claim:
-        docket = self._node.docket
+        docket = self._node.services[Docket]
         try:
             claim = evidence.read_claim(told, self._node.network)
             if docket.is_punished(claim):
@@ -111,7 +110,7 @@ class EvidenceService:
         if claim.kind == "votes":
             courts = [self._node.places[claim.committee]]
         else:
-            courts = self._node.docket.list_bordering(claim.offender)
+            courts = self._node.services[Docket].list_bordering(claim.offender)
         if committee is None:
             return courts
         chosen = [place for place in courts if committee in (place.name, place.id.hex())]
@@ -161,7 +160,9 @@ class EvidenceService:
     def _list_known(self) -> list[Case]:
         """Cases, the newest first, then forks of peers' logs."""
         cases = sorted(
-            self._node.docket.cases.values(), key=lambda case: case.seen_ms or 0, reverse=True
+            self._node.services[Docket].cases.values(),
+            key=lambda case: case.seen_ms or 0,
+            reverse=True,
         )
         return cases + [self._to_case(fork) for fork in self._node.logs.replica.get_forks()]
 
@@ -233,14 +234,14 @@ class EvidenceService:
                 else [Punishment(what="frozen-log", committee="", position=fork.position)]
             )
         if claim.kind == "committee":
-            courts = node.docket.list_bordering(claim.offender)
+            courts = node.services[Docket].list_bordering(claim.offender)
             borders = [(each, each.chain.state.get_border(claim.offender)) for each in courts]
             return [
                 Punishment(what="frozen-border", committee=place.name)
                 for place, border in borders
                 if border is not None and border.frozen
             ]
-        if not node.docket.is_punished(claim):
+        if not node.services[Docket].is_punished(claim):
             return []
         place = node.places[claim.committee]
         unknown = Punishment(what="slashed", committee=place.name)
@@ -253,6 +254,6 @@ class EvidenceService:
         if any(place.accuser.is_ordered(claim.offender) for place in places):
             return "ordered"
         if claim.kind == "votes":
-            members = self._node.docket.find_committee(claim.committee, claim.epoch)
+            members = self._node.services[Docket].find_committee(claim.committee, claim.epoch)
             return "seen" if members is not None else "expired"
         return "seen"

@@ -4,14 +4,13 @@ from typing import Annotated
 
 from fastapi import Query, Request, Response
 
-from node.api.bodies import AddRoute, answer, give_bytes, parse
+from node.api.bodies import answer, give_bytes, parse
 from node.api.checks import NAME_CHARS_MAX, CommitteeName, Prefix
-from node.api.node_service import NodeService
+from node.api.handlers.base import Handlers, handles
+from node.features.graphs import routes
 from node.features.graphs.schemas import (
     GRAPHS_PER_PAGE_MAX,
     GraphOrder,
-    Graphs,
-    GraphShown,
 )
 from protocols.genesis import MAIN_COMMITTEE
 
@@ -32,20 +31,10 @@ StepName = Annotated[
 ]
 
 
-class GraphRoutes:
-    """Handlers over `node`; `add` registers them."""
+class GraphHandlers(Handlers):
+    """Answers the routes of this feature's routes.py."""
 
-    def __init__(self, node: NodeService) -> None:
-        self._node = node
-
-    def add(self, route: AddRoute) -> None:
-        route("POST", "/v1/graphs", self._submit, GraphShown, body=GraphOrder)
-        route("GET", "/v1/graphs", self._list, Graphs)
-        route("GET", "/v1/graphs/{prefix}", self._show, GraphShown)
-        route("GET", "/v1/graphs/{prefix}/result", self._result, bytes, problems=(409,))
-        route("GET", "/v1/graphs/{prefix}/receipt", self._receipt, bytes, problems=(409,))
-        route("POST", "/v1/graphs/{prefix}/cancel", self._cancel, GraphShown)
-
+    @handles(routes.SUBMIT)
     async def _submit(
         self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
@@ -54,6 +43,7 @@ class GraphRoutes:
         wanted = parse(await request.body(), GraphOrder)
         return answer(await self._node.at(committee).graphs.submit(wanted))
 
+    @handles(routes.LIST)
     async def _list(
         self,
         limit: Annotated[int, Query(ge=1, le=GRAPHS_PER_PAGE_MAX)] = GRAPHS_PER_PAGE_MAX,
@@ -63,10 +53,12 @@ class GraphRoutes:
         """This node's graphs, the newest first."""
         return answer(await self._node.at(committee).graphs.list(limit, cursor))
 
+    @handles(routes.SHOW)
     async def _show(self, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
         """A graph with its steps and their tasks."""
         return answer(await self._node.at(committee).graphs.show(prefix.lower()))
 
+    @handles(routes.RESULT)
     async def _result(
         self,
         prefix: Prefix,
@@ -77,11 +69,13 @@ class GraphRoutes:
         printed."""
         return give_bytes(await self._node.at(committee).graphs.result(prefix.lower(), step))
 
+    @handles(routes.RECEIPT)
     async def _receipt(self, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
         """Proves which tasks made the results, from what, and for how much: `econode proof verify`
         checks it without a node. It holds what passed between the steps."""
         return give_bytes(await self._node.at(committee).graphs.receipt(prefix.lower()))
 
+    @handles(routes.CANCEL)
     async def _cancel(self, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
         """Begin no more tasks, and take back those that can be."""
         return answer(await self._node.at(committee).graphs.cancel(prefix.lower()))

@@ -16,7 +16,7 @@ from node.grants import purse
 from node.grants.book import GrantBook
 from node.grants.purse import ASKER, Asker
 from node.ledger.graph_notes import Work
-from node.place import Means, Place
+from node.place import NodeContext, Place
 from node.problem import Problem
 from node.replication.blob_store import BlobError, StoreFull
 from node.replication.receipts import NotHeld
@@ -41,7 +41,7 @@ ACCEPT_MS = 60_000
 class TaskOpener:
     """`wake` is called when something has changed."""
 
-    def __init__(self, node: Means, grants: GrantBook, wake: Callable[[], None]) -> None:
+    def __init__(self, node: NodeContext, grants: GrantBook, wake: Callable[[], None]) -> None:
         self._node, self._grants, self._wake = node, grants, wake
 
     def take(self, run: Run, place: Place) -> list[At]:

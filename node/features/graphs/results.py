@@ -13,7 +13,7 @@ from node.grants import purse
 from node.grants.book import GrantBook
 from node.ledger.file import open_readonly
 from node.ledger.history import read_paid
-from node.place import Means, Place
+from node.place import NodeContext, Place
 from node.problem import Problem
 from protocols.economy.members.fees import SINCE
 from protocols.economy.operations.tasks import AcceptWork, CancelTask
@@ -34,7 +34,7 @@ class ResultTaker:
     """`wake` is called when something has changed."""
 
     def __init__(
-        self, node: Means, wake: Callable[[], None], grants: GrantBook | None = None
+        self, node: NodeContext, wake: Callable[[], None], grants: GrantBook | None = None
     ) -> None:
         self._node, self._wake, self._grants = node, wake, grants
 

@@ -7,7 +7,7 @@ import trio
 
 from crdt.tasks import TaskRow
 from node.ledger.graph_notes import GraphStore, Order, State
-from node.place import Means
+from node.place import NodeContext
 from node.replication.blob_store import BlobAbsent, BlobError, StoreFull
 from node.replication.blobs import BlobUnavailable
 from protocols.agents.quotes import Supply
@@ -20,7 +20,7 @@ FETCH_SECONDS = 60.0
 
 
 class Run:
-    def __init__(self, node: Means, store: GraphStore, order: Order, state: State) -> None:
+    def __init__(self, node: NodeContext, store: GraphStore, order: Order, state: State) -> None:
         self.order, self.state = order, state
         graph = order.job.graph
         self.walk = Walk(graph, count_most(graph, order.job.files), state.progress)

@@ -18,7 +18,7 @@ from node.features.graphs.run import Run
 from node.grants.book import GrantBook
 from node.ledger.graph_notes import GraphStore, Order, State
 from node.logger.lines import about
-from node.place import Means, Place
+from node.place import NodeContext, Place
 from node.problem import Problem
 from node.services.once import Begun
 from node.text.causes import name_cause
@@ -41,7 +41,7 @@ PATIENCE_SECONDS = 600.0
 class Walker:
     """A driver's listener in every committee; `run` walks."""
 
-    def __init__(self, node: Means, grants: GrantBook) -> None:
+    def __init__(self, node: NodeContext, grants: GrantBook) -> None:
         self._node = node
         self.store = GraphStore(node.ledger)
         self._runs: dict[bytes, Run] = {}

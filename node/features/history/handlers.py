@@ -5,11 +5,11 @@ from typing import Annotated
 from fastapi import Path, Query, Response
 
 from identity.schema import U63_MAX
-from node.api.bodies import AddRoute, answer, give_bytes
+from node.api.bodies import answer, give_bytes
 from node.api.checks import CommitteeName, Cursor
-from node.api.node_service import NodeService
+from node.api.handlers.base import Handlers, handles
 from node.features.auctions.schemas import AuctionState
-from node.features.history import schemas
+from node.features.history import routes, schemas
 from node.schemas.service import PREFIX_MIN, TASK_STATES
 from node.schemas.task_options import TaskState
 from protocols.genesis import MAIN_COMMITTEE
@@ -24,19 +24,10 @@ _Text = Annotated[str, Query(min_length=PREFIX_MIN, max_length=schemas.FIND_CHAR
 _Position = Annotated[int, Path(ge=0, le=U63_MAX)]
 
 
-class HistoryRoutes:
-    """Handlers over `node`; `add` registers them."""
+class HistoryHandlers(Handlers):
+    """Answers the routes of this feature's routes.py."""
 
-    def __init__(self, node: NodeService) -> None:
-        self._node = node
-
-    def add(self, route: AddRoute) -> None:
-        route("GET", "/v1/history/tasks", self._tasks, schemas.TaskHistory)
-        route("GET", "/v1/history/auctions", self._auctions, schemas.AuctionHistory)
-        route("GET", "/v1/history/about/{id}", self._story, schemas.Story)
-        route("GET", "/v1/history/find", self._find, schemas.Found)
-        route(*("GET", "/v1/history/entries/{position}/proof", self._prove, bytes), problems=(409,))
-
+    @handles(routes.TASKS)
     async def _tasks(
         self,
         state: _States = (),
@@ -49,6 +40,7 @@ class HistoryRoutes:
         this node's account opened."""
         return answer(await self._node.at(committee).history.tasks(state, limit, cursor, mine))
 
+    @handles(routes.AUCTIONS)
     async def _auctions(
         self,
         state: AuctionState | None = None,
@@ -61,6 +53,7 @@ class HistoryRoutes:
         those that this node's account opened."""
         return answer(await self._node.at(committee).history.auctions(state, limit, cursor, mine))
 
+    @handles(routes.STORY)
     async def _story(
         self,
         id: _Id,
@@ -72,11 +65,13 @@ class HistoryRoutes:
         subject = bytes.fromhex(id)
         return answer(await self._node.at(committee).history.story(subject, limit, cursor))
 
+    @handles(routes.FIND)
     async def _find(self, text: _Text, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
         """Tasks, auctions, variables and accounts by the first digits of an id, a name, or a PeerId
         or its end."""
         return answer(await self._node.at(committee).history.find(text))
 
+    @handles(routes.PROVE)
     async def _prove(
         self, position: _Position, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:

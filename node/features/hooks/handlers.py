@@ -4,27 +4,21 @@ from typing import Annotated
 
 from fastapi import Path, Request, Response
 
-from node.api.bodies import AddRoute, answer, parse
+from node.api.bodies import answer, parse
 from node.api.checks import PAGE_MAX, CommitteeName, Cursor, Limit
-from node.api.node_service import NodeService
-from node.features.hooks.schemas import Hook, HookMade, HookOrder, Hooks
+from node.api.handlers.base import Handlers, handles
+from node.features.hooks import routes
+from node.features.hooks.schemas import HookMade, HookOrder, Hooks
 from node.pages import cut_page
 from protocols.genesis import MAIN_COMMITTEE
 
 HookName = Annotated[str, Path(min_length=1, max_length=64, description="As the list has it.")]
 
 
-class HookRoutes:
-    """Handlers over `node`; `add` registers them."""
+class HookHandlers(Handlers):
+    """Answers the routes of this feature's routes.py."""
 
-    def __init__(self, node: NodeService) -> None:
-        self._node = node
-
-    def add(self, route: AddRoute) -> None:
-        route("POST", "/v1/hooks", self._add, HookMade, body=HookOrder)
-        route("GET", "/v1/hooks", self._list, Hooks, problems=(409,))
-        route("DELETE", "/v1/hooks/{name}", self._remove, Hook)
-
+    @handles(routes.ADD)
     async def _add(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
         """Send the committee's events to a URL from now on (body: HookOrder). A repetition with
         the same Idempotency-Key gets the secret again until the node stops."""
@@ -33,12 +27,14 @@ class HookRoutes:
         secret, hook = await self._node.hooks.add(order, status.committee_name, status.position + 1)
         return answer(HookMade(secret=secret, hook=hook))
 
+    @handles(routes.LIST)
     async def _list(self, limit: Limit = PAGE_MAX, cursor: Cursor = None) -> Response:
         """Where events are sent, and how far each hook is."""
         found = self._node.hooks.list()
         page, following = cut_page(found, lambda each: each.name, limit, cursor)
         return answer(Hooks(hooks=page, next=following))
 
+    @handles(routes.REMOVE)
     async def _remove(self, name: HookName) -> Response:
         """Send no more events there."""
         return answer(await self._node.hooks.remove(name))

@@ -18,7 +18,7 @@ from node.features.invitations.file import Kept, read_file, write_file
 from node.features.invitations.schemas import Invitation, State
 from node.logger.lines import about
 from node.machine.beat import await_beat
-from node.place import Means
+from node.place import NodeContext
 from node.problem import Problem, not_found
 from node.schemas.refusals import Rejection, explain_refusal
 from protocols.economy.operations.operation import Transfer
@@ -45,7 +45,7 @@ def derive_key(key: PrivateKey, id_: str) -> PrivateKey:
 class InvitationBook:
     """`run` takes back what has expired."""
 
-    def __init__(self, node: Means) -> None:
+    def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._path = node.home.invitations_path
         self._read: dict[str, Kept] | None = None

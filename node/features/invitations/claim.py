@@ -17,7 +17,7 @@ from node.features.invitations.genesis import LISTEN
 from node.home.config import Config, Network
 from node.home.folder import Home
 from node.ledger.ledger import Ledger
-from node.place import Means, Place, open_place
+from node.place import NodeContext, Place, open_place
 from node.problem import Problem
 from node.schemas.refusals import Rejection, explain_refusal
 from node.work.executor import Executor, read_limits
@@ -57,7 +57,7 @@ async def _claim(invitation: Invitation, genesis: Genesis, to: bytes, home: Home
     async with Ledger.open(home.ledger_path, network) as ledger:
         vote_log = VoteLog(home.votes_path, network, key.public)
         try:
-            means = Means(home, config, key, genesis, ledger, vote_log, executor)
+            means = NodeContext(home, config, key, genesis, ledger, vote_log, executor)
             place = await open_place(means, MAIN_COMMITTEE, genesis, genesis.make_committee())
             means.places[place.id] = place
             means.driver.add_listener(place.id, place.account)

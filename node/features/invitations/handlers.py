@@ -4,12 +4,11 @@ from typing import Annotated
 
 from fastapi import Path, Request, Response
 
-from node.api.bodies import AddRoute, answer, parse
+from node.api.bodies import answer, parse
 from node.api.checks import PAGE_MAX, Cursor, Limit
-from node.api.node_service import NodeService
+from node.api.handlers.base import Handlers, handles
+from node.features.invitations import routes
 from node.features.invitations.schemas import (
-    Invitation,
-    InvitationLine,
     InvitationOrder,
     Invitations,
 )
@@ -21,18 +20,10 @@ InvitationId = Annotated[
 ]
 
 
-class InvitationRoutes:
-    """Handlers over `node`; `add` registers them."""
+class InvitationHandlers(Handlers):
+    """Answers the routes of this feature's routes.py."""
 
-    def __init__(self, node: NodeService) -> None:
-        self._node = node
-
-    def add(self, route: AddRoute) -> None:
-        route("POST", "/v1/invitations", self._make, Invitation, body=InvitationOrder)
-        route("GET", "/v1/invitations/{id}", self._show, InvitationLine)
-        route("GET", "/v1/invitations", self._list, Invitations, problems=(409,))
-        route("DELETE", "/v1/invitations/{id}", self._take_back, Invitation)
-
+    @handles(routes.MAKE)
     async def _make(self, request: Request) -> Response:
         """Pay credits into an account of their own, which a newcomer can take with the
         invitation's line (body: InvitationOrder)."""
@@ -40,16 +31,19 @@ class InvitationRoutes:
         key = request.headers.get(KEY_HEADER)
         return answer(await self._node.invitations.make(order, key))
 
+    @handles(routes.SHOW)
     async def _show(self, id: InvitationId) -> Response:
         """The line to send to the newcomer."""
         return answer(self._node.invitations.show(id))
 
+    @handles(routes.LIST)
     async def _list(self, limit: Limit = PAGE_MAX, cursor: Cursor = None) -> Response:
         """Invitations of this node, and what became of their credits."""
         found = self._node.invitations.list()
         page, following = cut_page(found, lambda each: each.id, limit, cursor)
         return answer(Invitations(invitations=page, next=following))
 
+    @handles(routes.TAKE_BACK)
     async def _take_back(self, id: InvitationId) -> Response:
         """End an invitation: what nobody has taken of its credits comes back now, but a fee."""
         return answer(await self._node.invitations.take_back(id))

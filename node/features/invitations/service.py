@@ -3,11 +3,11 @@
 import hashlib
 import secrets
 
-from node.features.invitations.book import ID_DIGITS, derive_key
+from node.features.invitations.book import ID_DIGITS, InvitationBook, derive_key
 from node.features.invitations.schemas import Invitation, InvitationLine, InvitationOrder
 from node.home.addresses import is_wildcard
 from node.links.circuit import is_circuit
-from node.node import Node
+from node.place import NodeContext
 from node.problem import Problem
 from node.services.orders import order
 from protocols import invitation
@@ -21,8 +21,8 @@ CONTACTS_MAX = 4
 class InvitationService:
     """See NodeService for what holds for all methods."""
 
-    def __init__(self, node: Node) -> None:
-        self._node, self._book = node, node.invitations
+    def __init__(self, node: NodeContext) -> None:
+        self._node, self._book = node, node.services[InvitationBook]
 
     def list(self) -> list[Invitation]:
         return self._book.list()
@@ -72,7 +72,7 @@ class InvitationService:
         return await self._book.take_back(id_)
 
 
-def _list_contacts(node: Node) -> tuple[Contact, ...]:
+def _list_contacts(node: NodeContext) -> tuple[Contact, ...]:
     """This node, and members that are linked now. Raises Problem."""
     told = {peer.public_key: peer.multiaddr for peer in reversed(node.list_peers())}
     addresses = {node.key.public: node.list_own_addresses()}

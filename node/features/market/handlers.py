@@ -6,48 +6,20 @@ import msgspec
 from fastapi import Query, Request, Response
 
 from crdt.facts.market import VariableTerms
-from node.api.bodies import AddRoute, answer, parse
+from node.api.bodies import answer, parse
 from node.api.checks import PAGE_MAX, CommitteeName, Cursor, Limit, Name, Proof, invalid
-from node.api.node_service import NodeService
-from node.features.market import schemas
-from node.features.market.anomaly_schemas import Anomalies
+from node.api.handlers.base import Handlers, handles
+from node.features.market import routes, schemas
 from node.pages import cut_page
 from protocols.genesis import MAIN_COMMITTEE
 
 _Positions = Annotated[int, Query(ge=1, le=schemas.POSITIONS_SCREENED_MAX)]
 
 
-class MarketRoutes:
-    """Handlers over `node`; `add` registers them."""
+class MarketHandlers(Handlers):
+    """Answers the routes of this feature's routes.py."""
 
-    def __init__(self, node: NodeService) -> None:
-        self._node = node
-
-    def add(self, route: AddRoute) -> None:
-        route("GET", "/v1/market/prices", self._prices, schemas.MarketPrices, problems=(409,))
-        route("GET", "/v1/market/prices/history", self._history, schemas.PriceHistory)
-        route("GET", "/v1/market/halts", self._halts, schemas.MarketHalts)
-        route("GET", "/v1/market/screens", self._screens, schemas.Screened, problems=(409,))
-        route("GET", "/v1/anomalies", self._anomalies, Anomalies)
-        route("GET", "/v1/variables", self._variables, schemas.Variables, problems=(409,))
-        route("POST", "/v1/variables", self._open, schemas.VariableDone, body=VariableTerms)
-        route("GET", "/v1/variables/show", self._variable, schemas.Variable)
-        route("GET", "/v1/variables/history", self._variable_history, schemas.VariableHistory)
-        route(
-            "POST",
-            "/v1/variables/value",
-            self._set,
-            schemas.VariableDone,
-            body=schemas.VariableValue,
-        )
-        route(
-            "POST",
-            "/v1/variables/report",
-            self._report,
-            schemas.VariableDone,
-            body=schemas.VariableReport,
-        )
-
+    @handles(routes.PRICES)
     async def _prices(
         self,
         limit: Limit = PAGE_MAX,
@@ -59,6 +31,7 @@ class MarketRoutes:
         page, following = cut_page(found.prices, lambda each: each.capability, limit, cursor)
         return answer(msgspec.structs.replace(found, prices=page, next=following))
 
+    @handles(routes.HISTORY)
     async def _history(
         self,
         capability: Name,
@@ -71,6 +44,7 @@ class MarketRoutes:
             await self._node.at(committee).market.price_history(capability, limit, cursor)
         )
 
+    @handles(routes.HALTS)
     async def _halts(
         self,
         capability: Name | None = None,
@@ -89,6 +63,7 @@ class MarketRoutes:
             return answer(await self._node.proofs.prove(committee_id, "halt", id_))
         return answer(found)
 
+    @handles(routes.SCREENS)
     async def _screens(
         self,
         positions: _Positions = 2_000,
@@ -103,10 +78,12 @@ class MarketRoutes:
         page, following = cut_page(found.evidence, schemas.name_evidence, limit, cursor)
         return answer(msgspec.structs.replace(found, evidence=page, next=following))
 
+    @handles(routes.ANOMALIES)
     async def _anomalies(self, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
         """What is unusual in the market, the agents and the members, with its numbers."""
         return answer(await self._node.at(committee).market.anomalies())
 
+    @handles(routes.VARIABLES)
     async def _variables(
         self,
         limit: Limit = PAGE_MAX,
@@ -118,11 +95,13 @@ class MarketRoutes:
         page, following = cut_page(found, lambda each: each.id, limit, cursor)
         return answer(schemas.Variables(variables=page, next=following))
 
+    @handles(routes.OPEN)
     async def _open(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
         """Open a variable (body: VariableTerms); answers once it is executed."""
         terms = parse(await request.body(), VariableTerms)
         return answer(await self._node.at(committee).variables.open(terms))
 
+    @handles(routes.VARIABLE)
     async def _variable(
         self, name: Name, proof: Proof = False, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
@@ -133,6 +112,7 @@ class MarketRoutes:
             return answer(await self._node.proofs.prove(committee_id, "variable", id_))
         return answer(found)
 
+    @handles(routes.VARIABLE_HISTORY)
     async def _variable_history(
         self,
         name: Name,
@@ -144,6 +124,7 @@ class MarketRoutes:
         variables = self._node.at(committee).variables
         return answer(await variables.history(name, limit, cursor))
 
+    @handles(routes.SET)
     async def _set(
         self, request: Request, name: Name, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
@@ -152,6 +133,7 @@ class MarketRoutes:
         variables = self._node.at(committee).variables
         return answer(await variables.set(name, wanted.value))
 
+    @handles(routes.REPORT)
     async def _report(
         self, request: Request, name: Name, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:

@@ -6,13 +6,15 @@ from dataclasses import replace
 import msgspec
 import trio
 
-from node.agents.offers import LEASE_SECONDS, Loan
+from node.agents.offers import LEASE_SECONDS, Loan, Offers
+from node.agents.samples import Samples
+from node.agents.trials import Trials
 from node.features.offers import schemas
 from node.home.capability import InvalidCapability, check_answers, make_spec
 from node.home.config import Capability
 from node.machine.local_time import tell_clock
-from node.node import Node
-from node.place import Place
+from node.monitoring.penalties import Penalties
+from node.place import NodeContext, Place
 from node.problem import Problem, not_found
 from node.services.orders import order, require_rules
 from node.work.health import find_silence
@@ -29,9 +31,9 @@ from protocols.economy.tasks.strikes import STRIKE_MS
 class OfferService:
     """See NodeService for what holds for all methods."""
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: NodeContext) -> None:
         self._node = node
-        self._offers = node.offers
+        self._offers = node.services[Offers]
         self._lock = trio.Lock()
         self._limits = read_limits(node.config)
 
@@ -54,7 +56,7 @@ class OfferService:
         if wanted.sample is not None and item.verification == "exact":
             digests = map(bytes.fromhex, (wanted.sample.input, wanted.sample.output))
             loan.sample = Sample(loan.spec.id, *digests)
-        if difference := self._node.trials.get_difference(loan.spec.id):
+        if difference := self._node.services[Trials].get_difference(loan.spec.id):
             raise _results_differ(difference)
         return self._describe(loan)
 
@@ -95,7 +97,7 @@ class OfferService:
         ]
 
     async def _check_corrected(self, capability: bytes) -> None:
-        trials = self._node.trials
+        trials = self._node.services[Trials]
         if difference := trials.get_difference(capability) or await trials.compare(capability):
             raise _results_differ(difference)
         if all(each.id != capability for each in self._offers.list_offered()):
@@ -106,7 +108,7 @@ class OfferService:
     def _find_obstacle(self, capability: bytes) -> str:
         for place, strike in self._list_struck():
             if strike.capability == capability:
-                return self._node.staff[place.id].penalties.explain_strike(strike)
+                return place.services[Penalties].explain_strike(strike)
         return self._node.executor.health.get_obstacle(capability)
 
     async def list(self) -> tuple[schemas.Offer, ...]:
@@ -227,8 +229,8 @@ class OfferService:
             under_way=self._offers.count_under_way(loan),
             withdrawn=loan.is_withdrawn,
             obstacle=self._find_obstacle(id_),
-            on_trial=self._node.trials.is_pending(id_),
-            warning=self._node.samples.warnings.get(id_, ""),
+            on_trial=self._node.services[Trials].is_pending(id_),
+            warning=self._node.services[Samples].warnings.get(id_, ""),
             limits=schemas.OfferLimits(
                 limits.wall_s, limits.input_bytes_max, limits.output_bytes_max
             ),

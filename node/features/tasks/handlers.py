@@ -4,33 +4,19 @@ from typing import Annotated
 
 from fastapi import Query, Request, Response
 
-from node.api.bodies import AddRoute, answer, give_bytes, parse
+from node.api.bodies import answer, give_bytes, parse
 from node.api.checks import Amount, CommitteeName, HexCursor, PeerId, Prefix, Proof
-from node.api.node_service import NodeService
-from node.features.tasks.schemas import TaskLog
+from node.api.handlers.base import Handlers, handles
+from node.features.tasks import routes
 from node.schemas import service
 from node.schemas.task_options import TaskState
 from protocols.genesis import MAIN_COMMITTEE
 
 
-class TaskRoutes:
-    """Handlers over `node`; `add` registers them."""
+class TaskHandlers(Handlers):
+    """Answers the routes of this feature's routes.py."""
 
-    def __init__(self, node: NodeService) -> None:
-        self._node = node
-
-    def add(self, route: AddRoute) -> None:
-        route("POST", "/v1/tasks", self._submit, service.TasksSubmitted, body=service.TaskBatch)
-        route("GET", "/v1/tasks", self._list, service.TaskPage)
-        route("GET", "/v1/tasks/{prefix}", self._show, service.Task)
-        route("GET", "/v1/tasks/{prefix}/result", self._result, bytes, problems=(409,))
-        route("GET", "/v1/tasks/{prefix}/logs", self._logs, TaskLog, problems=(409,))
-        route(
-            *("POST", "/v1/tasks/{prefix}/answer", self._answer, service.Task),
-            body=service.TaskAnswer,
-        )
-        route("POST", "/v1/tasks/{prefix}/cancel", self._cancel, service.Task)
-
+    @handles(routes.SUBMIT)
     async def _submit(
         self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
@@ -38,6 +24,7 @@ class TaskRoutes:
         batch = parse(await request.body(), service.TaskBatch)
         return answer(await self._node.at(committee).submit_tasks(batch))
 
+    @handles(routes.LIST)
     async def _list(
         self,
         state: TaskState | None = None,
@@ -48,6 +35,7 @@ class TaskRoutes:
         """Tasks, by id."""
         return answer(await self._node.at(committee).tasks(state, limit, cursor))
 
+    @handles(routes.SHOW)
     async def _show(
         self, prefix: Prefix, proof: Proof = False, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
@@ -58,6 +46,7 @@ class TaskRoutes:
             return answer(await self._node.proofs.prove(node.get_id(), "task", task.id))
         return answer(task)
 
+    @handles(routes.RESULT)
     async def _result(
         self, prefix: Prefix, proof: Proof = False, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
@@ -68,6 +57,7 @@ class TaskRoutes:
             return answer(await self._node.proofs.prove(node.get_id(), "result", task.id))
         return give_bytes(await self._node.at(committee).result(prefix.lower()))
 
+    @handles(routes.LOGS)
     async def _logs(
         self,
         prefix: Prefix,
@@ -79,6 +69,7 @@ class TaskRoutes:
         the requester's node gets them. `agent` and `offset` are those of the answer before."""
         return answer(await self._node.at(committee).task_log(prefix.lower(), agent, offset))
 
+    @handles(routes.ANSWER)
     async def _answer(
         self, request: Request, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
@@ -87,6 +78,7 @@ class TaskRoutes:
         node = self._node.at(committee)
         return answer(await node.answer_task(prefix.lower(), wanted.paid_ppm))
 
+    @handles(routes.CANCEL)
     async def _cancel(self, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
         """Take a task back: for nothing until it is awarded, for a share of the price then."""
         return answer(await self._node.at(committee).cancel_task(prefix.lower()))

@@ -5,19 +5,21 @@ from typing import cast
 
 from crdt.tasks import TaskRow
 from identity.keys import compute_peer_id
+from node.features.tasks.failures import Failures
+from node.features.tasks.run_reports import RunReports
 from node.features.tasks.schemas import TaskLog
 from node.logger.lines import escape
+from node.place import Place
 from node.problem import Problem
 from node.replication.task_logs import ReportUnavailable
 from node.schemas.task_options import TaskState
-from node.staff import Staff
 from protocols.task_logs import RunReport
 
 
-async def read_task_log(staff: Staff, row: TaskRow, agent: str | None, offset: int) -> TaskLog:
+async def read_task_log(place: Place, row: TaskRow, agent: str | None, offset: int) -> TaskLog:
     """The executor's report. `offset` counts only if `agent` is still the executor. Problems:
     not-requester, logs-unavailable."""
-    place, task, state = staff.place, row.task.hex(), cast(TaskState, row.state)
+    task, state = row.task.hex(), cast(TaskState, row.state)
     if row.requester != place.node.key.public:
         raise Problem(
             "not-requester",
@@ -25,13 +27,13 @@ async def read_task_log(staff: Staff, row: TaskRow, agent: str | None, offset: i
             remedy="ask that account's node",
             status=409,
         )
-    executor = await staff.failures.find_executor(row)
+    executor = await place.services[Failures].find_executor(row)
     if executor is None:
         return TaskLog(task=task, state=state)
     name = compute_peer_id(executor)
     offset = offset if agent in (None, name) else 0
     try:
-        report = await staff.reports.ask(place.id, row.task, executor, offset)
+        report = await place.services[RunReports].ask(place.id, row.task, executor, offset)
     except ReportUnavailable as error:
         raise Problem(
             "logs-unavailable",

@@ -1,6 +1,6 @@
 """This node's side of task logs: what it reports of its own runs, and how it gets others'."""
 
-from node.place import Means
+from node.place import NodeContext
 from node.replication.task_logs import TaskLogs
 from protocols.task_logs import FAILURE_CHARS_MAX, TEXT_BYTES_MAX, RunReport, WantTaskLog
 
@@ -8,7 +8,7 @@ from protocols.task_logs import FAILURE_CHARS_MAX, TEXT_BYTES_MAX, RunReport, Wa
 class RunReports:
     """`links` carries the questions and answers."""
 
-    def __init__(self, node: Means) -> None:
+    def __init__(self, node: NodeContext) -> None:
         self._node = node
         self.links = TaskLogs(node.key, node.transport, self._list_members, self._answer)
 

@@ -1,9 +1,9 @@
 """The commands `econode run` and `econode task`."""
 
-import typer
+from node.commands.reading import App
 
 
-def register(root: typer.Typer) -> None:
+def register(root: App) -> None:
     # Not at the top: code that imports one module of this folder need not load the others.
     from node.features.tasks.commands import run, task
 

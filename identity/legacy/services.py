@@ -1,0 +1,46 @@
+"""Former attributes of a node and of its committee services, now found in their `services`."""
+
+from importlib import import_module
+
+from identity.legacy import _warn
+
+_CLASSES = {
+    "actors": "node.features.actors.driver.Actors",
+    "agent": "node.agents.agent.Agent",
+    "announcer": "node.monitoring.versions.Announcer",
+    "anomalies": "node.features.market.anomalies.AnomalyDesk",
+    "bidder": "node.features.auctions.bidder.Bidder",
+    "bids": "node.features.auctions.bid_book.BidBook",
+    "border_guard": "node.features.crossings.border_guard.BorderGuard",
+    "card_writer": "node.agents.card_writer.CardWriter",
+    "carrier": "node.features.crossings.carrier.Carrier",
+    "collector": "node.features.auctions.collector.Collector",
+    "disk": "node.monitoring.disk.DiskWatch",
+    "docket": "node.monitoring.evidence.Docket",
+    "funder": "node.features.crossings.funding.Funder",
+    "grants": "node.grants.book.GrantBook",
+    "hooks": "node.features.hooks.book.HookBook",
+    "invitations": "node.features.invitations.book.InvitationBook",
+    "key_giver": "node.features.tasks.key_giver.KeyGiver",
+    "offers": "node.agents.offers.Offers",
+    "reporter": "node.features.market.reporter.Reporter",
+    "solver": "node.features.auctions.solver.Solver",
+    "telemetry": "node.monitoring.metrics.Telemetry",
+    "teller": "node.features.tasks.vote_counter.Teller",
+    "walker": "node.features.graphs.walker.Walker",
+}
+
+
+def find_former_service(owner: object, name: str) -> object:
+    """The `__getattr__` of a class with `services`. Type checkers must not see it."""
+    kind = type(owner).__name__
+    if name in _CLASSES and "services" in vars(owner):
+        module, _, service = _CLASSES[name].rpartition(".")
+        try:
+            found = vars(owner)["services"][getattr(import_module(module), service)]
+        except KeyError:
+            pass
+        else:
+            _warn(f"{kind}.{name}", f"{kind}.services[{service}]", stacklevel=3)
+            return found
+    raise AttributeError(f"{kind!r} object has no attribute {name!r}")

@@ -1,0 +1,53 @@
+"""Builds and runs the services that a node has in one committee."""
+
+from functools import partial
+from typing import TYPE_CHECKING
+
+from identity.legacy.services import find_former_service
+from node.feature import load_features
+from node.monitoring.evidence import Docket
+from node.monitoring.fact_lines import FactLines, tell_submitted
+from node.monitoring.metrics import Telemetry
+from node.monitoring.versions import Announcer
+from node.place import Place
+from node.replication.blob_pins import Keeper
+from protocols.pbft.pool import Request
+
+
+class CommitteeServices:
+    """The core's and all features' services in one committee. Call `join`, then `run`."""
+
+    def __init__(self, place: Place) -> None:
+        self.place, self.services = place, place.services
+        place.account.observe = self.services[Telemetry].observe_commit
+        place.account.tell = self._tell_submitted
+        for feature in load_features():
+            self.services.build(feature.per_committee, place)
+        self.services.add(Announcer(place))
+
+    def _tell_submitted(self, request: Request) -> None:
+        tell_submitted(request, self.place.committee, self.place.name)
+
+    async def join(self) -> None:
+        """Subscribe the services to the committee's log, and begin to take part in it."""
+        place, services, node = self.place, self.services, self.place.node
+        await services.load()
+        keeper = services.share(Keeper(place.chain.state, node.blobs.store.store, node.key.public))
+        meter = services[Telemetry].meter(place)
+        for listener in (place.account, *services.listeners, meter, FactLines(place), keeper):
+            node.driver.add_listener(place.id, listener)
+        node.driver.add_accuser(place.id, partial(services[Docket].on_votes, place))
+        await place.join()
+
+    async def run(self) -> None:
+        """Repeat the operations that are not ordered yet, and run the services until cancelled."""
+        place = self.place
+        self.services[Announcer].announce()
+        async with place.node.ledger.troubles.open_parts() as parts:
+            parts.start_vital(place.account.run)
+            parts.start_vital(place.payer.run)
+            self.services.start(parts)
+            parts.start_soon(self.services[Keeper].recall, place.node.ledger, place.id)
+
+    if not TYPE_CHECKING:
+        __getattr__ = find_former_service

@@ -1,0 +1,52 @@
+"""The declaration of a feature: all that the node must know to run it.
+
+A feature is a folder in `node/features/`. Its `feature.py` defines `FEATURE`. The commands must
+start quickly, so they do not load that module: the node finds the folder's `routes.py`,
+`refusals.py` and `commands` by their names.
+"""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from functools import cache
+from typing import Literal
+
+from node.features import import_from_features
+from node.place import NodeContext, Place
+
+
+@dataclass(frozen=True, slots=True)
+class Metric:
+    """One metric: its name in Prometheus (with its unit), kind, labels and meaning."""
+
+    name: str
+    kind: Literal["gauge", "counter"]
+    labels: tuple[str, ...]
+    help: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Feature:
+    """One feature's handlers, services, peer messages, files and metrics."""
+
+    handlers: type | None = None
+    """The subclass of `Handlers` that answers the routes of the feature's routes.py."""
+    per_node: tuple[Callable[[NodeContext], object], ...] = ()
+    """Factories of the services that a node has once. `ServiceSet` lists the hooks that a service
+    may have, alarms among them."""
+    per_committee: tuple[Callable[[Place], object], ...] = ()
+    """Factories of the services that a node has in each of its committees."""
+    messages: Mapping[type, type] = field(default_factory=dict)
+    """For each class of peer message, the class of the node's service whose `handle(peer,
+    message)` takes it. `handle` must not block, and raises InvalidBytes for a dishonest message."""
+    databases: tuple[str, ...] = ()
+    """Names of SQLite files in the home. A backup copies them before the ledger."""
+    files: Mapping[str, int] = field(default_factory=dict)
+    """Names of other files in the home, each with its largest size. A backup holds them."""
+    metrics: tuple[Metric, ...] = ()
+    """The metrics whose values the services give by `list_samples`."""
+
+
+@cache
+def load_features() -> tuple[Feature, ...]:
+    """The declarations of all features, in the order in which they start."""
+    return tuple(module.FEATURE for module in import_from_features("feature"))

@@ -1,0 +1,46 @@
+"""Declares the feature `actors` to the node."""
+
+from collections.abc import Iterator
+from functools import partial
+
+from node.feature import Feature, Metric
+from node.features.actors.driver import Actors
+from node.features.actors.handlers import ActorHandlers
+from node.home.folder import SCRATCH_NAME
+from node.place import NodeContext
+from node.service_set import Sample
+from protocols.actors.messages import AboutActors
+
+
+def _add_actors(node: NodeContext) -> None:
+    """Actors follow only the founding committee, and subscribe to its log themselves."""
+    services = node.services
+    actors = services.share(Actors(node, node.home.path / SCRATCH_NAME, node.update_peers))
+    services.vital_runs.append(actors.run)
+    services.leaves.append(actors.leave)
+    services.alarms.append(actors.list_alarms)
+    services.samplers.append(partial(_list_samples, actors))
+
+
+def _list_samples(actors: Actors) -> Iterator[Sample]:
+    held = [group.mailroom for group in actors.groups.values() if group.mailroom]
+    yield "econode_actor_groups", (), len(actors.groups)
+    yield "econode_actor_groups_held", (), len(held)
+    yield "econode_actor_backlog", (), sum(mailroom.count_backlog() for mailroom in held)
+    yield "econode_actor_messages_total", (), actors.messages
+
+
+FEATURE = Feature(
+    handlers=ActorHandlers,
+    per_node=(_add_actors,),
+    messages={AboutActors: Actors},
+    databases=("actors.sqlite3",),
+    metrics=(
+        Metric(
+            "econode_actor_groups", "gauge", (), "Groups of actors that this node has a copy of."
+        ),
+        Metric("econode_actor_groups_held", "gauge", (), "Those of them that it runs."),
+        Metric("econode_actor_backlog", "gauge", (), "Calls and mail that wait for actors here."),
+        Metric("econode_actor_messages_total", "counter", (), "Messages that actors ran here."),
+    ),
+)

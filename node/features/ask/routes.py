@@ -1,0 +1,17 @@
+"""Routes of the local API for tasks whose terms the node chooses."""
+
+from node.features.ask import schemas
+from node.routes.route import Route
+
+SUBMIT = Route(
+    "POST", "/v1/ask", schemas.Asked, right="trade", repeat="adds", body=schemas.AskOrder
+)
+PLAN = Route(
+    "POST",
+    "/v1/ask/plan",
+    schemas.AskPlan,
+    right="read",
+    repeat="harmless",
+    replay="never",
+    body=schemas.AskPlanOrder,
+)

@@ -1,0 +1,25 @@
+"""Declares the feature `auctions` to the node."""
+
+from node.agents.agent import compute_agent_secret
+from node.feature import Feature
+from node.features.auctions.bid_book import BidBook
+from node.features.auctions.bidder import Bidder
+from node.features.auctions.collector import Collector
+from node.features.auctions.handlers import AuctionHandlers
+from node.features.auctions.solver import Solver
+from node.place import NodeContext, Place
+
+
+def _add_bid_book(node: NodeContext) -> None:
+    node.services.early_loads.append(node.services.share(BidBook(node.ledger)).load)
+
+
+def _make_bidder(place: Place) -> Bidder:
+    return Bidder(place, compute_agent_secret(place.node.key), place.services[BidBook])
+
+
+FEATURE = Feature(
+    handlers=AuctionHandlers,
+    per_node=(_add_bid_book,),
+    per_committee=(Solver, _make_bidder, Collector),
+)

@@ -1,0 +1,19 @@
+"""Declares the feature `crossings` to the node."""
+
+from node.feature import Feature
+from node.features.crossings.border_guard import BorderGuard
+from node.features.crossings.carrier import Carrier
+from node.features.crossings.funding import Funder
+from node.features.crossings.handlers import CrossingHandlers
+from node.features.crossings.homing import Homing
+from node.monitoring.evidence import Docket
+
+FEATURE = Feature(
+    handlers=CrossingHandlers,
+    per_node=(
+        lambda node: Carrier(node.places),
+        lambda node: BorderGuard(node.places, node.ledger, node.services[Docket]),
+        Funder,
+        lambda node: Homing(node, node.services[Funder]),
+    ),
+)

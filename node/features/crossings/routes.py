@@ -1,0 +1,33 @@
+"""Routes of the local API for cross-committee transfers and funded tasks."""
+
+from node.features.crossings import schemas
+from node.routes.route import Route
+
+EXPORT = Route(
+    "POST",
+    "/v1/crossings",
+    schemas.Crossing,
+    right="trade",
+    repeat="adds",
+    body=schemas.CrossingRequest,
+)
+CROSSINGS = Route("GET", "/v1/crossings", schemas.Crossings, right="read", problems=(409,))
+CROSSING = Route("GET", "/v1/crossings/{operation}", schemas.Crossing, right="read")
+REOPEN = Route(
+    "POST",
+    "/v1/reopenings",
+    schemas.Reopened,
+    right="operate",
+    repeat="adds",
+    body=schemas.ReopenRequest,
+)
+FUND = Route(
+    "POST",
+    "/v1/fundings",
+    schemas.Funding,
+    right="trade",
+    repeat="adds",
+    body=schemas.FundingRequest,
+)
+FUNDINGS = Route("GET", "/v1/fundings", schemas.Fundings, right="read", problems=(409,))
+FUNDING = Route("GET", "/v1/fundings/{prefix}", schemas.Funding, right="read")

@@ -1,0 +1,22 @@
+"""Routes of the local API for application data."""
+
+from crdt.items import VALUE_BYTES_MAX
+from node.features.data import schemas
+from node.routes.route import EVENTS, Route
+
+SET = Route(
+    "PUT",
+    "/v1/data",
+    schemas.DataWritten,
+    right="trade",
+    repeat="harmless",
+    replay="routine",
+    body=bytes,
+    body_bytes_max=VALUE_BYTES_MAX,
+)
+REMOVE = Route(
+    "DELETE", "/v1/data", schemas.DataWritten, right="trade", repeat="harmless", replay="routine"
+)
+GET = Route("GET", "/v1/data", schemas.DataPage, right="read")
+LIST = Route("GET", "/v1/data/keys", schemas.DataKeys, right="read")
+WATCH = Route("GET", "/v1/data/events", schemas.DataChange, right="read", media=EVENTS)

@@ -1,0 +1,10 @@
+"""Declares the feature `graphs` to the node."""
+
+from node.feature import Feature
+from node.features.graphs.handlers import GraphHandlers
+from node.features.graphs.walker import Walker
+from node.grants.book import GrantBook
+
+FEATURE = Feature(
+    handlers=GraphHandlers, per_node=(lambda node: Walker(node, node.services[GrantBook]),)
+)

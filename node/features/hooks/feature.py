@@ -1,0 +1,19 @@
+"""Declares the feature `hooks` to the node."""
+
+from node.api.node_service import NodeService
+from node.feature import Feature
+from node.features.hooks.book import HookBook
+from node.features.hooks.handlers import HookHandlers
+from node.place import NodeContext
+
+
+async def _deliver_hooks(node: NodeService) -> None:
+    await node.hooks.run(node.at)
+
+
+def _add_hooks(node: NodeContext) -> None:
+    node.services.alarms.append(node.services[HookBook].list_alarms)
+    node.services.api_runs.append(_deliver_hooks)
+
+
+FEATURE = Feature(handlers=HookHandlers, per_node=(_add_hooks,), databases=("hooks.sqlite3",))

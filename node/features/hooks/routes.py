@@ -1,0 +1,17 @@
+"""Routes of the local API for webhooks."""
+
+from node.features.hooks import schemas
+from node.routes.route import Route
+
+# The node calls any address that it is given here.
+ADD = Route(
+    "POST",
+    "/v1/hooks",
+    schemas.HookMade,
+    right="owner",
+    repeat="adds",
+    replay="secret",
+    body=schemas.HookOrder,
+)
+LIST = Route("GET", "/v1/hooks", schemas.Hooks, right="owner", problems=(409,))
+REMOVE = Route("DELETE", "/v1/hooks/{name}", schemas.Hook, right="owner", repeat="harmless")

@@ -1,0 +1,36 @@
+"""Declares the feature `market` to the node."""
+
+from collections.abc import Iterator
+
+from node.feature import Feature, Metric
+from node.features.market.anomalies import AnomalyDesk
+from node.features.market.anomaly_rules import RULES
+from node.features.market.handlers import MarketHandlers
+from node.features.market.reporter import Reporter
+from node.place import Place
+from node.service_set import Sample
+
+
+def _add_anomalies(place: Place) -> None:
+    desk = place.services.add(AnomalyDesk(place))
+
+    def list_samples() -> Iterator[Sample]:
+        counts = desk.count()
+        for kind in RULES:
+            yield "econode_anomalies", (place.name, kind), counts[kind]
+
+    place.services.samplers.append(list_samples)
+
+
+FEATURE = Feature(
+    handlers=MarketHandlers,
+    per_committee=(Reporter, _add_anomalies),
+    metrics=(
+        Metric(
+            "econode_anomalies",
+            "gauge",
+            ("committee", "kind"),
+            "Anomalies as of the last look, every 30 s: docs/anomalies.md tells each.",
+        ),
+    ),
+)

@@ -1,0 +1,40 @@
+"""Declares the feature `offers` to the node."""
+
+from functools import partial
+
+from node.agents.agent import Agent
+from node.agents.card_writer import CardWriter
+from node.agents.departure import depart
+from node.agents.offers import Offers
+from node.agents.onward import go_onward
+from node.agents.samples import Samples
+from node.agents.trials import Trials
+from node.feature import Feature
+from node.features.offers.handlers import OfferHandlers
+from node.monitoring.penalties import Penalties
+from node.monitoring.spans import RunTracer
+from node.place import NodeContext, Place
+
+
+def _add_offers(node: NodeContext) -> None:
+    services, places = node.services, node.places.values()
+    offers = services.add(
+        Offers(node.config, node.executor, node.key.public, lambda: [x.chain.state for x in places])
+    )
+    offers.holds_back = services.add(Trials(node, offers)).holds_back
+    samples = services.add(Samples(node, offers))
+    services.warnings.append(lambda: samples.warnings.values())
+    card_writer = services.add(CardWriter(node, offers.costs, node.executor.list_specs))
+    node.transport.reach.on_change = card_writer.look
+    services.leaves.append(lambda: depart(offers, [(x, x.services[Agent]) for x in places]))
+
+
+def _add_agent(place: Place) -> None:
+    services = place.services
+    offers = services[Offers]
+    services.add(Agent(place, offers, services[RunTracer].tell_run))
+    services.add(Penalties(place, offers.get_name))
+    services.runs.append(partial(go_onward, place))
+
+
+FEATURE = Feature(handlers=OfferHandlers, per_node=(_add_offers,), per_committee=(_add_agent,))

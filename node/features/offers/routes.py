@@ -1,0 +1,34 @@
+"""Routes of the local API for offers."""
+
+from node.features.offers import schemas
+from node.routes.route import Route
+
+# Sent each second to renew a lease, and means the same each time.
+LEND = Route(
+    "POST",
+    "/v1/offers",
+    schemas.Offer,
+    right="operate",
+    repeat="harmless",
+    replay="never",
+    body=schemas.OfferRequest,
+)
+LIST = Route("GET", "/v1/offers", schemas.Offers, right="read", problems=(409,))
+WITHDRAW = Route(
+    "DELETE",
+    "/v1/offers/{name}",
+    schemas.Offer,
+    right="operate",
+    repeat="harmless",
+    replay="routine",
+)
+# Offering again after a strike risks the whole bond.
+REOFFER = Route(
+    "POST",
+    "/v1/offers/{name}/again",
+    schemas.Reoffered,
+    right="owner",
+    repeat="harmless",
+    replay="routine",
+    body=schemas.ReofferRequest,
+)

@@ -1,0 +1,16 @@
+"""Routes of the local API for tasks."""
+
+from node.features.tasks import schemas
+from node.routes.route import Route
+from node.schemas.service import Task, TaskBatch, TaskPage, TasksSubmitted
+from node.schemas.task_options import TaskAnswer
+
+SUBMIT = Route("POST", "/v1/tasks", TasksSubmitted, right="trade", repeat="adds", body=TaskBatch)
+LIST = Route("GET", "/v1/tasks", TaskPage, right="read")
+SHOW = Route("GET", "/v1/tasks/{prefix}", Task, right="read")
+RESULT = Route("GET", "/v1/tasks/{prefix}/result", bytes, right="read", problems=(409,))
+LOGS = Route("GET", "/v1/tasks/{prefix}/logs", schemas.TaskLog, right="read", problems=(409,))
+ANSWER = Route(
+    "POST", "/v1/tasks/{prefix}/answer", Task, right="trade", repeat="harmless", body=TaskAnswer
+)
+CANCEL = Route("POST", "/v1/tasks/{prefix}/cancel", Task, right="trade", repeat="harmless")

@@ -1,0 +1,152 @@
+"""Routes of the local API that belong to no feature."""
+
+from econode.blobs import SEVERAL_BYTES_MAX
+from identity.envelope import STATEMENT_OVERHEAD_BYTES
+from node.routes.route import EVENTS, JSON_BYTES_MAX, Route
+from node.schemas import service
+from node.schemas.proofs import ProofChecked
+from node.schemas.tokens import Token, TokenMade, TokenOrder, Tokens
+from node.schemas.upgrades import UpgradeRequest, Upgrades
+from node.schemas.views import Card, Cards, Explanation, StakeFacts, ViewsUpdate
+from protocols.economy.operations.operation import BLOB_BYTES_MAX, OPERATION_BYTES_MAX
+from protocols.light import BUNDLE_BYTES_MAX
+
+DASHBOARD = Route("GET", "/", bytes, right="anyone", media="text/html; charset=utf-8")
+DASHBOARD_FILE = Route("GET", "/dashboard/{name}", bytes, right="anyone")
+PROVE_TASK = Route("GET", "/v1/tasks/{prefix}/proof", bytes, right="read", problems=(409,))
+CHECK_PROOF = Route(
+    "POST",
+    "/v1/proofs/verify",
+    ProofChecked,
+    right="read",
+    repeat="harmless",
+    replay="never",
+    body=bytes,
+    body_bytes_max=BUNDLE_BYTES_MAX,
+)
+
+FACTS = Route("GET", "/v1/facts", service.LogPage, right="read")
+WATCH_LOG = Route("GET", "/v1/events", service.LogEntry, right="read", media=EVENTS)
+VIEWS = Route("GET", "/v1/views", bytes, right="read")
+
+HEALTH = Route("GET", "/health", service.Health, right="anyone")
+STATUS = Route("GET", "/v1/status", service.Status, right="read")
+PEERS = Route("GET", "/v1/peers", service.Peers, right="read", problems=(409,))
+PUT_BLOB = Route(
+    "PUT",
+    "/v1/blobs",
+    service.BlobStored,
+    right="trade",
+    repeat="harmless",
+    replay="never",
+    body=bytes,
+    body_bytes_max=BLOB_BYTES_MAX,
+)
+PUT_BLOBS = Route(
+    "PUT",
+    "/v1/blobs/several",
+    service.BlobsStored,
+    right="trade",
+    repeat="harmless",
+    replay="never",
+    body=service.Blobs,
+    body_bytes_max=SEVERAL_BYTES_MAX * 4 // 3 + JSON_BYTES_MAX,  # in base64
+)
+CAPABILITIES = Route("GET", "/v1/capabilities", service.Capabilities, right="read", problems=(409,))
+COMMITTEES = Route("GET", "/v1/committees", service.Committees, right="read", problems=(409,))
+FORM_COMMITTEE = Route(
+    "POST",
+    "/v1/committees",
+    service.Executed,
+    right="operate",
+    repeat="adds",
+    body=service.FormRequest,
+)
+CONSENT_COMMITTEE = Route(
+    "POST",
+    "/v1/committees/consents",
+    service.Executed,
+    right="operate",
+    repeat="harmless",
+    body=service.ConsentRequest,
+)
+# The operation is signed already, by somebody who has that account's key.
+SUBMIT_OPERATION = Route(
+    "POST",
+    "/v1/operations",
+    service.Accepted,
+    right="trade",
+    repeat="harmless",
+    body=bytes,
+    body_bytes_max=OPERATION_BYTES_MAX + STATEMENT_OVERHEAD_BYTES,
+)
+SHUTDOWN = Route("POST", "/v1/shutdown", service.Health, right="owner", repeat="harmless")
+
+STAKE = Route("GET", "/v1/stake", service.Stake, right="read", problems=(409,))
+STAKE_FACTS = Route("GET", "/v1/stake/facts", StakeFacts, right="read")
+TRANSFER = Route(
+    "POST", "/v1/transfers", service.Executed, right="trade", repeat="adds", body=service.Transfer
+)
+PAY_ALL = Route(
+    "POST", "/v1/payments", service.Executed, right="trade", repeat="adds", body=service.Payments
+)
+BOND = Route(
+    "POST", "/v1/bonds", service.Executed, right="operate", repeat="adds", body=service.Bond
+)
+UNBOND = Route(
+    "POST", "/v1/unbondings", service.Executed, right="operate", repeat="adds", body=service.Bond
+)
+MEMBERS = Route("GET", "/v1/members", service.Members, right="read", problems=(409,))
+JOIN = Route(
+    "POST",
+    "/v1/members/join",
+    service.Executed,
+    right="operate",
+    repeat="harmless",
+    body=service.Join,
+)
+LEAVE = Route("POST", "/v1/members/leave", service.Executed, right="operate", repeat="harmless")
+VOTE = Route(
+    "POST",
+    "/v1/members/votes",
+    service.Executed,
+    right="operate",
+    repeat="harmless",
+    body=service.Vote,
+)
+
+METRICS = Route(
+    "GET", "/metrics", bytes, right="read", media="text/plain; version=1.0.0; charset=utf-8"
+)
+READY = Route("GET", "/ready", service.Ready, right="anyone", others=(503,))
+
+MAKE_TOKEN = Route(
+    "POST", "/v1/tokens", TokenMade, right="owner", repeat="adds", replay="secret", body=TokenOrder
+)
+TOKENS = Route("GET", "/v1/tokens", Tokens, right="owner", problems=(409,))
+REVOKE_TOKEN = Route("DELETE", "/v1/tokens/{name}", Token, right="owner", repeat="harmless")
+
+UPGRADES = Route("GET", "/v1/upgrades", Upgrades, right="read")
+CONSENT_UPGRADE = Route(
+    "POST",
+    "/v1/upgrades/consents",
+    service.Executed,
+    right="operate",
+    repeat="harmless",
+    body=UpgradeRequest,
+)
+
+REPUTATION = Route("GET", "/v1/reputation", service.Reputation, right="read", problems=(409,))
+EXPLAIN_REPUTATION = Route(
+    "GET", "/v1/reputation/explanation", Explanation, right="read", problems=(409, 422)
+)
+FIND_CARDS = Route("GET", "/v1/directory", Cards, right="read", problems=(409,))
+CARD = Route("GET", "/v1/directory/card", Card, right="read")
+WATCH_VIEWS = Route("GET", "/v1/views/events", ViewsUpdate, right="read", media=EVENTS)
+
+# These two have no handlers of ours: FastAPI and the MCP SDK answer them.
+OPENAPI = Route("GET", "/openapi.json", bytes, right="read")
+# Its tools ask the other routes with the same token.
+MCP = Route(
+    "POST", "/mcp", bytes, right="read", repeat="harmless", replay="never", body_bytes_max=1 << 20
+)

@@ -1,0 +1,62 @@
+"""All routes of the local API, collected from the core's and the features' declarations."""
+
+import re
+from typing import Any, get_args
+
+from node.features import import_from_features
+from node.routes import core
+from node.routes.route import JSON_BYTES_MAX, Right, Route
+
+
+def _collect() -> dict[tuple[str, str], Route[Any]]:
+    found: dict[tuple[str, str], Route[Any]] = {}
+    for module in (core, *import_from_features("routes")):
+        for route in vars(module).values():
+            if isinstance(route, Route):
+                first = found.setdefault((route.method, route.path), route)
+                if first is not route:
+                    raise ValueError(f"the route {route.method} {route.path} is declared twice")
+    return found
+
+
+def _compile(path: str) -> re.Pattern[str]:
+    parts = ("[^/]+" if part.startswith("{") else re.escape(part) for part in path.split("/"))
+    return re.compile("/".join(parts))
+
+
+ROUTES = _collect()
+"""By method and path."""
+RIGHTS = {
+    right: tuple(
+        f"{route.method} {route.path}" for route in ROUTES.values() if route.right == right
+    )
+    for right in get_args(Right)
+}
+"""Method and path of the routes that need each right."""
+ADDING = frozenset(route.path for route in ROUTES.values() if route.repeat == "adds")
+_WITH_NAMES = [(_compile(route.path), route) for route in ROUTES.values() if "{" in route.path]
+_OWN_LIMITS = [
+    (_compile(route.path), route.body_bytes_max)
+    for route in ROUTES.values()
+    if route.body_bytes_max != JSON_BYTES_MAX
+]
+
+
+def get_right(method: str, path: str) -> Right:
+    """The right that the route declared with this path needs. Raises KeyError without one."""
+    return ROUTES[method, path].right
+
+
+def find_route(method: str, path: str) -> Route[Any] | None:
+    """The route that a request to this path reaches, if any."""
+    return ROUTES.get((method, path)) or next(
+        (x for pattern, x in _WITH_NAMES if x.method == method and pattern.fullmatch(path)), None
+    )
+
+
+def compute_body_bytes_max(method: str, path: str) -> int:
+    """The largest body of a request to this path; the server reads nothing beyond it."""
+    if method in ("GET", "HEAD", "DELETE", "OPTIONS"):
+        return 0
+    limits = (limit for pattern, limit in _OWN_LIMITS if pattern.fullmatch(path))
+    return max(limits, default=JSON_BYTES_MAX)

@@ -1,0 +1,94 @@
+"""The running services of a node, or of the node in one committee, and their hooks."""
+
+from collections.abc import Awaitable, Callable, Iterable
+from typing import Any, TypeVar, cast
+
+from node.consensus.driver import Listener
+from node.ledger.troubles import Parts
+
+T = TypeVar("T")
+Sample = tuple[str, tuple[str, ...], float]
+"""A metric's name, the values of its labels in their order, and its value."""
+Job = Callable[[], Awaitable[object]]
+
+
+class ServiceSet:
+    """Services by class, and one list for each hook that the node calls.
+
+    `add` puts a service's methods into the lists by their names. A service with other needs is
+    made available by `share`, and its factory appends to the lists itself. A lookup that finds
+    nothing here goes on in `parent`, so a committee's set gives the node's services, too.
+    """
+
+    def __init__(self, parent: "ServiceSet | None" = None) -> None:
+        self._parent = parent
+        self._by_class: dict[type, object] = {}
+        self.listeners: list[Listener] = []
+        """`on_executed`, `on_certified` and `on_transferred`: see `Listener`."""
+        self.early_loads: list[Job] = []
+        """Awaited before any committee's log is replayed. Only a node's set has them."""
+        self.loads: list[Job] = []
+        """`load`: awaited once the logs are replayed, before any `run`."""
+        self.vital_runs: list[Callable[..., Awaitable[object]]] = []
+        """Started with `nursery.start` before all others; a failure ends the node. Only a node's
+        set has them."""
+        self.runs: list[Job] = []
+        """`run`: works until cancelled. A failure is an alarm, and it is started again."""
+        self.api_runs: list[Callable[[Any], Awaitable[object]]] = []
+        """Like `runs`, but started with the `NodeService` once the API answers. Only a node's set
+        has them."""
+        self.leaves: list[Job] = []
+        """`leave`: awaited before the node stops in order; must end within seconds."""
+        self.alarms: list[Callable[[], Iterable[str]]] = []
+        """`list_alarms`: problems that the owner must know at once."""
+        self.warnings: list[Callable[[], Iterable[str]]] = []
+        """`list_warnings`: problems that the owner should look at."""
+        self.samplers: list[Callable[[], Iterable[Sample]]] = []
+        """`list_samples`: the current values of metrics that the feature declares."""
+
+    def share(self, service: T) -> T:
+        """Let others find `service` by its class. None of its methods is called."""
+        self._by_class[type(service)] = service
+        return service
+
+    def add(self, service: T) -> T:
+        """Share `service`, and have the node call each hook that it has."""
+        if hasattr(service, "on_executed"):
+            self.listeners.append(cast(Listener, service))
+        hooks: dict[str, list[Any]] = {
+            "load": self.loads,
+            "run": self.runs,
+            "leave": self.leaves,
+            "list_alarms": self.alarms,
+            "list_warnings": self.warnings,
+            "list_samples": self.samplers,
+        }
+        for name, found in hooks.items():
+            if hasattr(service, name):
+                found.append(getattr(service, name))
+        return self.share(service)
+
+    def build(self, factories: Iterable[Callable[[T], object]], context: T) -> None:
+        """Call each factory with `context`, and add the service that it returns, if any."""
+        for factory in factories:
+            service = factory(context)
+            if service is not None:
+                self.add(service)
+
+    def __getitem__(self, kind: type[T]) -> T:
+        """The service of this class. Raises KeyError if no factory has made one so far."""
+        if kind not in self._by_class and self._parent is not None:
+            return self._parent[kind]
+        return cast(T, self._by_class[kind])
+
+    async def load(self) -> None:
+        for load in self.loads:
+            await load()
+
+    def start(self, parts: Parts) -> None:
+        for run in self.runs:
+            parts.start_soon(run)
+
+    async def leave(self) -> None:
+        for leave in self.leaves:
+            await leave()
