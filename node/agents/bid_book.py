@@ -67,13 +67,19 @@ class BidBook:
     def count_taken(self) -> Counter[str]:
         """Units by what they are wanted for: those won, and those that bids under way may win."""
         taken = Counter(self._won)
-        open_: dict[tuple[bytes, bytes, str], int] = {}
-        for note in self._open.values():
-            wanted = (note.committee, note.auction, note.want)
-            open_[wanted] = max(open_.get(wanted, 0), count_units(note.bundles))
-        for (_, _, want), units in open_.items():
-            taken[want] += units
+        for committee in {note.committee for note in self._open.values()}:
+            for (_, want), units in self.count_reserved(committee).items():
+                taken[want] += units
         return taken
+
+    def count_reserved(self, committee: bytes) -> dict[tuple[bytes, str], int]:
+        """Units that bids under way in a committee may win, by auction and name of the want."""
+        reserved: dict[tuple[bytes, str], int] = {}
+        for note in self._open.values():
+            if note.committee == committee:
+                key = (note.auction, note.want)
+                reserved[key] = max(reserved.get(key, 0), count_units(note.bundles))
+        return reserved
 
     async def keep(self, committee: bytes, auction: bytes, bundles: Bundles, want: str) -> None:
         """Note a bid before it is sent; returns when it is on disk. Raises Problem, LedgerError."""

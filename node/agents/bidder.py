@@ -28,8 +28,10 @@ logger = logging.getLogger("econode.bidder")
 
 LOOK_SECONDS = 5.0
 """Longest time between two looks at what is under way."""
+RETRY_FIRST_SECONDS = 0.05
 RETRY_SECONDS = 1.0
-"""After a bid was refused, until the agent bids in that auction again: each costs a fee."""
+"""Each refused bid costs a fee, so the agent pauses in that auction. The pause doubles from
+RETRY_FIRST_SECONDS up to this, but takes at most half of the time left for bidding."""
 TRIED_MAX = 1_024
 FACTS_PAGE = 500
 
@@ -48,8 +50,8 @@ class Bidder:
             wants=tuple(list_wants(node.config)),
             passes=node.config.agent.enabled and node.config.agent.passes,
         )
-        self._tried: dict[bytes, float] = {}
-        """When the agent may bid again, by auction, after a refusal."""
+        self._tried: dict[tuple[bytes, type], tuple[float, float]] = {}
+        """The end and the length of the last pause, by auction and kind of operation."""
         self._ended: list[tuple[bytes, int]] = []
         self._has_gap = True
         """Auctions may have ended that `on_executed` did not tell of."""
@@ -114,17 +116,20 @@ class Bidder:
             left,
             now_ms,
             place.account.get_pending(),
+            self._book.count_reserved(place.id),
         )
+        waits_s = [LOOK_SECONDS]
         for act in plan.acts:
-            await self._submit(act, nursery)
-        if plan.wake_ms is None:
-            return LOOK_SECONDS
-        return min(LOOK_SECONDS, max(plan.wake_ms - now_ms, 1) / 1000)
+            if (paused_s := self._count_paused(act)) > 0:
+                waits_s.append(paused_s)
+            else:
+                await self._submit(act, nursery)
+        if plan.wake_ms is not None:
+            waits_s.append(max(plan.wake_ms - place.estimate_agreed_ms(), 1) / 1000)
+        return min(waits_s)
 
     async def _submit(self, act: Act, nursery: trio.Nursery) -> None:
         auction = act.auction
-        if act.bundles and self._is_paused(auction):
-            return
         known = self._book.list_auctions(self._place.id)
         if act.want is not None and (auction not in known or _is_seal(act.body)):
             try:
@@ -136,13 +141,14 @@ class Bidder:
                     error,
                     extra=about("bid_failed", auction=auction),
                 )
-                self._pause(auction)
+                self._pause(act)
                 return
         ordered = self._place.account.try_submit(act.body)
         if ordered is not None:
-            nursery.start_soon(self._await, auction, ordered)
+            nursery.start_soon(self._await, act, ordered)
 
-    async def _await(self, auction: bytes, ordered: Ordered) -> None:
+    async def _await(self, act: Act, ordered: Ordered) -> None:
+        auction = act.auction
         try:
             await ordered.wait()
         except Rejection as refused:
@@ -152,7 +158,7 @@ class Bidder:
                 refused,
                 extra=about("bid_refused", auction=auction),
             )
-            self._pause(auction)
+            self._pause(act)
         except EconodeError as error:  # its nonce went to another operation: `_act` looks again
             logger.info(
                 "auction %s: %s",
@@ -162,13 +168,26 @@ class Bidder:
             )
             self._news.set()
 
-    def _is_paused(self, auction: bytes) -> bool:
-        return trio.current_time() < self._tried.get(auction, float("-inf"))
+    def _count_paused(self, act: Act) -> float:
+        """Seconds until `act` may be submitted; 0 or less if it may be now."""
+        pause = self._tried.get((act.auction, type(act.body)))
+        return 0 if pause is None else pause[0] - trio.current_time()
 
-    def _pause(self, auction: bytes) -> None:
+    def _pause(self, act: Act) -> None:
+        """Hold back the repetition of `act`. No batch may come meanwhile, so `_act` is woken to
+        set its timer to the end of the pause."""
+        key = (act.auction, type(act.body))
+        _, last_s = self._tried.pop(key, (0, 0))
+        pause_s = min(2 * last_s, RETRY_SECONDS)
+        if (seen := self._place.chain.state.get_auction(act.auction)) is not None:
+            left_ms = seen.stage_deadline_ms - self._place.estimate_agreed_ms()
+            if left_ms > 0:
+                pause_s = min(pause_s, left_ms / 2 / 1000)
+        pause_s = max(pause_s, RETRY_FIRST_SECONDS)
         if len(self._tried) >= TRIED_MAX:
             del self._tried[next(iter(self._tried))]
-        self._tried[auction] = trio.current_time() + RETRY_SECONDS
+        self._tried[key] = (trio.current_time() + pause_s, pause_s)
+        self._news.set()
 
     # --- what has ended -----------------------------------------------------------------------
 

@@ -29,6 +29,8 @@ from protocols.economy.state import EconomyState
 Bundles = tuple[BundleBid, ...]
 SealedBids = Mapping[bytes, Collection[Bundles]]
 """What was sealed, by auction; several where it is not known which of them was ordered."""
+Reserved = Mapping[tuple[bytes, str], int]
+"""Units that own bids hold back from a want's room, by auction and name of the want."""
 Said = tuple[AuctionPhase, bytes]
 """The phase and the auction that a submitted operation answers."""
 
@@ -72,14 +74,16 @@ class Trader:
         left: Mapping[str, int],
         now_ms: int,
         pending: Sequence[Operation] = (),
+        reserved: Reserved | None = None,
     ) -> Plan:
         """`left`: how many units each want has room for, by name. `now_ms`: what the committee's
         time will be about when an operation is ordered. `pending`: own operations that are not
-        executed yet; they are not submitted again."""
+        executed yet; they are not submitted again. `reserved`: units missing from `left` that a
+        further bid in the same auction may use, as after a refused first bid."""
         said = {word for operation in pending if (word := find_word(operation)) is not None}
         plan = Plan()
         plan.acts += self._open_seals(state, sealed, said)
-        self._bid(state, dict(left), now_ms, said, plan)
+        self._bid(state, dict(left), reserved or {}, now_ms, said, plan)
         return plan
 
     def compute_seal(self, auction: bytes, bundles: Bundles) -> bytes:
@@ -115,6 +119,7 @@ class Trader:
         self,
         state: EconomyState,
         left: dict[str, int],
+        reserved: Reserved,
         now_ms: int,
         said: set[Said],
         plan: Plan,
@@ -128,7 +133,8 @@ class Trader:
             if not is_open or answered or not state.may_speak(seen.auction, self.me):
                 continue
             fee = state.parameters.operation_fee * (len(plan.acts) + 1)
-            act = self._answer(state, seen, left, now_ms, free - fee, plan)
+            room = {name: n + reserved.get((seen.auction, name), 0) for name, n in left.items()}
+            act = self._answer(state, seen, room, now_ms, free - fee, plan)
             if act is not None:
                 free -= act.deposit
                 plan.acts.append(act)

@@ -1,0 +1,117 @@
+"""An agent whose bid was refused bids again in time, also when nothing else is ordered."""
+
+from types import SimpleNamespace
+
+import pytest
+import trio
+
+from crdt.facts import Rejected
+from node.agents.bid_book import BidBook
+from node.agents.bidder import Bidder
+from node.consensus.account import Ordered
+from node.home.config import Config
+from node.home.config_trade import Want
+from protocols.economy.operations.auctions import OpenAuction, PlaceBid
+from tests.economy.auction_commands import make_terms
+from tests.economy.world import World, digest
+
+ORDERING_S = 0.01
+
+
+class Place:
+    """The member m1 of a world with one auction. It wants one lot, worth 80. The next `refusals`
+    bids are refused; `races` holds rival bids, each ordered just before the agent's next one."""
+
+    def __init__(self, kind, **terms):
+        self.world = world = World(4)
+        world.run(world.sign("alice", OpenAuction(make_terms(kind, "forward", **terms))))
+        (self.opened,) = world.state.auctions()
+        self.id, self.committee = world.committee.id, world.committee
+        settings = Config(want=(Want(lots=("a",), value=80),))
+        key = SimpleNamespace(public=world.keys["m1"])
+        self.node = SimpleNamespace(key=key, config=settings)
+        self.seat = SimpleNamespace(catch_up=SimpleNamespace(is_behind=lambda: False))
+        self.chain = SimpleNamespace(state=world.state)
+        self.account = self
+        self.refusals, self.races, self.sent_ms, self._pending = 0, [], [], []
+        self._start_s = trio.current_time()
+        self._send, self._receive = trio.open_memory_channel(100)
+
+    async def flush(self):
+        """Stands for the place's and the ledger's."""
+
+    def put_bid(self, id_, note):
+        """Stands for the ledger's."""
+
+    def estimate_agreed_ms(self):
+        return self.opened.opened_ms + round((trio.current_time() - self._start_s) * 1000)
+
+    def get_pending(self):
+        return [each.operation for each in self._pending]
+
+    def try_submit(self, body):
+        signed = self.world.sign("m1", body)
+        ordered = Ordered(signed)
+        self._pending.append(signed)
+        self.sent_ms.append(self.estimate_agreed_ms() - self.opened.opened_ms)
+        self._send.send_nowait(ordered)
+        return ordered
+
+    async def _order(self):
+        """Execute operations. The agent is not told of batches, as if it had looked before it
+        learnt of the refusal."""
+        world = self.world
+        async for ordered in self._receive:
+            await trio.sleep(ORDERING_S)
+            world.time_ms = self.estimate_agreed_ms()
+            if self.races:
+                rival = "m2" if len(self.races) % 2 else "m3"
+                world.run(world.sign(rival, PlaceBid(self.opened.auction, self.races.pop(0))))
+            if self.refusals:
+                self.refusals -= 1
+                rejected = Rejected(
+                    operation=bytes(32), account=bytes(32), reason="bid_flood", detail="", moves=()
+                )
+            else:
+                facts = world.run(ordered.request)
+                rejected = next((each for each in facts if isinstance(each, Rejected)), None)
+            self._pending.remove(ordered.request)
+            ordered.settle(1, (), rejected)
+
+    async def run(self, seconds):
+        with trio.move_on_after(seconds):
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._order)
+                nursery.start_soon(Bidder(self, digest("secret"), BidBook(self)).run)
+
+
+@pytest.mark.parametrize("extend_ms", [200, 2_000])
+async def test_an_agent_that_loses_races_outbids_before_the_end(autojump_clock, extend_ms):
+    place = Place("english", bid_ms=1_000, increment=5, extend_ms=extend_ms, extend_ms_max=20_000)
+    place.races = [10, 15, 20, 25, 30, 35]
+    await place.run(seconds=4)
+    seen = place.world.state.get_auction(place.opened.auction)
+    assert (seen.standing, seen.price) == (place.world.keys["m1"], 40)
+
+
+async def test_a_refused_dutch_bid_is_repeated_at_the_same_price(autojump_clock):
+    place = Place("dutch", start=100, step=10, step_ms=400, bid_ms=20_000)
+    place.refusals = 1
+    await place.run(seconds=4)
+    first_ms, second_ms = place.sent_ms
+    assert first_ms // 400 == second_ms // 400
+    assert place.world.state.get_auction(place.opened.auction) is None
+
+
+async def test_a_refused_sealed_bid_is_repeated(autojump_clock):
+    place = Place("vickrey", bid_ms=1_000)
+    place.refusals = 1
+    await place.run(seconds=1)
+    assert place.world.state.get_auction(place.opened.auction).bidders == (place.node.key.public,)
+
+
+async def test_lasting_refusals_cost_one_fee_a_second(autojump_clock):
+    place = Place("english", bid_ms=600_000)
+    place.refusals = 1_000
+    await place.run(seconds=60)
+    assert 55 <= len(place.sent_ms) <= 65
