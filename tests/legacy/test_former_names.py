@@ -1,18 +1,18 @@
-"""What programs could import from the first release on, they still can: `names.json` lists it."""
+"""The names and parameters of earlier releases, recorded in `names/`, still work."""
 
 import dataclasses
 import importlib
-import json
 import subprocess
 import sys
-import warnings
 from pathlib import Path
 
 import pytest
 
 from identity.legacy.moved import MODULES, NAMES
+from tests.legacy import compare, record
 
-FORMER = json.loads(Path(__file__).with_name("names.json").read_text())
+COMMITS = sorted(path.stem for path in record.FOLDER.glob("*.txt"))
+FORMER = {module for commit in COMMITS for module in record.read(commit)}
 
 
 def take(module, name):
@@ -21,24 +21,11 @@ def take(module, name):
     return getattr(found, name)
 
 
-@pytest.mark.parametrize("top", ["identity", "crdt", "protocols", "node", "devnet"])
-def test_every_name_is_still_there(top):
-    modules = {name: names for name, names in FORMER.items() if name.split(".")[0] == top}
-    assert modules
-    with warnings.catch_warnings():
-        warnings.simplefilter("ignore", DeprecationWarning)
-        for module, names in modules.items():
-            importlib.import_module(module)
-            missing = [name for name in names if not _has(module, name)]
-            assert missing == [], module
-
-
-def _has(module, name):
-    try:
-        take(module, name)
-    except AttributeError:
-        return False
-    return True
+@pytest.mark.parametrize("commit", COMMITS)
+def test_every_recorded_name_and_parameter_is_still_there(commit):
+    losses = {each for package in record.PACKAGES for each in compare.list_losses(commit, package)}
+    known = (record.FOLDER / f"{commit}.lost").read_text().splitlines()
+    assert sorted(losses - set(known)) == []
 
 
 def test_a_former_name_gives_the_same_thing_and_names_the_new_one():
@@ -78,8 +65,8 @@ def test_nothing_unknown_is_found():
 
 
 def test_the_tables_name_what_was_there():
-    assert set(MODULES) <= set(FORMER)
-    assert {name.rpartition(".")[0] for name in NAMES} <= set(FORMER)
+    assert set(MODULES) - FORMER == set()
+    assert {name.rpartition(".")[0] for name in NAMES} - FORMER == set()
 
 
 @pytest.mark.parametrize(
