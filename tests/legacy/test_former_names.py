@@ -1,7 +1,7 @@
 """The names and parameters of earlier releases, recorded in `names/`, still work."""
 
 import dataclasses
-import importlib
+import importlib.util
 import subprocess
 import sys
 from pathlib import Path
@@ -65,7 +65,7 @@ def test_nothing_unknown_is_found():
 
 
 def test_the_tables_name_what_was_there():
-    assert set(MODULES) - FORMER == set()
+    assert all(importlib.util.find_spec(now) for now in MODULES.values())
     assert {name.rpartition(".")[0] for name in NAMES} - FORMER == set()
 
 
