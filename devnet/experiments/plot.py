@@ -6,7 +6,7 @@ from typing import Any
 
 import matplotlib
 
-from devnet.experiments.collusion import STRIDE, Result, Run, spread
+from devnet.experiments.collusion_results import STRIDE, Result, Run, spread
 from devnet.experiments.schemes import SCHEMES
 
 NAMES = {

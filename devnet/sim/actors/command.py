@@ -6,6 +6,7 @@ from typing import Annotated
 
 import typer
 
+from devnet.sim.progress import open_progress
 from node.commands.common import JsonOption, render_table, show
 
 
@@ -33,7 +34,6 @@ def actors(
 
 def _run(seeds: range, jobs: int, json: bool) -> bool:
     from devnet.sim.actors.trial import run_seed
-    from devnet.sim.cli import open_progress
     from devnet.sim.run import map_in_processes
 
     counts, failed = Counter(seeds=len(seeds)), {}

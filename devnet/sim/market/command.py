@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Annotated
 import msgspec
 import typer
 
+from devnet.sim.progress import open_progress
 from node.commands.common import JsonOption, render_pairs, render_table, show
 
 if TYPE_CHECKING:
@@ -44,7 +45,6 @@ def market(
       econode sim market --seeds 1000 --jobs 2
       econode sim market --replay 17
     """
-    from devnet.sim.cli import open_progress
 
     if replay is not None:
         _replay(replay, json)

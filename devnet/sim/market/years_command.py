@@ -5,6 +5,7 @@ from typing import Annotated
 import msgspec
 import typer
 
+from devnet.sim.progress import open_progress
 from node.commands.common import JsonOption, render_table, show
 
 
@@ -28,7 +29,6 @@ def years(
       econode sim years --years 10 --tasks 500
       econode sim years --free 1000 --semantics 1
     """
-    from devnet.sim.cli import open_progress
     from devnet.sim.market.cheats.fees import ATTACKS, FeeAttack, try_attack
     from devnet.sim.market.years import Village, Year, live
 
