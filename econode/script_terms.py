@@ -5,6 +5,9 @@ from econode.fuel import RATES
 from econode.script import CAPABILITY, MODULE_CAPABILITY, MODULE_START
 from econode.work import Terms
 
+MODULE_BYTES_PER_KIB = 768
+"""Unused since the node chooses budgets; kept for programs that import it."""
+
 
 def choose_terms(source: str | bytes, fuel: int | None, terms: Terms) -> tuple[str, Terms]:
     """The capability, and `terms` with a lease that buys the fuel. Raises Error."""

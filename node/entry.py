@@ -6,6 +6,7 @@ Its modules take some tenths of a second to import, and an interrupt there would
 import signal
 import sys
 
+from identity.legacy import hook
 from node.machine.interrupts import end_at_once
 
 TYPE_CHECKING = False  # that of `typing` takes longer than all else here
@@ -17,6 +18,7 @@ def main() -> "NoReturn":
     """Run one verb and end the process."""
     is_ignored = signal.getsignal(signal.SIGINT) == signal.SIG_IGN  # as in a script's `... &`
     signal.signal(signal.SIGINT, end_at_once)
+    hook.remove()
     try:
         from node.cli import run
     except ModuleNotFoundError as error:

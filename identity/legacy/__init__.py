@@ -2,12 +2,15 @@
 
 `moved.py` maps former names to new ones, `gone.py` holds what the program itself no longer needs.
 Both are loaded when a former name is used, which gives a DeprecationWarning with the new name.
+`hook.py` serves former parameters, methods and attributes in the same way.
 """
 
 import sys
 from importlib import import_module
 from importlib.machinery import ModuleSpec
 from types import ModuleType
+
+from identity.legacy import hook
 
 TYPE_CHECKING = False  # this is imported first of all: `typing` would take longer than the rest
 if TYPE_CHECKING:
@@ -46,9 +49,10 @@ class _Finder:
 
 
 def install() -> None:
-    """Have modules found under their former names from now on."""
+    """Have modules found under their former names, and former calls accepted, from now on."""
     if not any(isinstance(each, _Finder) for each in sys.meta_path):
         sys.meta_path.append(_Finder())
+        hook.install()
 
 
 def find_former(module: str) -> "Callable[[str], object]":

@@ -2,6 +2,11 @@
 
 import re
 from collections.abc import Awaitable, Callable
+from signal import SIGHUP, SIGINT, SIGTERM
+from typing import Any
+
+from identity.keys import compute_peer_id
+from identity.legacy.adapters import load
 
 DURATION = re.compile(r"(\d{1,9})(ms|s|m|h)")
 DURATION_MS_MAX = 30 * 24 * 3_600_000
@@ -12,5 +17,29 @@ CERTIFICATE_LOOKS_MAX = 8
 CLIENT_ID = 1
 RECONNECT_S = 0.5
 REPEATS_MAX = 3
+ANSWER_BYTES_MAX = 16 * 1024
+BUDGET_DEFAULT = 100
+ENDING = (SIGINT, SIGTERM, SIGHUP)
+KEPT = frozenset({1414, 2497})
+LEASES = 4
+LOG_BYTES_MAX = 64 << 20
 Order = Callable[..., Awaitable[object]]
 Ask = Callable[..., object]
+
+
+def check_range(field: str, value: int, least: int, most: int) -> None:
+    """Raises Problem unless the value lies within the bounds."""
+    if not least <= value <= most:
+        raise load("node.api.checks:invalid")(field, f"from {least} to {most}")
+
+
+def find_capability(place: Any, name: str, wanted: str | None = None) -> tuple[bytes, str]:
+    """The id and verification of the capability that agents offer by that name, NAME@VERSION or id.
+    Raises Problem."""
+    chosen = load("node.features.tasks.specs:choose_for")(place, name, wanted)
+    return chosen.id, chosen.verification
+
+
+def name_peer(key: bytes) -> str:
+    """The peer id of a public key."""
+    return compute_peer_id(key)

@@ -95,11 +95,6 @@ def check_peer(field: str, text: str) -> str:
     return text
 
 
-def check_range(field: str, value: int, least: int, most: int) -> None:
-    if not least <= value <= most:
-        raise invalid(field, f"from {least} to {most}")
-
-
 def check_prefix(prefix: str) -> str:
     """The first digits of an id, in lower case. Raises Problem."""
     prefix = prefix.lower()

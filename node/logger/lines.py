@@ -11,7 +11,6 @@ from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Any, Literal
 
-from identity.keys import compute_peer_id
 from node.text.json_text import can_be_seen
 from node.text.redact import hide_secrets
 
@@ -32,10 +31,6 @@ def about(event: str, **fields: Any) -> dict[str, Any]:
     written as hex; put keys as PeerIds. A field that is None is left out. Never give it a secret or
     a payload."""
     return {EVENT: event, FIELDS: fields}
-
-
-def name_peer(key: bytes) -> str:
-    return compute_peer_id(key)
 
 
 def read_event(record: logging.LogRecord) -> str:

@@ -61,8 +61,8 @@ def _compare_class(owner: type, members: list[str]) -> Iterator[str]:
         found = inspect.getattr_static(owner, name, MISSING)
         if found is MISSING and not _has_attribute(owner, name):
             yield f".{name}"
-        elif called and found is not MISSING:
-            skipped = int(inspect.isfunction(found))
+        elif called and found is not MISSING and callable(getattr(owner, name)):
+            skipped = inspect.isfunction(getattr(owner, name)) and type(found) is not staticmethod
             losses = _compare_call(getattr(owner, name), parameters, skipped)
             yield from (f".{name}{each}" for each in losses)
     fields = [each.replace(":", "") for each in members if ":" in each]
@@ -109,11 +109,22 @@ def _list_assigned(module: str) -> dict[str, set[str]]:
 
 
 def _compare_call(function: object, parameters: str, skipped: int = 0) -> Iterator[str]:
-    """Each former parameter is taken by name and at its index, and no further one is required."""
+    """The losses under the signature that fits best: today's, or that of an adapter."""
     if not callable(function):
-        yield " is not callable"
-        return
-    today = list(inspect.signature(function).parameters.values())[skipped:]
+        return iter([" is not callable"])
+    if inspect.isclass(function) and hasattr(function.__init__, "former_signatures"):
+        function, skipped = function.__init__, 1
+    adapted = getattr(function, "former_signatures", ())
+    today = inspect.signature(inspect.unwrap(function) if adapted else function)
+    losses = [list(_compare_signature(each, parameters, skipped)) for each in (today, *adapted)]
+    return iter(min(losses, key=len))
+
+
+def _compare_signature(
+    signature: inspect.Signature, parameters: str, skipped: int
+) -> Iterator[str]:
+    """Each former parameter is taken by name and at its index, and no further one is required."""
+    today = list(signature.parameters.values())[skipped:]
     kinds = {each.kind for each in today}
     ordered = [each.name for each in today if each.kind in ORDERED]
     words = [each for each in parameters.split(",") if each]

@@ -5,11 +5,13 @@ import importlib.util
 import subprocess
 import sys
 from pathlib import Path
+from types import ModuleType
 
 import pytest
 
 from identity.legacy.moved import MODULES, NAMES
 from tests.legacy import compare, record
+from tests.legacy.left import LEFT
 
 COMMITS = sorted(path.stem for path in record.FOLDER.glob("*.txt"))
 FORMER = {module for commit in COMMITS for module in record.read(commit)}
@@ -24,8 +26,29 @@ def take(module, name):
 @pytest.mark.parametrize("commit", COMMITS)
 def test_every_recorded_name_and_parameter_is_still_there(commit):
     losses = {each for package in record.PACKAGES for each in compare.list_losses(commit, package)}
-    known = (record.FOLDER / f"{commit}.lost").read_text().splitlines()
-    assert sorted(losses - set(known)) == []
+    left = [each for explained in LEFT.get(commit, {}).values() for each in explained]
+    assert sorted(losses) == sorted(left)
+
+
+@pytest.mark.parametrize(
+    ("today", "losses"),
+    [
+        ("def f(a, b=0, c=0): ...", []),
+        ("", ["f"]),
+        ("def f(a, c=0): ...", ["f(b)"]),
+        ("def f(a, b): ...", ["f requires b"]),
+        ("def f(a, c=0, b=0): ...", ["f(b) moved"]),
+        ("def f(a, b=0, *, c): ...", ["f requires c"]),
+        ("def f(a, b=0): ...\ndel K, C.m", ["K", "C.m"]),
+        ("def f(a, b=0): ...\nC.m = lambda self, y: 0", ["C.m(x)", "C.m requires y"]),
+    ],
+)
+def test_a_loss_is_noticed(today, losses):
+    kept = "K = 1\nclass C:\n    def m(self, x): ...\n"
+    module = ModuleType("sample")
+    exec(kept + today, vars(module))
+    entries = record.list_entries(kept + "def f(a, b=0): ...")
+    assert list(compare.compare_module(module, entries)) == losses
 
 
 def test_a_former_name_gives_the_same_thing_and_names_the_new_one():

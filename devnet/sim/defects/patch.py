@@ -85,6 +85,7 @@ def find_function(target: str) -> FunctionType:
         found = inspect.getattr_static(found, name)
     if isinstance(found, property):
         found = found.fget
+    found = inspect.unwrap(found)  # an adapter for former calls may stand before it
     assert isinstance(found, FunctionType)
     return found
 

@@ -83,15 +83,6 @@ def choose_for(place: Place, name: str, wanted: Verification | None) -> Chosen:
     return choose_capability(place.chain.state, name, wanted, place.node.key.public)
 
 
-def find_capability(
-    place: Place, name: str, wanted: Verification | None = None
-) -> tuple[bytes, Verification]:
-    """What agents offer now by that name, NAME@VERSION or id, and of the verification if one is
-    `wanted`. Raises Problem."""
-    chosen = choose_for(place, name, wanted)
-    return chosen.id, chosen.verification
-
-
 def make_votes(place: Place, chosen: Chosen, options: TaskOptions) -> VoteTerms | None:
     """How agents vote on what this capability answers; None where they do not. Raises Problem."""
     if chosen.form is None:

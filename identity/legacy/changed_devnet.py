@@ -1,0 +1,43 @@
+"""Former parameters and attributes in `devnet`."""
+
+from typing import Any
+
+from identity.legacy.adapters import (
+    Function,
+    former_call,
+    former_method,
+    load,
+    rename_parameters,
+    serve_former_names,
+)
+from identity.legacy.changed_core import FIRST_SEMANTICS
+
+serve_former_names("devnet.sim.market.parties.plan")
+
+rename_parameters("devnet.sim.mutate:propose", seq="position")
+rename_parameters("devnet.sim.promises:Promises.on_executed", seq="position")
+
+
+@former_method("devnet.sim.market.referee.fold:LogFold.offering", "offers", is_property=True)
+def _offering(self: Any) -> dict[bytes, bool]:
+    return {agent: bool(capabilities) for agent, capabilities in self.offers.items()}
+
+
+@former_call("devnet.sim.market.parties.plan:make_genesis")
+def _make_genesis(
+    today: Function, n: int, traders: int, requesters: int, spares: int, parameters: Any
+) -> Any:
+    return today(n, traders, requesters, spares, parameters, FIRST_SEMANTICS)
+
+
+@former_call("devnet.sim.market.trial:draw_rules")
+def _draw_rules(_today: Function, rng: Any) -> Any:
+    """The former draw, so that a seed gives the rules that it gave."""
+    parameters, dice = load("protocols.genesis:Parameters"), rng.randrange(4)
+    if dice == 0:
+        return parameters(
+            halt_awards_min=4, halt_after_ms=1_000, halt_ms=20_000, price_interval_ms=5_000
+        )
+    if dice == 1:
+        return parameters(auction_work_max=rng.choice((0, 100, 1_000, 3_000)))
+    return parameters()

@@ -1,0 +1,176 @@
+"""Former parameters and methods of the services behind the node's API.
+
+Services were once handed the function that orders an operation, as `order` or in `of`. They now
+call that function themselves, so the adapters accept the argument and do not need it.
+"""
+
+from functools import partial
+from typing import Any
+
+from identity.legacy.adapters import Function, former_call, former_method, load, rename_attribute
+
+NODE = "node.api.node_service:NodeService"
+COMMITTEE = "node.api.committee_service:CommitteeService"
+CROSSINGS = "node.features.crossings.service:CrossingService"
+HISTORY = "node.features.history.service:HistoryService"
+MARKET = "node.features.market.service:MarketService"
+VARIABLES = "node.features.market.variables:VariableService"
+UPGRADES = "node.services.upgrades:UpgradeService"
+VIEWS = "node.services.views:ViewsService"
+VARIABLE_METHODS = {
+    "variables": "list",
+    "variable": "show",
+    "variable_history": "history",
+    "open_variable": "open",
+    "set_variable": "set",
+}
+
+# --- methods that were renamed, or went to another service ----------------------------------------
+
+
+def _get_staff(place: Any) -> Any:
+    return place.node.staff[place.id]
+
+
+def _get_service(name: str, self: Any, committee: str) -> Any:
+    return getattr(self.at(committee), name)
+
+
+def _find_variable_method(name: str, self: Any) -> Any:
+    return getattr(load(VARIABLES)(self._place, _get_staff(self._place).reporter), name)
+
+
+def _find_market_method(name: str, self: Any) -> Any:
+    return getattr(load(MARKET)(self._place, _get_staff(self._place).anomalies), name)
+
+
+rename_attribute(f"{CROSSINGS}.crossing", "show")
+rename_attribute(f"{CROSSINGS}.crossings", "list")
+rename_attribute(f"{UPGRADES}.upgrades", "show")
+rename_attribute(f"{VIEWS}.watch_views", "watch_document")
+rename_attribute(f"{COMMITTEE}.watch_views", "views.watch_document")
+rename_attribute(f"{COMMITTEE}.wait_certified", "news.wait_certified")
+for _name in ("card", "explain", "find_cards", "reputation", "stake_facts"):
+    rename_attribute(f"{COMMITTEE}.{_name}", f"views.{_name}")
+for _name in ("on_certified", "on_executed", "on_transferred"):
+    rename_attribute(f"{COMMITTEE}.{_name}", f"news.{_name}")
+for _name, _now in VARIABLE_METHODS.items():
+    rename_attribute(f"{VARIABLES}.{_name}", _now)
+for _name, _now in (VARIABLE_METHODS | {"report": "report"}).items():
+    former_method(f"{MARKET}.{_name}", f"VariableService.{_now}", is_property=True)(
+        partial(_find_variable_method, _now)
+    )
+for _name in ("anomalies", "halts", "price_history", "prices", "screens"):
+    former_method(f"{VARIABLES}.{_name}", f"MarketService.{_name}", is_property=True)(
+        partial(_find_market_method, _name)
+    )
+for _name in ("auctions", "crossings", "history", "market", "upgrades"):
+    former_method(f"{NODE}.{_name}_of", f"at(committee).{_name}")(partial(_get_service, _name))
+
+
+@former_method(f"{VIEWS}.__call__", "read_document")
+def _views(self: Any) -> Any:
+    """`CommitteeService.views` was a method, and is now this service."""
+    return self.read_document()
+
+
+@former_method(f"{VIEWS}.get_id", "CommitteeService.get_id")
+def _get_id(self: Any) -> Any:
+    return self._place.id
+
+
+@former_method(f"{COMMITTEE}.order", "node.services.orders.order")
+def _order(self: Any, body: Any) -> Any:
+    return load("node.services.orders:order")(self._place, body)
+
+
+@former_method(f"{COMMITTEE}.finish", "node.services.orders.finish")
+def _finish(self: Any, ordered: Any) -> Any:
+    return load("node.services.orders:finish")(self._place, ordered)
+
+
+@former_method(f"{COMMITTEE}.describe_task", "node.features.tasks.descriptions.describe_task")
+def _describe_task(self: Any, row: Any) -> Any:
+    return load("node.features.tasks.descriptions:describe_task")(row, self._waits)
+
+
+# --- methods and functions with other parameters --------------------------------------------------
+
+
+@former_call(f"{COMMITTEE}.submit_tasks")
+def _submit_tasks(
+    today: Function, self: Any, tasks: Any, budget: int, duration_ms: int, options: Any = None
+) -> Any:
+    terms = {} if options is None else {"options": options}
+    batch = load("node.schemas.service:TaskBatch")
+    return today(self, batch(tasks=tuple(tasks), budget=budget, duration_ms=duration_ms, **terms))
+
+
+@former_call("node.features.tasks.specs:make_specs")
+def _make_specs(
+    _today: Function, place: Any, tasks: Any, budget: int, duration_ms: int, options: Any = None
+) -> list[Any]:
+    """Not a coroutine, unlike today's function: with all terms given, nothing is looked up."""
+    options = options or load("node.schemas.task_options:PLAIN")
+    store, specs = place.node.blobs.store.store, []
+    for task in tasks:
+        find = load("identity.legacy.gone:find_capability")
+        id_, verification = find(place, task.capability, options.verification)
+        digest = bytes.fromhex(task.input)
+        if not store.has(digest):
+            remedy = "put the input first (PUT /v1/blobs)"
+            raise load("node.features.tasks.specs:not_found")("blob", task.input, remedy)
+        spec = load("protocols.economy.operations.operation:TaskSpec")
+        terms = options.make_terms(verification)
+        specs.append(spec(id_, digest, store.size(digest), budget, duration_ms, terms))
+    return specs
+
+
+@former_call(f"{HISTORY}.tasks", when=lambda given: isinstance(given["state"], str | None))
+def _tasks(today: Function, self: Any, state: str | None, limit: int, cursor: str | None) -> Any:
+    return today(self, () if state is None else (state,), limit, cursor)
+
+
+# --- constructors ---------------------------------------------------------------------------------
+
+
+@former_call(f"{COMMITTEE}.__init__")
+def _committee(today: Function, self: Any, place: Any) -> None:
+    node, make_proofs = place.node, load("node.services.proofs:ProofService")
+    proofs = make_proofs(node.home.ledger_path, node.genesis, lambda _: self.news.settle())
+    today(self, place, _get_staff(place), node.funder, node.walker, proofs)
+
+
+@former_call("node.features.auctions.service:AuctionService.__init__")
+def _auctions(today: Function, self: Any, place: Any, of: Any) -> None:
+    today(self, place, _get_staff(place).bidder, of.news)
+
+
+@former_call(f"{CROSSINGS}.__init__")
+def _crossings(today: Function, self: Any, place: Any) -> None:
+    today(self, place, place.node.funder)
+
+
+@former_call("node.features.evidence.service:EvidenceService.__init__")
+def _evidence(today: Function, self: Any, node: Any, order: Any) -> None:
+    today(self, node)
+
+
+@former_call(f"{HISTORY}.__init__", when=lambda given: hasattr(given["of"], "history"))
+def _history(today: Function, self: Any, place: Any, of: Any, proofs: Any) -> None:
+    today(self, place, of._waits, proofs)
+
+
+@former_call(f"{MARKET}.__init__")
+def _market(today: Function, self: Any, place: Any) -> None:
+    today(self, place, _get_staff(place).anomalies)
+
+
+@former_call(f"{UPGRADES}.__init__")
+def _upgrades(today: Function, self: Any, place: Any, order: Any) -> None:
+    today(self, place)
+
+
+@former_call(f"{VARIABLES}.__init__", when=lambda given: callable(given["order"]))
+def _variables(today: Function, self: Any, place: Any, order: Any) -> None:
+    today(self, place, _get_staff(place).reporter)
