@@ -95,6 +95,12 @@ test: setup-dev ## Run the tests; ARGS="-k word" chooses
 test-full: setup-dev ## Run the tests, the long ones too
 	@$(BIN)/python -m pytest $(ON_TWO) $(ARGS)
 
+.PHONY: generate
+generate: setup-dev ## Regenerate the blocking client, its response types and docs/reference-*.md
+	@$(BIN)/python tools/generate_blocking.py
+	@$(BIN)/python tools/generate_responses.py
+	@$(BIN)/python docs/generate.py
+
 lint: setup-dev ## Check style and formatting
 	@$(BIN)/ruff check .
 	@$(BIN)/ruff format --check .

@@ -23,6 +23,7 @@ from a2a.utils.proto_utils import validate_proto_required_fields
 from google.protobuf.json_format import MessageToDict
 from pydantic import BaseModel, Field, ValidationError
 
+from econode import responses
 from econode.async_node import Document
 from econode.errors import Error, Refused
 
@@ -129,7 +130,7 @@ def _read_input(parts: Iterable[a2a.Part]) -> bytes:
             raise ContentTypeNotSupportedError(f"send the input as text or raw, not as {other}")
 
 
-def make_task(name: TaskName, found: Document, result: bytes | None) -> a2a.Task:
+def make_task(name: TaskName, found: responses.Task, result: bytes | None) -> a2a.Task:
     """`found` is what the node says of it."""
     artifacts = [] if result is None else [make_artifact(found, result)]
     return a2a.Task(
@@ -137,7 +138,7 @@ def make_task(name: TaskName, found: Document, result: bytes | None) -> a2a.Task
     )
 
 
-def make_status(name: TaskName, found: Document) -> a2a.TaskStatus:
+def make_status(name: TaskName, found: responses.Task) -> a2a.TaskStatus:
     """With a word on why it failed or waits, or else how far it is."""
     text = found["reason"] or found["waiting"] or found["state"]
     message = a2a.Message(
@@ -153,7 +154,7 @@ def make_status(name: TaskName, found: Document) -> a2a.TaskStatus:
     return status
 
 
-def make_artifact(found: Document, result: bytes) -> a2a.Artifact:
+def make_artifact(found: responses.Task, result: bytes) -> a2a.Artifact:
     """The result, with its receipt."""
     try:
         part = a2a.Part(text=result.decode(), media_type=MEDIA_TYPES[0])

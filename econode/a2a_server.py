@@ -14,7 +14,7 @@ import time
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping
 from contextlib import aclosing, asynccontextmanager, suppress
 from email.utils import formatdate
-from typing import Any, NoReturn
+from typing import Any, NoReturn, cast
 
 from a2a.server.context import ServerCallContext
 from a2a.server.events import Event
@@ -42,6 +42,7 @@ from starlette.responses import JSONResponse, Response
 from starlette.routing import Route
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
+from econode import responses
 from econode.a2a_forms import (
     Order,
     TaskName,
@@ -161,7 +162,7 @@ class Door(RequestHandler):
             answer.next_page_token = f"{rows[size - 1].changed_ms}.{rows[size - 1].number}"
         return answer
 
-    async def _refresh(self, node: AsyncNode, token: str, task: str) -> Document | None:
+    async def _refresh(self, node: AsyncNode, token: str, task: str) -> responses.Task | None:
         """The task, whose state is noted; None for one that the node has pruned."""
         try:
             found = await _find(node, make_name(task))
@@ -369,7 +370,7 @@ async def _submit(node: AsyncNode, params: a2a.SendMessageRequest, usual: Order 
     return make_name(task, message.context_id)
 
 
-async def _find(node: AsyncNode, name: TaskName) -> Document:
+async def _find(node: AsyncNode, name: TaskName) -> responses.Task:
     try:
         return await node.task(name.task)
     except Refused as refusal:
@@ -378,20 +379,22 @@ async def _find(node: AsyncNode, name: TaskName) -> Document:
         raise
 
 
-async def _fetch(node: AsyncNode, found: Document) -> bytes | None:
+async def _fetch(node: AsyncNode, found: responses.Task) -> bytes | None:
     """The result, if there is one that counts."""
     return await node.wait(found["id"]) if found["state"] == "settled" else None
 
 
-async def _pay(node: AsyncNode, found: Document) -> Document:
+async def _pay(node: AsyncNode, found: responses.Task) -> responses.Task:
     """Pay a result that nobody else checks, and return its task."""
     with suppress(Refused):  # whoever may not pay it waits until silence has
         body = {"paid_ppm": 1_000_000}
-        return await node.ask("POST", f"/v1/tasks/{found['id']}/answer", body=body)
+        return cast(
+            responses.Task, await node.ask("POST", f"/v1/tasks/{found['id']}/answer", body=body)
+        )
     return found
 
 
-async def _follow(node: AsyncNode, name: TaskName) -> AsyncGenerator[Document, None]:
+async def _follow(node: AsyncNode, name: TaskName) -> AsyncGenerator[responses.Task, None]:
     """Each step of a task, until it has ended; a result that nobody else checks is paid."""
     async with aclosing(node.watch(name.task)) as steps:
         async for found in steps:

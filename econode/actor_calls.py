@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from typing import Any
 
+from econode import transport
 from econode.actor import ActorRef
 from econode.caller import Caller
 from econode.errors import ActorFailed, Error, NoAnswer, Refused
@@ -28,6 +29,11 @@ def refer(
         return finish(_ask(caller, verb, {**body, "seconds": seconds}, key or uuid.uuid4().hex))
 
     return ActorRef(address, partial(deliver, "call"), partial(deliver, "send"))
+
+
+def refer_blocking(caller: Caller, address: str, seconds: float, key: str | None) -> ActorRef:
+    """Make a reference to an actor whose calls block until the reply arrives."""
+    return refer(caller, address, seconds, key, transport.finish)
 
 
 async def _ask(caller: Caller, verb: str, body: dict[str, Any], key: str) -> Any:

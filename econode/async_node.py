@@ -1,11 +1,11 @@
-"""A running node, for programs on asyncio or trio."""
+"""The async client, for programs on asyncio or trio. The blocking `Node` is generated from it."""
 
 import os
 from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, aclosing
-from typing import Any, Literal, Unpack
+from typing import Any, Literal, Unpack, cast
 
-from econode import asking, counter, election, graphs, work
+from econode import asking, counter, election, graphs, responses, work
 from econode.actor import ActorRef
 from econode.actor_calls import CALL_S, refer
 from econode.asking import Explained, Wishes
@@ -25,10 +25,13 @@ from econode.tracing import trace_call, trace_each
 from econode.work import FINAL_STATES, Accept, Done, Input, Result, Terms
 
 Document = dict[str, Any]
-"""An answer of the local API, as docs/reference-api.md tells it."""
+"""A JSON object from the node's API; docs/reference-api.md lists the fields."""
 AHEAD = 128
+"""Default number of tasks that `map` runs at a time."""
 LOOK_S = 0.5
+"""Seconds between two polls of a task's state."""
 Topic = Literal["entries", "tasks", "auctions", "peers", "views"]
+"""A kind of events that `AsyncNode.events` can subscribe to."""
 SUBJECTS: Mapping[Subject, tuple[str, str | None]] = {
     "task": ("/v1/tasks/{}", None),
     "result": ("/v1/tasks/{}/result", None),
@@ -41,11 +44,21 @@ SUBJECTS: Mapping[Subject, tuple[str, str | None]] = {
     "reputation": ("/v1/reputation", "agent"),
     "cell": (CELL, "name"),
 }
+"""For each subject of a proof: its route, and the query parameter that takes its name, if any."""
 
 
 class AsyncNode:
-    """Every method raises `econode.Error`. While the node restarts, calls wait up to a minute. A
-    call that changes something takes a `key`: repeated with the same one, it is done once."""
+    """Async client of a running node. Get one from `econode.connect`.
+
+    Every method can raise `NotRunning` (the node is unreachable), `Refused` (the node rejected the
+    request) or `NoAnswer` (the response was lost). While the node restarts, calls wait for up to 60
+    seconds. Retries never apply a change twice.
+
+    Args:
+        caller: Sends the HTTP requests. `econode.connect` supplies it.
+    """
+
+    # Each further feature is a namespace, added by one import here: see econode/namespace.py.
 
     def __init__(self, caller: Caller) -> None:
         self._caller = caller
@@ -59,9 +72,27 @@ class AsyncNode:
         key: str | None = None,
         **terms: Unpack[Terms],
     ) -> Result:
-        """Have a task done: the checked result. Raises TaskFailed, which says why there is none.
-        `accept` decides about results that nobody else checks (verification `accepted`); without it
-        they are paid."""
+        """Run one task on the network and wait for its result.
+
+        Args:
+            capability: The work to be done: a name such as `"word-count"`, `NAME@VERSION`, or a
+                capability's id.
+            data: The input: bytes, a string (sent as UTF-8) or the `pathlib.Path` of a file. At
+                most 64 MiB.
+            accept: A function that gets a result which nobody else verifies (verification
+                `accepted`), and returns whether to pay for it. Default: pay.
+            key: Idempotency key. Calls with the same key take effect once, even after your program
+                restarts. Default: a new key for each call.
+            **terms: The task's budget, deadline and verification; see `Terms`. Default: the node
+                chooses.
+
+        Returns:
+            The result's bytes, with the task's id, price and executor as attributes.
+
+        Raises:
+            TaskFailed: The task ended without a result. The subclass `InputRejected` means that the
+                capability rejected the input.
+        """
         with trace_call(f"run {capability}") as tell_task:
             tasks, start = await work.submit(self._caller, capability, [data], terms, key)
             result = await work.wait_behind(self._caller, tasks[0], accept, start)
@@ -77,12 +108,32 @@ class AsyncNode:
         ahead: int = AHEAD,
         **terms: Unpack[Terms],
     ) -> AsyncGenerator[Done, None]:
-        """Run one task per input; yield how they end, as they do. At most `ahead` are under way,
-        and only as many as free credits pay; inputs are read no sooner. An input that cannot be
-        read, or is rejected, fails alone."""
+        """Run one task per input; yield the outcomes as the tasks finish.
+
+        Inputs are read only when they are needed, and tasks are opened only as fast as free credits
+        allow. An input that is unreadable, too large or rejected fails without stopping the others.
+
+        Args:
+            capability: The work to be done: a name such as `"word-count"`, `NAME@VERSION`, or a
+                capability's id.
+            inputs: The inputs, each bytes, a string (sent as UTF-8) or the `pathlib.Path` of a
+                file.
+            accept: A function that gets a result which nobody else verifies (verification
+                `accepted`), and returns whether to pay for it. Default: pay.
+            ahead: The maximum number of tasks in progress at a time. Default: 128.
+            **terms: The budget, deadline and verification of each task; see `Terms`. Default: the
+                node chooses.
+
+        Yields:
+            One `Done` per input, in the order of completion.
+
+        Raises:
+            TypeError: `inputs` is a single string or bytes object.
+        """
         if isinstance(inputs, str | bytes):
             raise TypeError(
-                "`map` takes a list of inputs, not one text or bytes: for that use `run`"
+                f"`map` expected a list of inputs, got one {type(inputs).__name__}: "
+                "use `run` for a single input"
             )
         return trace_each(
             f"map {capability}",
@@ -100,9 +151,28 @@ class AsyncNode:
         fuel: int | None = None,
         **terms: Unpack[Terms],
     ) -> ScriptResult:
-        """Have a Python script (text) or a WASI module (bytes) run, with `data` as its standard
-        input. What it prints and writes is checked as any result is. `fuel` bounds its steps; more
-        than is included costs more."""
+        """Run your own Python script or WASI module in other nodes' sandboxes, and wait for its
+        output.
+
+        Other agents verify the output by running the code again.
+
+        Args:
+            source: Python source code as a string, or a compiled WASI module as bytes.
+            data: The program's standard input; a string is sent as UTF-8. Default: empty.
+            arguments: The program's command-line arguments. Default: none.
+            files: Files for the program's working directory, as contents by name. Default: none.
+            fuel: The maximum number of execution steps. Default: the amount included in the price,
+                15 billion for a script and 3 billion for a module. More fuel costs more.
+            **terms: The task's budget, deadline and verification; see `Terms`. Default: the node
+                chooses.
+
+        Returns:
+            The program's exit code, output and files. A non-zero exit code raises no exception.
+
+        Raises:
+            TaskFailed: The task ended without a result.
+            Error: `source` is bytes but not WebAssembly, or `fuel` is out of range.
+        """
         capability, terms = choose_terms(source, fuel, terms)
         request = pack(source, data, arguments, files, fuel)
         return unpack(await self.run(capability, request, **terms))
@@ -110,14 +180,41 @@ class AsyncNode:
     async def submit(
         self, capability: str, data: Input, *, key: str | None = None, **terms: Unpack[Terms]
     ) -> str:
-        """Have a task done without waiting for it: its id, for `wait`, `watch` and `cancel`."""
+        """Submit one task without waiting for its result.
+
+        Args:
+            capability: The work to be done: a name such as `"word-count"`, `NAME@VERSION`, or a
+                capability's id.
+            data: The input: bytes, a string (sent as UTF-8) or the `pathlib.Path` of a file. At
+                most 64 MiB.
+            key: Idempotency key. Calls with the same key take effect once, even after your program
+                restarts. Default: a new key for each call.
+            **terms: The task's budget, deadline and verification; see `Terms`. Default: the node
+                chooses.
+
+        Returns:
+            The task's id, for `wait`, `watch`, `task` and `cancel`.
+        """
         with trace_call(f"submit {capability}") as tell_task:
             tasks, _ = await work.submit(self._caller, capability, [data], terms, key)
             tell_task(tasks[0])
             return tasks[0]
 
     async def wait(self, task: str, *, accept: Accept | None = None) -> Result:
-        """The result of a task that was submitted before. Raises TaskFailed."""
+        """Wait for the result of a task that this node submitted earlier.
+
+        Args:
+            task: The task's id, or a unique prefix of the id.
+            accept: A function that gets a result which nobody else verifies (verification
+                `accepted`), and returns whether to pay for it. Default: pay.
+
+        Returns:
+            The result's bytes, with the task's id, price and executor as attributes.
+
+        Raises:
+            TaskFailed: The task ended without a result. The subclass `InputRejected` means that the
+                capability rejected the input.
+        """
         with trace_call("wait") as tell_task:
             result = await work.wait(self._caller, task, accept)
             tell_task(result.task)
@@ -132,8 +229,30 @@ class AsyncNode:
         key: str | None = None,
         **wishes: Unpack[Wishes],
     ) -> Explained:
-        """As `run`, but the node's rules choose how the result is checked, by how many agents, the
-        auction and the committee. The result's `why` tells the choice."""
+        """Run one task, and let the node choose its verification, auction and committee.
+
+        If no agent takes or can verify the first task, the node may try once more on other terms,
+        within the same budget.
+
+        Args:
+            capability: The work to be done: a name such as `"word-count"`, `NAME@VERSION`, or a
+                capability's id.
+            data: The input: bytes, a string (sent as UTF-8) or the `pathlib.Path` of a file. At
+                most 64 MiB.
+            accept: A function that gets a result which nobody else verifies (verification
+                `accepted`), and returns whether to pay for it. Default: pay.
+            key: Idempotency key. Calls with the same key take effect once, even after your program
+                restarts. Default: a new key for each call.
+            **wishes: The total budget, the deadline and the stakes; see `Wishes`. Default: the node
+                chooses.
+
+        Returns:
+            The result's bytes. The attribute `why` explains the node's choice.
+
+        Raises:
+            TaskFailed: The task ended without a result. The subclass `InputRejected` means that the
+                capability rejected the input.
+        """
         with trace_call(f"ask {capability}") as tell_task:
             result = await asking.ask_for(self._caller, capability, data, wishes, accept, key)
             tell_task(result.task)
@@ -141,17 +260,42 @@ class AsyncNode:
 
     async def plan_ask(
         self, capability: str, data: Input = b"", **wishes: Unpack[Wishes]
-    ) -> Document:
-        """What `ask_for` would choose now, why, and what it would cost. Nothing is paid."""
-        return await asking.plan(self._caller, capability, data, wishes)
+    ) -> responses.AskPlan:
+        """Preview the terms and the cost that `ask_for` would choose now. Costs nothing.
 
-    async def task(self, task: str) -> Document:
-        """How far a task is."""
-        return await self.ask("GET", f"/v1/tasks/{task}")
+        Args:
+            capability: The work to be done: a name such as `"word-count"`, `NAME@VERSION`, or a
+                capability's id.
+            data: The input, as for `ask_for`. Only its size is sent. Default: empty.
+            **wishes: The total budget, the deadline and the stakes; see `Wishes`. Default: the node
+                chooses.
 
-    async def watch(self, task: str) -> AsyncGenerator[Document, None]:
-        """The same, and again whenever it is another step or waits for something else, until the
-        task has ended."""
+        Returns:
+            The chosen terms, the reason (`why`), and the `expected` and highest (`most`) cost in
+            credits.
+        """
+        return cast(responses.AskPlan, await asking.plan(self._caller, capability, data, wishes))
+
+    async def task(self, task: str) -> responses.Task:
+        """Get the current status of a task.
+
+        Args:
+            task: The task's id, or a unique prefix of the id.
+
+        Returns:
+            The task's `state`, `executor` and `price`, and the `reason` if the task failed.
+        """
+        return cast(responses.Task, await self.ask("GET", f"/v1/tasks/{task}"))
+
+    async def watch(self, task: str) -> AsyncGenerator[responses.Task, None]:
+        """Follow the status of a task until the task ends.
+
+        Args:
+            task: The task's id, or a unique prefix of the id.
+
+        Yields:
+            The current status, then the new one whenever `state`, `reason` or `waiting` changes.
+        """
         told = None
         while True:
             found = await self.task(task)
@@ -163,46 +307,129 @@ class AsyncNode:
                     return
             await self._caller.sleep(LOOK_S)
 
-    async def logs(self, task: str, *, agent: str | None = None, offset: int = 0) -> Document:
-        """A piece of the standard error of a task's executor (`text`), and its progress. Pass the
-        `agent` and `offset` of one answer to get what follows it."""
-        return await self.ask(
-            "GET", f"/v1/tasks/{task}/logs", params={"agent": agent, "offset": offset}
+    async def logs(
+        self, task: str, *, agent: str | None = None, offset: int = 0
+    ) -> responses.TaskLog:
+        """Read the standard error and the progress of the agent that runs a task.
+
+        To follow the log, pass the `agent` and `offset` of each response to the next call.
+
+        Args:
+            task: The task's id, or a unique prefix of the id.
+            agent: The `agent` of the previous response. Default: none, for the first call.
+            offset: The `offset` of the previous response, in bytes. Default: 0, the start of the
+                log.
+
+        Returns:
+            The next part of the log (`text`), and the progress in millionths (`progress_ppm`).
+        """
+        return cast(
+            responses.TaskLog,
+            await self.ask(
+                "GET", f"/v1/tasks/{task}/logs", params={"agent": agent, "offset": offset}
+            ),
         )
 
-    async def cancel(self, task: str) -> Document:
-        """Take a task back: for nothing until somebody works on it."""
-        return await self.ask("POST", f"/v1/tasks/{task}/cancel")
+    async def cancel(self, task: str) -> responses.Task:
+        """Cancel a task. Cancelling is free until an agent works on the task.
+
+        Args:
+            task: The task's id, or a unique prefix of the id.
+
+        Returns:
+            The task's status after the cancellation.
+        """
+        return cast(responses.Task, await self.ask("POST", f"/v1/tasks/{task}/cancel"))
 
     async def submit_graph(
         self, job: Job, *, folder: str | os.PathLike[str] = ".", key: str | None = None
     ) -> str:
-        """Have the node walk a graph of tasks, the path of a TOML file or what such a file says:
-        its id. docs/programs.md tells the keys. Of the latter, paths begin in `folder`."""
+        """Submit a graph of dependent tasks without waiting. The node runs the steps in order.
+
+        Args:
+            job: The path of a TOML file that describes the graph, or the same content as a mapping.
+                docs/programs.md lists the keys.
+            folder: The base of relative paths if `job` is a mapping. Default: the current
+                directory. Paths in a TOML file are relative to that file.
+            key: Idempotency key. Calls with the same key take effect once, even after your program
+                restarts. Default: a new key for each call.
+
+        Returns:
+            The graph's id, for `wait_graph`, `graph` and `cancel_graph`.
+
+        Raises:
+            Error: The graph is invalid, or a file that it names cannot be read.
+        """
         return await graphs.submit(self._caller, job, folder, key)
 
     async def run_graph(
         self, job: Job, *, folder: str | os.PathLike[str] = ".", key: str | None = None
     ) -> GraphResult:
-        """The same, and wait for what its last steps give. Raises GraphFailed."""
+        """Run a graph of dependent tasks and wait for the results of its final steps.
+
+        Args:
+            job: The path of a TOML file that describes the graph, or the same content as a mapping.
+                docs/programs.md lists the keys.
+            folder: The base of relative paths if `job` is a mapping. Default: the current
+                directory. Paths in a TOML file are relative to that file.
+            key: Idempotency key. Calls with the same key take effect once, even after your program
+                restarts. Default: a new key for each call.
+
+        Returns:
+            The results by step name, and the total cost.
+
+        Raises:
+            GraphFailed: The graph failed or was cancelled.
+            Error: The graph is invalid, or a file that it names cannot be read.
+        """
         return await self.wait_graph(await self.submit_graph(job, folder=folder, key=key))
 
     async def wait_graph(self, graph: str) -> GraphResult:
-        """The results of a graph that was submitted before. Raises GraphFailed."""
+        """Wait for the results of a graph that was submitted earlier.
+
+        Args:
+            graph: The graph's id, or a unique prefix of the id.
+
+        Returns:
+            The results of the final steps by step name, and the total cost.
+
+        Raises:
+            GraphFailed: The graph failed or was cancelled.
+        """
         return await graphs.wait(self._caller, graph)
 
-    async def graph(self, graph: str) -> Document:
-        """How far a graph is, with its steps and their tasks."""
-        return await self.ask("GET", f"/v1/graphs/{graph}")
+    async def graph(self, graph: str) -> responses.GraphShown:
+        """Get the current status of a graph of tasks.
+
+        Args:
+            graph: The graph's id, or a unique prefix of the id.
+
+        Returns:
+            The graph's `state`, the credits `paid` so far, and its `steps` with their tasks.
+        """
+        return cast(responses.GraphShown, await self.ask("GET", f"/v1/graphs/{graph}"))
 
     async def get_receipt(self, graph: str) -> bytes:
-        """Which tasks made the results of a graph, from what and for how much, with proof:
-        `econode proof verify` checks it without a node."""
+        """Get the receipt of a graph: a proof of which tasks made its results, and at what price.
+
+        Args:
+            graph: The graph's id, or a unique prefix of the id.
+
+        Returns:
+            A JSON document that `econode proof verify` checks without a node.
+        """
         return (await self._caller.send("GET", f"/v1/graphs/{graph}/receipt")).content
 
-    async def cancel_graph(self, graph: str) -> Document:
-        """Begin no more of its tasks, and take back those that can be."""
-        return await self.ask("POST", f"/v1/graphs/{graph}/cancel")
+    async def cancel_graph(self, graph: str) -> responses.GraphShown:
+        """Cancel a graph: start no more of its tasks, and cancel the open ones where possible.
+
+        Args:
+            graph: The graph's id, or a unique prefix of the id.
+
+        Returns:
+            The graph's status after the cancellation.
+        """
+        return cast(responses.GraphShown, await self.ask("POST", f"/v1/graphs/{graph}/cancel"))
 
     async def plan(
         self,
@@ -212,45 +439,137 @@ class AsyncNode:
         budget: int | None = None,
         seconds: float | None = None,
         input_bytes: int = 0,
-    ) -> Document:
-        """Who would do `count` such tasks, how they are checked, and what they would cost."""
+    ) -> responses.TaskPlan:
+        """Preview who would run a batch of tasks, how they are verified and their cost. Costs
+        nothing.
+
+        Args:
+            capability: The work to be done: a name such as `"word-count"`, `NAME@VERSION`, or a
+                capability's id.
+            count: The number of tasks. Default: 1.
+            budget: The highest price of one task, in credits. Default: the node chooses.
+            seconds: The time from opening a task to its deadline, in seconds. Default: the node
+                chooses.
+            input_bytes: The size of one input, in bytes. Default: 0.
+
+        Returns:
+            The likely `bidders` and `price`, and any `obstacles` that would keep the tasks from
+            running.
+        """
         body = {"capability": capability, "count": count, "input_bytes": input_bytes}
-        return await self.ask(
-            "POST", "/v1/tasks/plan", body=body | work.name_limits(budget, seconds)
+        return cast(
+            responses.TaskPlan,
+            await self.ask("POST", "/v1/tasks/plan", body=body | work.name_limits(budget, seconds)),
         )
 
     def actor(self, address: str, *, seconds: float = CALL_S, key: str | None = None) -> ActorRef:
-        """The actor NAME[/KEY][@OWNER]: `await node.actor("counter").add(3)`. Its methods raise
-        ActorFailed, and NoAnswer after so many `seconds`."""
+        """Get a reference to an actor, whose methods you can then call: `node.actor("sum").add(3)`.
+
+        A call raises `ActorFailed` if the actor's method raises, and `NoAnswer` on a timeout.
+
+        Args:
+            address: `NAME[/KEY][@OWNER]`: the deployment's name, the key of one of its actors, and
+                the owner's PeerId if the owner is another node.
+            seconds: The timeout of each call, in seconds. Default: 30.
+            key: Idempotency key for all calls through this reference; pass `NoAnswer.key` to retry
+                a call. Default: a new key for each call.
+
+        Returns:
+            The reference. Nothing is sent until you call a method on it.
+        """
         return refer(self._caller, address, seconds, key)
 
-    async def transfer(self, to: str, amount: int, *, key: str | None = None) -> Document:
-        """Pay credits to another account, a PeerId."""
-        return await self.ask("POST", "/v1/transfers", body={"to": to, "amount": amount}, key=key)
+    async def transfer(self, to: str, amount: int, *, key: str | None = None) -> responses.Executed:
+        """Pay credits from this node's account to another account.
 
-    async def pay_all(self, payments: Mapping[str, int], *, key: str | None = None) -> Document:
-        """Pay each account its credits, or none of them anything; at most 256."""
+        Args:
+            to: The recipient's PeerId.
+            amount: The number of credits.
+            key: Idempotency key. Calls with the same key take effect once, even after your program
+                restarts. Default: a new key for each call.
+
+        Returns:
+            The executed operation and its `position` in the committee's log.
+        """
+        return cast(
+            responses.Executed,
+            await self.ask("POST", "/v1/transfers", body={"to": to, "amount": amount}, key=key),
+        )
+
+    async def pay_all(
+        self, payments: Mapping[str, int], *, key: str | None = None
+    ) -> responses.Executed:
+        """Pay several accounts atomically: either all payments are made or none.
+
+        Args:
+            payments: Credits by the recipient's PeerId, for at most 256 recipients.
+            key: Idempotency key. Calls with the same key take effect once, even after your program
+                restarts. Default: a new key for each call.
+
+        Returns:
+            The executed operation and its `position` in the committee's log.
+        """
         each = [{"to": to, "amount": amount} for to, amount in payments.items()]
-        return await self.ask("POST", "/v1/payments", body={"payments": each}, key=key)
+        return cast(
+            responses.Executed,
+            await self.ask("POST", "/v1/payments", body={"payments": each}, key=key),
+        )
 
-    async def set_data(self, namespace: str, key: str, value: bytes | None) -> Document:
-        """Set a value of this node's own, for all peers to read, or (None) remove it."""
+    async def set_data(
+        self, namespace: str, key: str, value: bytes | None
+    ) -> responses.DataWritten:
+        """Publish or delete a value in this node's application data, which all peers can read.
+
+        Args:
+            namespace: The name that groups an application's keys.
+            key: The value's key within the namespace.
+            value: The new value, or None to delete the key.
+
+        Returns:
+            The change's `position` in this node's own log.
+        """
         params = {"namespace": namespace, "key": key}
         method = "DELETE" if value is None else "PUT"
         content = value or b""
-        done: Document = await self._caller.ask_json(method, "/v1/data", params, content=content)
+        done: responses.DataWritten = await self._caller.ask_json(
+            method, "/v1/data", params, content=content
+        )
         return done
 
-    async def get_data(self, namespace: str, key: str, peer: str | None = None) -> Document:
-        """What peers say under a key: `values`, each with its `peer_id`, `text` and `base64`."""
-        return await self.ask(
-            "GET", "/v1/data", params={"namespace": namespace, "key": key, "peer": peer}
+    async def get_data(
+        self, namespace: str, key: str, peer: str | None = None
+    ) -> responses.DataPage:
+        """Read the values that peers have published under one key of their application data.
+
+        Args:
+            namespace: The name that groups an application's keys.
+            key: The key within the namespace.
+            peer: Read only the value of this PeerId. Default: the values of all peers.
+
+        Returns:
+            One page of `values`, each with `peer_id`, `base64` and, if it is UTF-8, `text`.
+        """
+        return cast(
+            responses.DataPage,
+            await self.ask(
+                "GET", "/v1/data", params={"namespace": namespace, "key": key, "peer": peer}
+            ),
         )
 
-    async def get_cell(self, name: str, owner: str | None = None) -> Document:
-        """What a cell holds: `revision` (0: there is none), `text`, `base64`, `holder`. `owner` is
-        an account; without one it is a cell of this node's."""
-        return await self.ask("GET", CELL, params={"name": name, "owner": owner})
+    async def get_cell(self, name: str, owner: str | None = None) -> responses.Cell:
+        """Read a cell: a small named value that all nodes of the committee agree on.
+
+        Args:
+            name: The cell's name.
+            owner: The PeerId of the account that owns the cell. Default: this node's account.
+
+        Returns:
+            The value as `text` and `base64`, its last writer (`holder`) and its `revision`. The
+            revision is 0 if the cell does not exist.
+        """
+        return cast(
+            responses.Cell, await self.ask("GET", CELL, params={"name": name, "owner": owner})
+        )
 
     async def set_cell(
         self,
@@ -262,8 +581,24 @@ class AsyncNode:
         seconds: float | None = None,
         key: str | None = None,
     ) -> int:
-        """Write a value that all members agree on: its revision. With `expected` only if the cell
-        has that revision now, 0 for none; else it raises Refused. It ends after `seconds`."""
+        """Write a cell: a small named value that all nodes of the committee agree on.
+
+        Args:
+            name: The cell's name.
+            value: The new value, at most 4,096 bytes. A string is stored as UTF-8.
+            owner: The PeerId of the account that owns the cell. Default: this node's account.
+            expected: Write only if the cell has this revision (compare-and-swap); 0 means that the
+                cell must not exist. Default: always write.
+            seconds: Delete the cell after this many seconds. Default: keep it.
+            key: Idempotency key. Calls with the same key take effect once, even after your program
+                restarts. Default: a new key for each call.
+
+        Returns:
+            The cell's new revision.
+
+        Raises:
+            Refused: The cell's revision is not `expected`; the error's type is `wrong-revision`.
+        """
         content = value.encode() if isinstance(value, str) else value
         wanted = {"name": name, "owner": owner, "expected": expected}
         wanted["lasts_ms"] = round(seconds * 1000) if seconds else None
@@ -274,12 +609,30 @@ class AsyncNode:
     async def delete_cell(
         self, name: str, *, owner: str | None = None, expected: int | None = None
     ) -> None:
+        """Delete a cell, and free the credits that were locked for storing it.
+
+        Args:
+            name: The cell's name.
+            owner: The PeerId of the account that owns the cell. Default: this node's account.
+            expected: Delete only if the cell has this revision. Default: always delete.
+
+        Raises:
+            Refused: The cell's revision is not `expected`; the error's type is `wrong-revision`.
+        """
         await self.ask("DELETE", CELL, params={"name": name, "owner": owner, "expected": expected})
 
     async def watch_cell(
         self, name: str, owner: str | None = None
-    ) -> AsyncGenerator[Document, None]:
-        """What a cell holds, and again whenever that changes; without end."""
+    ) -> AsyncGenerator[responses.Cell, None]:
+        """Follow the value of a cell until you stop iterating.
+
+        Args:
+            name: The cell's name.
+            owner: The PeerId of the account that owns the cell. Default: this node's account.
+
+        Yields:
+            The cell as `get_cell` returns it: at once, and then whenever its revision changes.
+        """
         cell = Cell(self._caller, name, owner)
         found = await cell.read()
         while True:
@@ -296,8 +649,26 @@ class AsyncNode:
         seconds: float = LEASE_S,
         wait: float | None = None,
     ) -> AbstractAsyncContextManager[Lease]:
-        """A block that one program at a time runs, of all that name the same: `async with`. The
-        others wait, `wait` seconds at most. If its holder dies they go on after `seconds`."""
+        """Hold a distributed lock for the duration of a `with` or `async with` block.
+
+        If the lease is lost, an async block is cancelled. A blocking one cannot be interrupted, so
+        long work should check `Lease.is_held`.
+
+        Args:
+            name: The lock's name, which is also the name of the cell that stores it.
+            owner: The PeerId of the account that owns the cell. Default: this node's account.
+            seconds: The length of the lease in seconds, at least 0.1. The lease is renewed while
+                the block runs; if the holder dies, others wait this long. Default: 30.
+            wait: How many seconds to wait for the current holder. Default: no limit.
+
+        Returns:
+            A context manager that yields the `Lease`, with its fencing token.
+
+        Raises:
+            Refused: Another program still held the lease after `wait` seconds.
+            LeaseLost: The lease could not be obtained in time to use it, or it expired during an
+                async block.
+        """
         return hold(Lease(Cell(self._caller, name, owner), seconds), wait)
 
     def elect(
@@ -309,17 +680,53 @@ class AsyncNode:
         seconds: float = LEASE_S,
         wait: float | None = None,
     ) -> AbstractAsyncContextManager[Lease]:
-        """A `lock` whose holder leads: `leader` tells others its `value`, an address say."""
+        """Wait to become the leader, and lead for the duration of a `with` or `async with` block.
+
+        An election works like `lock`, and also publishes a value that others read with `leader`.
+
+        Args:
+            name: The election's name, which is also the name of the cell that stores it.
+            value: The text to publish while leading, such as an address. Default: the host name and
+                the process id.
+            owner: The PeerId of the account that owns the cell. Default: this node's account.
+            seconds: The length of the lease in seconds, at least 0.1. The lease is renewed while
+                the block runs; if the holder dies, others wait this long. Default: 30.
+            wait: How many seconds to wait for the current holder. Default: no limit.
+
+        Returns:
+            A context manager that yields the `Lease`, with its fencing token.
+
+        Raises:
+            Refused: Another program still held the lease after `wait` seconds.
+            LeaseLost: The lease could not be obtained in time to use it, or it expired during an
+                async block.
+        """
         return hold(Lease(Cell(self._caller, name, owner), seconds, value), wait)
 
     async def leader(self, name: str, owner: str | None = None) -> Leader | None:
-        """Who leads, as far as this node knows."""
+        """Get the current leader of an election, as far as this node knows.
+
+        Args:
+            name: The election's name, as passed to `elect`.
+            owner: The PeerId of the account that owns the cell. Default: this node's account.
+
+        Returns:
+            The leader, or None if there is no leader.
+        """
         return await election.find(Cell(self._caller, name, owner))
 
     def watch_leader(
         self, name: str, owner: str | None = None
     ) -> AsyncGenerator[Leader | None, None]:
-        """The same, and again whenever that changes; without end."""
+        """Follow the leader of an election until you stop iterating.
+
+        Args:
+            name: The election's name, as passed to `elect`.
+            owner: The PeerId of the account that owns the cell. Default: this node's account.
+
+        Yields:
+            The leader, or None if there is no leader: at once, and then after each change.
+        """
         return election.follow(Cell(self._caller, name, owner))
 
     def once(
@@ -330,8 +737,26 @@ class AsyncNode:
         seconds: float = LEASE_S,
         wait: float | None = None,
     ) -> AbstractAsyncContextManager[Lease | None]:
-        """A `lock` for a job that is done once a block ends without an error. From then on all
-        blocks get None in place of a lease."""
+        """Complete a job once across all machines, in a `with` or `async with` block.
+
+        The block runs under a lock. If it ends without an exception, the job is marked as done;
+        otherwise the next program tries.
+
+        Args:
+            name: The job's name, which is also the name of the cell that stores its state.
+            owner: The PeerId of the account that owns the cell. Default: this node's account.
+            seconds: The length of the lease in seconds, at least 0.1. The lease is renewed while
+                the block runs; if the holder dies, others wait this long. Default: 30.
+            wait: How many seconds to wait for the current holder. Default: no limit.
+
+        Returns:
+            A context manager that yields a `Lease` if you should do the job, or None if the job is
+            already done.
+
+        Raises:
+            Refused: Another program still held the lease after `wait` seconds.
+            LeaseLost: The lease expired before the job was marked as done.
+        """
         return do_once(Once(Cell(self._caller, name, owner), seconds), wait)
 
     async def barrier(
@@ -343,17 +768,54 @@ class AsyncNode:
         party: str | None = None,
         wait: float | None = None,
     ) -> int:
-        """Wait until so many `parties` do: the fence that they share. After `wait` seconds it
-        leaves, and raises Error. All with the same name as `party` count as one."""
+        """Wait until a given number of parties reach the barrier.
+
+        Args:
+            name: The barrier's name, which is also the name of the cell that stores it.
+            parties: The number of parties to wait for, including this one: 2 to 256.
+            owner: The PeerId of the account that owns the cell. Default: this node's account.
+            party: This party's name. Calls with the same name count as one party, so a restarted
+                program is not counted twice. Default: a random name.
+            wait: How many seconds to wait before leaving the barrier. Default: no limit.
+
+        Returns:
+            A fencing token that is equal for all parties of this round, and higher in later rounds.
+
+        Raises:
+            Error: `wait` ran out (type `timeout`), or the barrier was deleted (`barrier-broken`).
+        """
         return await Barrier(Cell(self._caller, name, owner), parties, party).cross(wait)
 
     async def count(self, name: str, by: int = 1, *, owner: str | None = None) -> Count:
-        """Add to the number in a cell, whoever else does so: the new `value`, and its `fence`."""
+        """Add to a shared counter atomically. A new counter starts at 0.
+
+        Args:
+            name: The counter's name, which is also the name of the cell that stores it.
+            by: The amount to add, which may be negative. Default: 1.
+            owner: The PeerId of the account that owns the cell. Default: this node's account.
+
+        Returns:
+            The counter's new value, with a fencing token.
+        """
         return await counter.add(Cell(self._caller, name, owner), by)
 
-    async def open_auction(self, order: Document, *, key: str | None = None) -> Document:
-        """Sell or buy: `order` is an AuctionOrder."""
-        return await self.ask("POST", "/v1/auctions", body=order, key=key)
+    async def open_auction(
+        self, order: Document, *, key: str | None = None
+    ) -> responses.AuctionOpened:
+        """Open an auction to sell or to buy.
+
+        Args:
+            order: The auction's `kind`, `direction`, `lots` and bidding time (`bid_ms`); see
+                AuctionOrder in docs/reference-api.md.
+            key: Idempotency key. Calls with the same key take effect once, even after your program
+                restarts. Default: a new key for each call.
+
+        Returns:
+            The new auction's id (`auction`) and its deadline.
+        """
+        return cast(
+            responses.AuctionOpened, await self.ask("POST", "/v1/auctions", body=order, key=key)
+        )
 
     async def bid(
         self,
@@ -362,28 +824,71 @@ class AsyncNode:
         bundles: Iterable[Document] = (),
         *,
         key: str | None = None,
-    ) -> Document:
-        """Bid in an auction; the node opens a sealed bid when its time has come."""
-        body = {"price": price, "bundles": list(bundles)}
-        return await self.ask("POST", f"/v1/auctions/{auction}/bids", body=body, key=key)
+    ) -> responses.AuctionBidDone:
+        """Bid in an auction, or pass by giving neither `price` nor `bundles`.
 
-    async def auction(self, auction: str) -> Document:
-        return await self.ask("GET", f"/v1/auctions/{auction}")
+        In a sealed-bid auction the node reveals the bid for you when bidding has closed.
+
+        Args:
+            auction: The auction's id, or a unique prefix of the id.
+            price: The bid in credits, for an auction of one lot. Default: none.
+            bundles: The bids for an auction of several lots, each `{"lots": [...], "price":
+                credits}`. At most one bundle wins. Default: none.
+            key: Idempotency key. Calls with the same key take effect once, even after your program
+                restarts. Default: a new key for each call.
+
+        Returns:
+            The bid's `position` in the log, and in `said` how it counted: sealed, placed, accepted
+            or passed.
+        """
+        body = {"price": price, "bundles": list(bundles)}
+        return cast(
+            responses.AuctionBidDone,
+            await self.ask("POST", f"/v1/auctions/{auction}/bids", body=body, key=key),
+        )
+
+    async def auction(self, auction: str) -> responses.Auction:
+        """Get the current status of an auction.
+
+        Args:
+            auction: The auction's id, or a unique prefix of the id.
+
+        Returns:
+            The auction's `summary`, `terms`, `bids` and `awards`.
+        """
+        return cast(responses.Auction, await self.ask("GET", f"/v1/auctions/{auction}"))
 
     async def events(
         self, *topics: Topic, after: str | None = None
     ) -> AsyncGenerator[tuple[str, Document], None]:
-        """(name, data) of what happens from now on, or behind the event with the id `after`;
-        without end. After a lost connection it goes on where it was."""
+        """Follow the node's events until you stop iterating. A lost connection resumes without a
+        gap.
+
+        Args:
+            *topics: The kinds of events to receive. Default: log entries.
+            after: Start after the event with this id. Default: start with the next event.
+
+        Yields:
+            Each event's name and its JSON data.
+        """
         params: dict[str, Any] = {"topic": topics or None}
-        if after is None:  # said once, so that a connection lost before the first event costs none
+        if after is None:  # fix the start now, so that an early reconnect misses no event
             params["from"] = (await self.ask("GET", "/v1/status"))["position"] + 1
         async with aclosing(self._caller.follow("/v1/events", params, after)) as events:
             async for event in events:
                 yield event
 
     async def prove(self, about: Subject, name: str = "") -> bytes:
-        """What a quorum has certified about something, with its proof, for `check_proof`."""
+        """Get a proof, signed by a quorum of the committee, that anyone can check without a node.
+
+        Args:
+            about: The kind of thing to prove, such as `"result"` or `"account"`.
+            name: Which thing: the id of a task, auction or evidence; a PeerId; or the name of a
+                variable, capability or cell. Default: empty, as for `"members"`.
+
+        Returns:
+            A JSON document for `econode.check_proof` or `econode proof verify`.
+        """
         path, parameter = SUBJECTS[about]
         params = {"proof": True, **({parameter: name} if parameter else {})}
         if about == "cell":
@@ -399,6 +904,19 @@ class AsyncNode:
         body: Any = None,
         key: str | None = None,
     ) -> Document:
-        """Any other route of the local API: its JSON answer."""
+        """Call any route of the node's HTTP API; docs/reference-api.md lists the routes.
+
+        Args:
+            method: The HTTP method, such as `"GET"`.
+            path: The route's path, such as `"/v1/stake"`.
+            params: The query parameters; values of None are left out. Default: only the
+                connection's committee.
+            body: A value to send as JSON. Default: no body.
+            key: Idempotency key. Calls with the same key take effect once, even after your program
+                restarts. Default: a new key for each call.
+
+        Returns:
+            The decoded JSON response.
+        """
         answer: Document = await self._caller.ask_json(method, path, params, body=body, key=key)
         return answer

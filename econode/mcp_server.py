@@ -10,7 +10,7 @@ from contextlib import aclosing
 from dataclasses import dataclass
 from functools import wraps
 from importlib import metadata
-from typing import Annotated, Any, ParamSpec, TypeVar
+from typing import Annotated, ParamSpec, TypeVar
 
 import anyio
 from mcp.server import MCPServer
@@ -19,6 +19,7 @@ from mcp.server.mcpserver.exceptions import ToolError
 from mcp_types import ToolAnnotations
 from pydantic import Field
 
+from econode import responses
 from econode.async_node import AsyncNode
 from econode.connection import Connection
 from econode.errors import Error
@@ -279,6 +280,6 @@ def _describe(result: Result) -> Outcome:
     return outcome
 
 
-def _read_state(task: dict[str, Any]) -> State:
+def _read_state(task: responses.Task) -> State:
     reason = task["reason"] or task["waiting"]
     return State(task["id"], task["state"], task["capability"], task["price"], reason)

@@ -53,7 +53,10 @@ PURE_EXCEPTIONS = {"identity/keys.py": frozenset({"os.urandom"})}
 
 FILE_LINES_MAX = 500
 FUNCTION_LINES_MAX = 60
-SIZE_EXCEPTIONS: dict[str, str] = {}
+SIZE_EXCEPTIONS: dict[str, str] = {
+    "econode/async_node.py": "one public class, most of whose lines document its arguments",
+    "econode/node.py": "generated from econode/async_node.py, with its docstrings",
+}
 """What is longer, by "path" or "path::function", and why it is easier to read in one piece. A limit
 is there to make one think: nothing is split, or inherits, for its sake alone."""
 
