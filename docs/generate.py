@@ -90,6 +90,13 @@ def generate_api() -> str:
     return api_page.render(describe_api())
 
 
+def generate_python() -> str:
+    """The page of the Python client."""
+    import python_page
+
+    return python_page.render()
+
+
 def generate_commands() -> str:
     """The page of the commands; the same for the same tree."""
     from node.cli import app
@@ -299,6 +306,7 @@ def main() -> int:
         "reference-bounds.md": generate_bounds(),
         "anomalies.md": generate_anomalies(),
         "reference-api.md": generate_api(),
+        "reference-python.md": generate_python(),
     }
     if "--check" in sys.argv[1:]:
         current = [(DOCS / name).exists() and (DOCS / name).read_text() for name in pages]

@@ -1,11 +1,13 @@
-"""Use a node of Econode from your own program.
+"""Python client for an Econode node: run tasks, offer functions, call actors and coordinate
+programs.
 
-import econode
+    import econode
 
-with econode.connect() as node:
-    print(node.run("word-count", "to be or not to be").decode())
+    with econode.connect() as node:
+        print(node.run("word-count", "to be or not to be").decode())
 
-On asyncio and trio it is `async with`, and `await node.run(...)`.
+On asyncio or trio, use `async with` and `await node.run(...)`. docs/reference-python.md lists the
+public API; everything else in this package is internal.
 """
 
 import os
@@ -56,16 +58,32 @@ def connect(
     committee: str = "main",
     ca_file: str | os.PathLike[str] | None = None,
 ) -> "Connection":
-    """The node that runs on `home` (without one: ECONODE_HOME, else ~/.econode), or the one at
-    `url` with `token`. Its first call, or the block that it opens, raises NotRunning where there
-    is none. `ca_file` names the authority of an https `url`; without it SSL_CERT_FILE does."""
-    from econode.connection import Connection  # with the HTTP client, most of the time to load
+    """Connect to a running node, found through its home directory or by URL.
+
+    Use the result with `with` for a blocking `Node`, with `async with` or `await` for an
+    `AsyncNode`, or directly as a `Node`. The node is contacted when the block begins or at the
+    first call, which raises `NotRunning` if no node answers.
+
+    Args:
+        home: The home directory of a node on this machine. Default: `$ECONODE_HOME`, or else
+            `~/.econode`.
+        url: The address of the node's HTTP API, such as `"http://127.0.0.1:4711"`. Default: the
+            address of the node that runs in `home`.
+        token: The bearer token for the API. Default: the content of `api.token` in `home`.
+        committee: The name or id of the committee that calls go to. Default: `"main"`.
+        ca_file: A PEM file of the certificate authorities to trust for an `https` URL. Default:
+            `$SSL_CERT_FILE` and `$SSL_CERT_DIR`, or else the public and the system's authorities.
+
+    Returns:
+        A connection, which threads and forked processes may share.
+    """
+    from econode.connection import Connection  # imports httpx, which is slow to load
 
     return Connection(home, url, token, committee, ca_file)
 
 
 def __getattr__(name: str) -> object:
-    """`capability`, with what it needs, once somebody asks for it."""
+    """Import `capability` on first use, so that `import econode` stays fast."""
     if name == "capability":
         from econode.offering import capability
 

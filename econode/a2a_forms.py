@@ -1,7 +1,7 @@
-"""How the words of A2A and those of a node map to each other: messages and orders, ids, states,
-results, errors, and the agent's card.
+"""Converts between A2A's types and the node's: messages, ids, states, results, errors and the agent
+card.
 
-Nothing is remembered here: the id of an A2A task names the node's task and its context.
+The conversions are stateless: an A2A task id encodes both the node's task id and the A2A context.
 """
 
 import re
@@ -28,11 +28,11 @@ from econode.async_node import Document
 from econode.errors import Error, Refused
 
 EXTENSION = "urn:econode:a2a:work:1"
-"""Under this key a message's metadata has an `Order`, and an artifact's a receipt."""
+"""The metadata key that holds an `Order` in a message, and a receipt in an artifact."""
 PROTOCOL_VERSION = "1.0"
 SECONDS_MAX = 10**9
 CONTEXT_CHARS = 16
-"""Of a context that its client did not name."""
+"""The length of a context id that is generated because the client sent none."""
 MEDIA_TYPES = ("text/plain", "application/octet-stream")
 _STATES: Mapping[str, a2a.TaskState] = {
     "opened": a2a.TASK_STATE_SUBMITTED,
@@ -49,7 +49,8 @@ _ID = re.compile(r"([0-9a-f]{64})\.([A-Za-z0-9_-]+)")
 
 
 class Order(BaseModel, extra="forbid"):
-    """What a message wants done, and for how much; the node chooses what is left out."""
+    """The capability to run, its budget in credits and its deadline in seconds. The node chooses
+    omitted values."""
 
     capability: str
     budget: int | None = None
@@ -58,7 +59,8 @@ class Order(BaseModel, extra="forbid"):
 
 @dataclass(frozen=True, slots=True)
 class TaskName:
-    """The node's task, and its context. An A2A id has both, because the node knows no contexts."""
+    """The node's task id and its A2A context. An A2A id encodes both, as the node stores no
+    contexts."""
 
     task: str
     context: str
@@ -69,12 +71,12 @@ class TaskName:
 
 
 def make_name(task: str, context: str = "") -> TaskName:
-    """A task whose client named no context begins one."""
+    """Pair a task with its A2A context; without a context, derive a new one from the task's id."""
     return TaskName(task, context or task[:CONTEXT_CHARS])
 
 
 def read_name(id_: str) -> TaskName:
-    """Raises TaskNotFoundError for an id that was never given."""
+    """Decode an A2A task id. Raises TaskNotFoundError if the id is malformed."""
     found = _ID.fullmatch(id_)
     try:
         if found is None:
@@ -86,20 +88,24 @@ def read_name(id_: str) -> TaskName:
 
 
 def read_states(status: a2a.TaskState) -> list[str]:
-    """The node's words for a state; none for one that no task is ever in."""
+    """Return the node's task states that correspond to an A2A state; the list may be empty."""
     return [state for state, each in _STATES.items() if each == status]
 
 
 def read_order(message: a2a.Message, usual: Order | None) -> tuple[Order, bytes]:
-    """What a message wants, `usual` unless it says so, and the input. Raises A2AError."""
+    """Return the order and the input of an A2A message. `usual` is the order if the message has
+    none.
+
+    Raises A2AError for an invalid message.
+    """
     validate_proto_required_fields(message)
     given = MessageToDict(message.metadata).get(EXTENSION)
     if given is None:
         if usual is None:
             raise InvalidParamsError(
-                f"the message does not say what to do: its metadata needs {EXTENSION!r} with a "
-                "capability, which is the name of a skill on this agent's card; or whoever runs "
-                "this agent starts it with --capability, for messages that say nothing"
+                f"the message names no capability: its metadata needs {EXTENSION!r} with a "
+                "capability, which is the name of a skill on this agent's card; or the agent's "
+                "operator can set a default with --capability"
             )
         return usual, _read_input(message.parts)
     try:
@@ -120,7 +126,9 @@ def read_order(message: a2a.Message, usual: Order | None) -> tuple[Order, bytes]
 def _read_input(parts: Iterable[a2a.Part]) -> bytes:
     part, *others = parts
     if others:
-        raise InvalidParamsError("a message has one part here: the input of the task")
+        raise InvalidParamsError(
+            f"expected a message with one part, the task's input, got {len(others) + 1} parts"
+        )
     match part.WhichOneof("content"):
         case "text":
             return part.text.encode()
@@ -131,7 +139,7 @@ def _read_input(parts: Iterable[a2a.Part]) -> bytes:
 
 
 def make_task(name: TaskName, found: responses.Task, result: bytes | None) -> a2a.Task:
-    """`found` is what the node says of it."""
+    """Build an A2A task from the node's status of the task (`found`) and its result, if any."""
     artifacts = [] if result is None else [make_artifact(found, result)]
     return a2a.Task(
         id=name.id, context_id=name.context, status=make_status(name, found), artifacts=artifacts
@@ -139,7 +147,8 @@ def make_task(name: TaskName, found: responses.Task, result: bytes | None) -> a2
 
 
 def make_status(name: TaskName, found: responses.Task) -> a2a.TaskStatus:
-    """With a word on why it failed or waits, or else how far it is."""
+    """Build an A2A task status, with a message that gives the state or why the task failed or
+    waits."""
     text = found["reason"] or found["waiting"] or found["state"]
     message = a2a.Message(
         message_id=f"{name.task}.{found['state']}",
@@ -155,7 +164,7 @@ def make_status(name: TaskName, found: responses.Task) -> a2a.TaskStatus:
 
 
 def make_artifact(found: responses.Task, result: bytes) -> a2a.Artifact:
-    """The result, with its receipt."""
+    """Build the A2A artifact of a task's result, with the receipt in its metadata."""
     try:
         part = a2a.Part(text=result.decode(), media_type=MEDIA_TYPES[0])
     except UnicodeDecodeError:
@@ -172,17 +181,17 @@ def make_artifact(found: responses.Task, result: bytes) -> a2a.Artifact:
 def make_card(
     url: str, version: str, offered: Iterable[Document], usual: Order | None
 ) -> a2a.AgentCard:
-    """`offered` are the capabilities that agents offer now."""
+    """Build the A2A agent card, with one skill for each capability in `offered`."""
     bearer = a2a.HTTPAuthSecurityScheme(
         scheme="bearer", description="A token of this node: econode token new NAME --may trade"
     )
     extension = a2a.AgentExtension(
         uri=EXTENSION,
-        description="What to do, and for how much: metadata of a message. An artifact's metadata "
-        "has the receipt there: task, price and executor.",
+        description="In a message's metadata: the capability, budget and deadline. In an "
+        "artifact's metadata: the receipt, with task, price and executor.",
     )
     extension.params.update({"order": Order.model_json_schema()})
-    plain = "Messages must say what to do"
+    plain = "Each message must name a capability"
     if usual is not None:
         extension.params.update({"default": usual.model_dump()})
         plain = (
@@ -190,7 +199,7 @@ def make_card(
         )
     return a2a.AgentCard(
         name="Econode",
-        description="Has work done by other people's agents, checks it and pays for it in credits. "
+        description="Runs tasks on other people's agents, verifies results and pays in credits. "
         f"Others can read the input. {plain}: see the extension {EXTENSION}.",
         version=version,
         supported_interfaces=[
@@ -211,18 +220,18 @@ def _make_skill(offered: Document) -> a2a.AgentSkill:
     return a2a.AgentSkill(
         id=offered["id"],
         name=offered["name"],
-        description=f"{offered['name']}, version {offered['version']}; agents that do it: {count}",
+        description=f"{offered['name']}, version {offered['version']}; agents offering it: {count}",
         tags=["work"],
     )
 
 
 def explain(error: Error) -> A2AError:
-    """What the node, or the way to it, has against a request, in the protocol's form."""
+    """Convert an error of the node or of the connection to the matching A2A error."""
     if not isinstance(error, Refused) or error.status >= 500:  # its rest is for the node's owner
-        again = "ask again later: a message with the same messageId is carried out once"
+        again = "try again later: messages with the same messageId take effect once"
         return InternalError(f"{error.detail}; {again}", {"type": error.type})
     if error.type == "key-reused":
-        detail = "this messageId was used for another message; give each its own"
+        detail = "this messageId was used for another message; use a new id for each message"
         return InvalidParamsError(detail, {"type": error.type})
     data = {"type": error.type, "where": error.where, "remedy": error.remedy}
     if error.status in (401, 403):  # the token may not do it, or not for so much

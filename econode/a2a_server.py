@@ -1,7 +1,7 @@
-"""The node for agents that speak A2A 1.0: they send it messages, and it has the work done.
+"""An A2A 1.0 server that runs each incoming message as a paid task on the node.
 
-`econode a2a` runs it. Each request finds the node anew and asks it with the caller's own token, so
-that the server outlives the node, and the token's rights and spending limit hold.
+`econode a2a` runs it. Each request connects to the node again with the caller's own token. So the
+server survives a restart of the node, and the token's rights and spending limit apply.
 """
 
 import asyncio
@@ -66,19 +66,19 @@ from econode.work import FINAL_STATES
 logger = logging.getLogger("econode.a2a")
 
 IDLE_S_MAX = 125.0
-"""For so long a connection is kept for its next request: longer than proxies do."""
+"""Seconds that an idle connection stays open, longer than common proxies keep theirs."""
 CARD_S = 60
-"""How long caches may keep the card."""
+"""Seconds for which clients may cache the agent card."""
 STOP_GRACE_S = 0.5
-"""Time for answers under way once the server stops."""
+"""Seconds that responses in progress get to finish when the server stops."""
 BODY_BYTES_MAX = INPUT_BYTES_MAX * 4 // 3 + (1 << 20)
-"""The largest input in base64, and what is around it."""
+"""The largest request body: the largest input in base64, plus room for the rest of the message."""
 Connect = Callable[[str | None], Connection]
-"""Leads to the node with a token; None is the home's own."""
+"""A function that connects to the node with a given token, or with the owner's token for None."""
 
 
 class Door(RequestHandler):
-    """Answers the operations of the protocol. `usual` is what messages want that say nothing."""
+    """Handles A2A requests. `usual` is the order for messages whose metadata contains none."""
 
     def __init__(self, connect: Connect, usual: Order | None, book: TaskBook | None = None) -> None:
         self._connect, self._usual, self._book = connect, usual, book or TaskBook()
@@ -92,7 +92,7 @@ class Door(RequestHandler):
                 async for found in steps:
                     if params.configuration.return_immediately or found["state"] in FINAL_STATES:
                         return make_task(name, found, await _fetch(node, found))
-            raise AssertionError("a task is followed to its end")
+            raise AssertionError("the task's updates ended before the task did")
 
     async def on_message_send_stream(
         self, params: a2a.SendMessageRequest, context: ServerCallContext
@@ -109,7 +109,7 @@ class Door(RequestHandler):
         async with self._ask(context) as node:
             name = await self._read_own(node, params.id, context)
             if (await _find(node, name))["state"] in FINAL_STATES:
-                raise UnsupportedOperationError("the task has ended; get it instead")
+                raise UnsupportedOperationError("the task has ended; fetch it with GetTask")
             async with aclosing(_tell(node, name)) as events:
                 async for event in events:
                     yield event
@@ -139,7 +139,8 @@ class Door(RequestHandler):
     async def on_list_tasks(
         self, params: a2a.ListTasksRequest, context: ServerCallContext
     ) -> a2a.ListTasksResponse:
-        """The tasks that the caller's token has opened here, the last changed first."""
+        """List the tasks that the caller's token opened through A2A, most recently changed
+        first."""
         size = _read_page_size(params)
         answer = a2a.ListTasksResponse(page_size=size)
         async with self._ask(context) as node:
@@ -163,7 +164,7 @@ class Door(RequestHandler):
         return answer
 
     async def _refresh(self, node: AsyncNode, token: str, task: str) -> responses.Task | None:
-        """The task, whose state is noted; None for one that the node has pruned."""
+        """Fetch a task's status and record it. Returns None if the node has pruned the task."""
         try:
             found = await _find(node, make_name(task))
         except TaskNotFoundError:
@@ -173,8 +174,11 @@ class Door(RequestHandler):
         return found
 
     async def _read_own(self, node: AsyncNode, id_: str, context: ServerCallContext) -> TaskName:
-        """Raises TaskNotFoundError for a task of another token, as for one that does not exist.
-        The node's owner reaches all tasks."""
+        """Decode a task id and check that the caller's token opened the task or is the owner's
+        token.
+
+        Raises TaskNotFoundError for another token's task, as if the task did not exist.
+        """
         name = read_name(id_)
         if not self._book.has(_read_token(context.state["headers"]), name.task):
             try:
@@ -201,7 +205,7 @@ class Door(RequestHandler):
     async def on_get_extended_agent_card(
         self, params: a2a.GetExtendedAgentCardRequest, context: ServerCallContext
     ) -> Any:
-        raise UnsupportedOperationError("the public card tells all there is")
+        raise UnsupportedOperationError("there is no extended agent card; use the public one")
 
     async def _refuse_push(self, params: Any, context: ServerCallContext) -> NoReturn:
         raise PushNotificationNotSupportedError
@@ -213,7 +217,8 @@ class Door(RequestHandler):
 
     @asynccontextmanager
     async def _ask(self, context: ServerCallContext) -> AsyncIterator[AsyncNode]:
-        """The node, as the caller. Errors become the protocol's."""
+        """Connect to the node with the caller's token, and convert the client's errors to A2A
+        errors."""
         try:
             async with self._connect(_read_token(context.state["headers"])) as node:
                 yield node
@@ -227,7 +232,7 @@ class Door(RequestHandler):
 
 
 class Gate:
-    """ASGI middleware: all but the card is for those whose token the node knows."""
+    """ASGI middleware that requires a valid node token for every path except the agent card."""
 
     def __init__(self, app: ASGIApp, connect: Connect) -> None:
         self._app, self._connect = app, connect
@@ -243,8 +248,11 @@ class Gate:
         await self._app(scope, _limit(receive), send)
 
     async def _check(self, headers: Mapping[str, str]) -> Refused | None:
-        """Why the token does not count. Whatever else is wrong the request itself meets again, and
-        is answered in the protocol's form."""
+        """Return the node's refusal if the request's token is invalid, otherwise None.
+
+        Other errors are ignored here: the request's handler meets them again and reports them as
+        A2A errors.
+        """
         try:
             async with self._connect(_read_token(headers)) as node:
                 await node.ask("GET", "/v1/status")
@@ -262,8 +270,15 @@ def make_app(
     usual: Order | None = None,
     book: TaskBook | None = None,
 ) -> ASGIApp:
-    """`url`: where others reach it, unless that is where they ask for the card. `usual`: what
-    messages want that say nothing. Without a `book`, tokens lose their tasks with this process."""
+    """Make the ASGI application of the A2A server.
+
+    Args:
+        connect: Connects to the node with a token.
+        version: The version to show on the agent card.
+        url: The public URL for the agent card, or None for the URL at which the card was requested.
+        usual: The order for messages whose metadata contains none. Default: refuse such messages.
+        book: Records which token opened each task. Default: in memory, lost when the process exits.
+    """
 
     async def show_card(request: Request) -> Response:
         try:
@@ -284,7 +299,8 @@ def make_app(
 
 
 def _answer_card(request: Request, card: Document) -> Response:
-    """With the headers for caches, or 304. The card is made now, from what agents offer."""
+    """Respond with the agent card and its cache headers, or with 304 if the client's copy is
+    current."""
     tag = f'"{hashlib.sha256(json.dumps(card, sort_keys=True).encode()).hexdigest()[:32]}"'
     headers = {
         "cache-control": f"max-age={CARD_S}",
@@ -297,7 +313,7 @@ def _answer_card(request: Request, card: Document) -> Response:
 
 
 async def serve(app: ASGIApp, listener: socket.socket) -> None:
-    """Until the process is asked to end."""
+    """Serve the application on `listener` until the process receives SIGINT or SIGTERM."""
     logging.getLogger("a2a").setLevel(logging.CRITICAL)  # it logs what callers do wrong
     config = Config()
     config.bind = [f"fd://{listener.detach()}"]
@@ -309,13 +325,18 @@ async def serve(app: ASGIApp, listener: socket.socket) -> None:
 
 
 def _report(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-    """Some versions of Python take a connection that is cancelled at the end for a fault."""
+    """Log event loop errors, except the cancellations that some Python versions report at
+    shutdown."""
     if not isinstance(context.get("exception"), asyncio.CancelledError):
         loop.default_exception_handler(context)
 
 
 def _read_token(headers: Mapping[str, str]) -> str:
-    """The caller's. Raises Refused: without one the node would be asked as its owner."""
+    """Return the request's bearer token.
+
+    Raises Refused if there is none, because connecting without a token would act as the node's
+    owner.
+    """
     scheme, _, token = headers.get("authorization", "").partition(" ")
     if scheme.lower() != "bearer" or not token.strip():
         remedy = "send 'Authorization: Bearer TOKEN', with a token of `econode token new`"
@@ -333,14 +354,14 @@ def _limit(receive: Receive) -> Receive:
         if seen > BODY_BYTES_MAX:
             while message.get("more_body", False):  # else the connection were of no use any more
                 message = await receive()
-            raise InvalidRequestError(f"a request has at most {BODY_BYTES_MAX} bytes")
+            raise InvalidRequestError(f"the request exceeds the limit of {BODY_BYTES_MAX} bytes")
         return message
 
     return receive_limited
 
 
 def _read_page_size(params: a2a.ListTasksRequest) -> int:
-    """Raises A2AError."""
+    """Return the page size of a ListTasks request. Raises A2AError if the request is invalid."""
     validate_history_length(params)
     if not params.HasField("page_size"):
         return DEFAULT_LIST_TASKS_PAGE_SIZE
@@ -352,13 +373,15 @@ def _read_cursor(page_token: str) -> tuple[int, int]:
     if not page_token:
         return 1 << 62, 0
     if not re.fullmatch(r"[0-9]{1,18}\.[0-9]{1,18}", page_token):
-        raise InvalidParamsError("pageToken is no cursor of this agent: give a nextPageToken")
+        raise InvalidParamsError(
+            f"expected a nextPageToken from this agent as pageToken, got {page_token[:100]!r}"
+        )
     changed_ms, number = map(int, page_token.split("."))
     return changed_ms, number
 
 
 async def _submit(node: AsyncNode, params: a2a.SendMessageRequest, usual: Order | None) -> TaskName:
-    """Have done what a message wants: once, however often it is sent."""
+    """Open the task that an A2A message asks for. Resending the message opens no second task."""
     message = params.message
     if params.configuration.HasField("task_push_notification_config"):
         raise PushNotificationNotSupportedError
@@ -380,12 +403,12 @@ async def _find(node: AsyncNode, name: TaskName) -> responses.Task:
 
 
 async def _fetch(node: AsyncNode, found: responses.Task) -> bytes | None:
-    """The result, if there is one that counts."""
+    """Return a task's result if the task is settled, otherwise None."""
     return await node.wait(found["id"]) if found["state"] == "settled" else None
 
 
 async def _pay(node: AsyncNode, found: responses.Task) -> responses.Task:
-    """Pay a result that nobody else checks, and return its task."""
+    """Pay for a delivered result that no other agent verifies, and return the task's new status."""
     with suppress(Refused):  # whoever may not pay it waits until silence has
         body = {"paid_ppm": 1_000_000}
         return cast(
@@ -395,7 +418,7 @@ async def _pay(node: AsyncNode, found: responses.Task) -> responses.Task:
 
 
 async def _follow(node: AsyncNode, name: TaskName) -> AsyncGenerator[responses.Task, None]:
-    """Each step of a task, until it has ended; a result that nobody else checks is paid."""
+    """Yield each status of a task until it ends, and pay for its result if nobody verifies it."""
     async with aclosing(node.watch(name.task)) as steps:
         async for found in steps:
             yield found
@@ -404,7 +427,8 @@ async def _follow(node: AsyncNode, name: TaskName) -> AsyncGenerator[responses.T
 
 
 async def _tell(node: AsyncNode, name: TaskName) -> AsyncGenerator[Event, None]:
-    """The task as it stands, then each change, the result before the end."""
+    """Yield a task's A2A events: the current task, each status change, and the result before the
+    last."""
     is_first = True
     async with aclosing(_follow(node, name)) as steps:
         async for found in steps:

@@ -1,4 +1,4 @@
-"""Which token opened which A2A task, and in which context: `a2a.sqlite3` in the node's home."""
+"""Records which token opened each A2A task, and in which context, in the home's `a2a.sqlite3`."""
 
 import hashlib
 import os
@@ -10,7 +10,7 @@ from econode.work import FINAL_STATES
 
 FILE = "a2a.sqlite3"
 TASKS_MAX = 100_000
-"""Of one token; beyond it the ones that it opened first are forgotten."""
+"""The most tasks that are remembered per token; the oldest are forgotten first."""
 _SCHEMA = """
 CREATE TABLE IF NOT EXISTS tasks (
     holder BLOB NOT NULL, task TEXT NOT NULL, number INTEGER NOT NULL, context TEXT NOT NULL,
@@ -22,7 +22,7 @@ CREATE INDEX IF NOT EXISTS by_number ON tasks (holder, number);
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """`changed_ms`: when the task ended; until then, when it was opened."""
+    """One recorded A2A task. `changed_ms` is its end time, or its opening time while unfinished."""
 
     task: str
     context: str
@@ -31,8 +31,10 @@ class Row:
 
 
 class TaskBook:
-    """Holds tokens as their digests. Without a home it is in memory. Raises sqlite3.Error and
-    OSError."""
+    """The database of A2A tasks by token, in the node's home or, without a home, in memory.
+
+    Tokens are stored only as hashes. Methods raise sqlite3.Error and OSError.
+    """
 
     def __init__(self, home: Path | None = None) -> None:
         if home is not None:
@@ -41,7 +43,7 @@ class TaskBook:
         self._db.executescript(_SCHEMA)
 
     def add(self, token: str, task: str, context: str, now_ms: int) -> None:
-        """A task that is there already stays as it is."""
+        """Record that a token opened a task. A task that is already recorded is left unchanged."""
         holder = _digest(token)
         with self._db:
             last = "SELECT coalesce(max(number), 0) FROM tasks WHERE holder = ?"
@@ -69,7 +71,7 @@ class TaskBook:
             self._db.execute(query, (_digest(token), task))
 
     def list_unfinished(self, token: str) -> list[str]:
-        """Those that had not ended when their state was last noted."""
+        """Return the ids of a token's tasks whose last recorded state is not final."""
         query = "SELECT task FROM tasks WHERE holder = ? AND state NOT IN (?, ?, ?)"
         return [task for (task,) in self._db.execute(query, (_digest(token), *FINAL_STATES))]
 
@@ -83,8 +85,11 @@ class TaskBook:
         before: tuple[int, int],
         limit: int,
     ) -> tuple[list[Row], int]:
-        """A page, the last changed first, and how many match in all. `before` is (changed_ms,
-        number) of the former page's last row."""
+        """Return one page of a token's tasks, most recently changed first, and the total of
+        matches.
+
+        `before` is the (changed_ms, number) of the previous page's last row.
+        """
         where = "FROM tasks WHERE holder = ? AND changed_ms >= ? AND ? IN ('', context)"
         values = [_digest(token), since_ms, context, *(states or ())]
         if states is not None:

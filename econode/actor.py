@@ -1,28 +1,68 @@
-"""Actors: the class that they are written with, and how programs call them (docs/actors.md)."""
+"""The base class for writing actors, and the references for calling them (docs/actors.md)."""
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, Protocol
 
 Deliver = Callable[[str, str, Sequence[Any], Mapping[str, Any]], Any]
-"""Gets an actor's address, a method, its arguments and its keywords."""
+"""A function that delivers a message, given the actor's address, the method's name, and the
+positional and keyword arguments."""
 OwnMethod = Callable[..., Awaitable[Any]]
+"""One of an actor's own `async def` methods, such as `self.on_sold`."""
 
 
 class ActorMethod:
-    """Call it for the reply, or `send` it to the actor's mailbox."""
+    """One method of a remote actor. Call it to get the reply, or use `send` not to wait for one.
+
+    Args:
+        actor: The reference to the actor.
+        name: The method's name.
+    """
 
     def __init__(self, actor: "ActorRef", name: str) -> None:
         self._actor, self._name = actor, name
 
     def __call__(self, /, *arguments: Any, **keywords: Any) -> Any:
+        """Call the actor's method and wait for the reply.
+
+        Args:
+            *arguments: The method's positional arguments: JSON values, dataclasses, sets, dates or
+                bytes.
+            **keywords: The method's keyword arguments, of the same types.
+
+        Returns:
+            The reply as a JSON value. With `AsyncNode` and inside an actor, await it.
+
+        Raises:
+            ActorFailed: The method raised an exception or could not run.
+            NoAnswer: The call timed out, and may still take effect.
+        """
         return self._actor._call(self._actor._address, self._name, arguments, keywords)
 
     def send(self, /, *arguments: Any, **keywords: Any) -> Any:
+        """Put a call into the actor's mailbox without waiting for the reply.
+
+        Args:
+            *arguments: The method's positional arguments: JSON values, dataclasses, sets, dates or
+                bytes.
+            **keywords: The method's keyword arguments, of the same types.
+
+        Returns:
+            With `AsyncNode`, an awaitable that sends the message. With `Node` and inside an actor,
+            there is nothing to await.
+        """
         return self._actor._send(self._actor._address, self._name, arguments, keywords)
 
 
 class ActorRef:
-    """An actor, wherever it runs. Its attributes are its methods."""
+    """A reference to an actor on any host. Each attribute is an `ActorMethod` of that name.
+
+    Get one from `node.actor(...)`, or from `self.actor(...)` inside an actor.
+
+    Args:
+        address: The actor's address, `NAME[/KEY][@OWNER]`.
+        call: The function that delivers a message and returns the reply.
+        send: The function that delivers a message without waiting for the reply.
+    """
 
     def __init__(self, address: str, call: Deliver, send: Deliver) -> None:
         self._address, self._call, self._send = address, call, send
@@ -37,7 +77,7 @@ class ActorRef:
 
 
 class Turn(Protocol):
-    """What a host gives an actor for one message."""
+    """The services that a host provides to an actor while the actor handles one message."""
 
     key: str
     caller: str
@@ -57,54 +97,101 @@ class Turn(Protocol):
 
 
 class Actor:
-    """Annotated fields with a first value are the state; `async def` methods are the messages.
+    """Base class of actors: named objects whose state is replicated on several hosts.
 
-    What a method changes, sends, publishes and sets as timers takes effect together, or not at all
-    if it raises.
+    Annotated fields with an initial value are the state, and `async def` methods handle messages,
+    one at a time. A method's state changes, sent messages, publications and timers take effect
+    together, or not at all if the method raises an exception.
     """
 
     _turn: Turn
 
     @property
     def key(self) -> str:
-        """What follows the / in this actor's address."""
+        """The key in this actor's address: `anna` for `shopping/anna`."""
         return self._turn.key
 
     @property
     def caller(self) -> str:
-        """The PeerId of the account that this message is from."""
+        """The PeerId of the account that sent the current message."""
         return self._turn.caller
 
     @property
     def fence(self) -> int:
-        """Grows each time that a host takes this actor over."""
+        """A fencing token that increases each time a host takes over this actor."""
         return self._turn.fence
 
     def actor(self, address: str) -> ActorRef:
-        """Another actor: `await other.method()`, or `other.method.send()` without `await`."""
+        """Get a reference to another actor.
+
+        Call it with `await other.method()`, or send it a message with `other.method.send()`.
+
+        Args:
+            address: The other actor's address, `NAME[/KEY][@OWNER]`, where OWNER is a PeerId.
+
+        Returns:
+            The reference.
+        """
         return ActorRef(address, self._turn.call, self._turn.send)
 
     def set_timer(
         self, method: OwnMethod, seconds: float, *arguments: Any, repeat: bool = False
     ) -> None:
-        """Run a method later. Each method has one timer: this replaces the former."""
+        """Schedule a call of one of this actor's methods, replacing that method's earlier timer.
+
+        Args:
+            method: The method to call, such as `self._remind`.
+            seconds: The delay, in seconds.
+            *arguments: The arguments to pass to the method.
+            repeat: Whether to call the method again every `seconds`. Default: False.
+        """
         self._turn.set_timer(method.__name__, seconds, repeat, arguments)
 
     def cancel_timer(self, method: OwnMethod) -> None:
+        """Cancel the timer of one of this actor's methods.
+
+        Args:
+            method: The method that was passed to `set_timer`.
+        """
         self._turn.set_timer(method.__name__, None, False, ())
 
     def publish(self, topic: str, *arguments: Any) -> None:
-        """Send these arguments to all who subscribed to this actor's topic."""
+        """Send a message to all actors that subscribe to one of this actor's topics.
+
+        Args:
+            topic: The topic's name.
+            *arguments: The arguments to pass to each subscriber's method.
+        """
         self._turn.publish(topic, arguments)
 
     def subscribe(self, address: str, topic: str, method: OwnMethod) -> None:
-        """Have `method` get what that actor publishes under `topic`."""
+        """Subscribe to a topic that another actor publishes.
+
+        Args:
+            address: The publisher's address.
+            topic: The topic's name.
+            method: The method of this actor that receives the published arguments.
+        """
         self._turn.subscribe(address, topic, method.__name__)
 
     def unsubscribe(self, address: str, topic: str) -> None:
+        """End a subscription to another actor's topic.
+
+        Args:
+            address: The publisher's address.
+            topic: The topic's name.
+        """
         self._turn.subscribe(address, topic, None)
 
     @staticmethod
     def migrate(state: dict[str, Any]) -> dict[str, Any]:
-        """Override it to turn the fields that an earlier program left into this one's."""
+        """Convert the state left by an earlier version of the actor's program. Override it as
+        needed.
+
+        Args:
+            state: The stored fields by name, from any earlier version.
+
+        Returns:
+            The fields for the current version. By default, `state` unchanged.
+        """
         return state

@@ -1,4 +1,4 @@
-"""Calls of actors through a node's local API."""
+"""Calls actors through a node's HTTP API."""
 
 import uuid
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -11,6 +11,7 @@ from econode.caller import Caller
 from econode.errors import ActorFailed, Error, NoAnswer, Refused
 
 CALL_S = 30.0
+"""Default timeout of a call to an actor, in seconds."""
 
 
 def refer(
@@ -20,7 +21,8 @@ def refer(
     key: str | None,
     finish: Callable[[Awaitable[Any]], Any] = lambda asking: asking,
 ) -> ActorRef:
-    """`finish` turns a request into what the program gets."""
+    """Make a reference to an actor. Its calls return `finish(coroutine)`: by default, the
+    coroutine."""
 
     def deliver(
         verb: str, actor: str, method: str, arguments: Sequence[Any], keywords: Mapping[str, Any]

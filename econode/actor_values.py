@@ -1,4 +1,4 @@
-"""Values as actors keep and exchange them: JSON, and checks that nothing was lost on the way."""
+"""Encodes actors' state and arguments as JSON, and detects data that the conversion would lose."""
 
 import dataclasses
 import datetime
@@ -13,20 +13,25 @@ _SCALARS = frozenset({str, int, float, bool, type(None)})
 
 
 def encode(value: Any) -> bytes:
-    """JSON, also of dataclasses, sets, dates and bytes. Raises TypeError or ValueError for a value
-    that JSON cannot hold."""
+    """Encode a value as JSON, including dataclasses, sets, dates and bytes.
+
+    Raises TypeError or ValueError for a value that JSON cannot represent.
+    """
     data = msgspec.json.encode(value)
     if b"null" in data:  # which msgspec also writes for NaN and infinity
         try:
             json.dumps(msgspec.to_builtins(value, str_keys=True), allow_nan=False)
         except ValueError:
-            raise ValueError("JSON has no NaN and no infinity") from None
+            raise ValueError("JSON cannot represent NaN or infinity") from None
     return data
 
 
 def find_dropped(given: Any, typed: Any, *, counting: bool = False) -> str | None:
-    """The path of a part of the JSON value `given` that its conversion `typed` lacks, such as
-    `[].paid`. With `counting`, an item that a list has lost is one, too."""
+    """Find a field of the JSON value `given` that was lost when it was converted to `typed`.
+
+    Returns the field's path, such as `[].paid`, or None. With `counting`, items that a set has
+    dropped as duplicates also count as lost.
+    """
     if typed is given or not isinstance(given, dict | list):
         return None
     if isinstance(typed, msgspec.Struct):
@@ -65,7 +70,7 @@ def _find_dropped_item(given: list[Any], typed: Any, counting: bool) -> str | No
 
 
 def _open_struct(value: msgspec.Struct) -> dict[str, Any] | list[Any]:
-    """Its tag and fields as JSON names them, with those that encoding would omit."""
+    """Return a msgspec struct's tag and fields under their JSON names, including defaults."""
     config = value.__struct_config__
     fields: dict[str, Any] = {config.tag_field: config.tag} if config.tag_field else {}
     fields.update(zip(value.__struct_encode_fields__, msgspec.structs.astuple(value), strict=True))
@@ -73,8 +78,10 @@ def _open_struct(value: msgspec.Struct) -> dict[str, Any] | list[Any]:
 
 
 def find_change(stored: Any, loaded: Any) -> str | None:
-    """Where and how `loaded` differs from `stored`, in value or type; None if it does not. An int
-    may come back as the equal float."""
+    """Describe the first difference in value or type between `stored` and `loaded`, or return None.
+
+    An int that was loaded as an equal float is not a difference.
+    """
     kind = type(stored)
     if kind is not type(loaded):
         return None if kind is int and stored == loaded else _describe(stored, loaded)
@@ -93,7 +100,7 @@ def find_change(stored: Any, loaded: Any) -> str | None:
     if (fields := _read_fields(stored)) is not None:
         found = _read_fields(loaded) or {}
         if lost := fields.keys() - found.keys():
-            return f".{min(lost)} is no field of {kind.__name__}, so it would not be kept"
+            return f".{min(lost)} is not a field of {kind.__name__}, so it would not be stored"
         changes = ((name, find_change(each, found[name])) for name, each in fields.items())
         return next((f".{name}{change}" for name, change in changes if change), None)
     if isinstance(stored, datetime.datetime | datetime.time) and stored.tzinfo != loaded.tzinfo:
@@ -113,7 +120,7 @@ def _find_first(items: Iterable[tuple[Any, Any, Any]]) -> str | None:
 
 
 def _read_fields(value: Any) -> dict[str, Any] | None:
-    """The attributes of a dataclass or a msgspec struct; None for other values."""
+    """Return the attributes of a dataclass or a msgspec struct, or None for any other value."""
     if isinstance(value, msgspec.Struct):
         return msgspec.structs.asdict(value)
     if not dataclasses.is_dataclass(value):

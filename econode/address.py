@@ -1,4 +1,4 @@
-"""Where a node's API is, and the token for it: from the node's home, or as given."""
+"""Finds the URL and the token of a node's API, in the node's home directory or in arguments."""
 
 import json
 import os
@@ -13,8 +13,11 @@ _ANY = {"0.0.0.0": "127.0.0.1", "::": "::1"}
 
 @dataclass(frozen=True, slots=True)
 class Address:
-    """`peer_id` is who must answer there, where that is known: a port that a node has left may
-    belong to another program."""
+    """The URL and the token of a node's API.
+
+    If `peer_id` is set, the node at the URL must have that PeerId: another program may have taken
+    over the port.
+    """
 
     url: str
     token: str
@@ -23,14 +26,16 @@ class Address:
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """Where to look for the node: `url` and `token`, or what runs on `home`."""
+    """The settings for finding a node: a `url` and a `token`, or else the node's `home`
+    directory."""
 
     home: Path
     url: str | None = None
     token: str | None = None
 
     def find(self) -> Address:
-        """Raises NotRunning where no node has told its address."""
+        """Return the node's current address. Raises NotRunning if no node runs in the home
+        directory."""
         if self.url is not None:
             return Address(self.url.rstrip("/"), self.token or _read(self.home / "api.token"))
         info = _read_info(self.home)
@@ -39,25 +44,28 @@ class Place:
 
 
 def make_url(address: str, port: int) -> str:
-    """Where a program on this machine finds what listens there: loopback, if that is part of it."""
+    """Return the URL at which local programs reach a listener; a wildcard address becomes
+    loopback."""
     host = _ANY.get(address, address)
     return f"http://[{host}]:{port}" if ":" in host else f"http://{host}:{port}"
 
 
 def make_place(home: str | os.PathLike[str] | None, url: str | None, token: str | None) -> Place:
-    """Without a home: ECONODE_HOME, else ~/.econode."""
+    """Make the settings for finding a node. `home` defaults to ECONODE_HOME, then ~/.econode."""
     chosen = home or os.environ.get("ECONODE_HOME") or "~/.econode"
     return Place(Path(chosen).expanduser(), url, token)
 
 
 def _read_info(home: Path) -> dict[str, Any]:
-    """What a running node tells of itself."""
+    """Read the API address and the PeerId that a running node writes to node.json."""
     try:
         info = json.loads((home / "node.json").read_bytes())
         return {key: info[key] for key in ("api_address", "api_port", "peer_id")}
     except FileNotFoundError:
-        remedy = "start it with `econode start`, or name its home, or its url and token"
-        raise NotRunning("not-running", "no node runs here", str(home), remedy) from None
+        remedy = "start one with `econode start`, or pass another home, or a url and a token"
+        raise NotRunning(
+            "not-running", "no node runs in this home directory", str(home), remedy
+        ) from None
     except (OSError, ValueError, KeyError, TypeError) as error:
         detail = f"cannot read node.json: {error}"
         raise Error("bad-home", detail, str(home), "restart the node") from None
@@ -67,5 +75,5 @@ def _read(path: Path) -> str:
     try:
         return path.read_text(encoding="utf-8").strip()
     except (OSError, UnicodeDecodeError) as error:
-        remedy = "give token=..., the content of the node's api.token"
+        remedy = "pass token=... with the content of the node's api.token"
         raise Error("no-token", f"cannot read the token: {error}", str(path), remedy) from None

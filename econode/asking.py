@@ -1,4 +1,4 @@
-"""Work for which the node chooses how it is done."""
+"""Runs tasks for which the node chooses the verification, the auction and the committee."""
 
 from typing import Any, Literal, TypedDict
 
@@ -8,9 +8,19 @@ from econode.work import Accept, Input, Result, name_limits, read_input, read_qu
 
 
 class Wishes(TypedDict, total=False):
-    """`budget`: the most that it may cost in all, with checks and fee. `stakes`: how much harm a
-    wrong result does. `committee`: only there; without it the node chooses, unless `connect` named
-    another one than main. The others are as in `Terms`."""
+    """Keyword arguments of `ask_for` and `plan_ask`. All are optional.
+
+    Attributes:
+        budget: The highest total cost in credits, including verification and fees. Default: the
+            node chooses.
+        seconds: The time until the deadline, in seconds. Default: the node chooses.
+        stakes: How much harm a wrong result would do; higher stakes buy stricter verification.
+            Default: `"normal"`.
+        questions: The number of questions in the input, one per line, if agents vote. Default: 1.
+        sealed: Whether to encrypt the input and the result, as in `Terms`. Default: False.
+        committee: The committee that must run the task. Default: the connection's committee if that
+            is not `"main"`; otherwise the node chooses.
+    """
 
     budget: int | None
     seconds: float | None
@@ -21,15 +31,19 @@ class Wishes(TypedDict, total=False):
 
 
 class Explained(Result):
-    """A result, and how it came about."""
+    """The result of `ask_for`: a `Result` that also explains the node's choice.
+
+    Attributes:
+        why: The terms that the node chose and the reason, in one line.
+        committee: The committee that ran the task.
+    """
 
     why: str
-    """The node's choice, in one line."""
     committee: str
-    """Where its task is."""
 
 
 async def plan(caller: Caller, capability: str, data: Input, wishes: Wishes) -> dict[str, Any]:
+    """Ask the node which terms it would choose for a task, without opening the task."""
     params, body = _make_request(caller, capability, wishes)
     body["input_bytes"] = len(read_input(data))
     return dict(await caller.ask_json("POST", "/v1/ask/plan", params, body=body))
@@ -43,6 +57,7 @@ async def ask_for(
     accept: Accept | None,
     key: str | None,
 ) -> Explained:
+    """Run a task on terms that the node chooses. If it fails, ask the node for one more attempt."""
     params, body = _make_request(caller, capability, wishes)
     sealed = {"sealed": "true"} if body.pop("sealed", False) else None
     read = read_questions if wishes.get("questions", 1) > 1 else read_input
@@ -75,7 +90,7 @@ async def _wait(caller: Caller, asked: dict[str, Any], accept: Accept | None) ->
 def _make_request(
     caller: Caller, capability: str, wishes: Wishes
 ) -> tuple[dict[str, Any], dict[str, Any]]:
-    """Query and body."""
+    """Return the query parameters and the JSON body for `/v1/ask` or `/v1/ask/plan`."""
     body: dict[str, Any] = {"capability": capability, **wishes}
     body |= name_limits(body.pop("budget", None), body.pop("seconds", None))
     connected = None if caller.committee == "main" else caller.committee

@@ -904,7 +904,7 @@ class AsyncNode:
         body: Any = None,
         key: str | None = None,
     ) -> Document:
-        """Call any route of the node's HTTP API; docs/reference-api.md lists the routes.
+        """Call any route of the node's HTTP API. docs/reference-api.md lists the routes.
 
         Args:
             method: The HTTP method, such as `"GET"`.

@@ -1,4 +1,4 @@
-"""The certificate authorities that https connections trust."""
+"""Chooses the certificate authorities that HTTPS connections trust."""
 
 import os
 import ssl
@@ -11,8 +11,11 @@ VARIABLES = ("SSL_CERT_FILE", "SSL_CERT_DIR")
 
 
 def make_context(ca_file: str | os.PathLike[str] | None = None) -> ssl.SSLContext:
-    """Trusts `ca_file`; without it what SSL_CERT_FILE and SSL_CERT_DIR name; without those the
-    public authorities and the ones installed on this machine. Raises Error."""
+    """Make a TLS context that trusts the certificate authorities in `ca_file`.
+
+    Without `ca_file` it trusts those in SSL_CERT_FILE and SSL_CERT_DIR; without those, the public
+    authorities and the system's. Raises Error if the file cannot be read.
+    """
     file, folder = (ca_file, None) if ca_file else (os.environ.get(x) or None for x in VARIABLES)
     if not file and not folder:
         context = httpx.create_ssl_context(trust_env=False)

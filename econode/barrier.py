@@ -1,7 +1,8 @@
-"""A barrier: nobody goes on until so many have come. Then it is empty for the next round.
+"""A reusable distributed barrier: parties wait until enough have arrived, then a new round begins.
 
-A round's fence is the revision that its first party wrote. Each party learns it as it comes, and
-has passed once a round with at least that fence was full, however many followed before it looks.
+A round's fencing token is the cell revision written by its first party. Each party learns the token
+on arrival, and passes once a round with that token or a higher one is complete. So a slow party
+passes even if later rounds have completed meanwhile.
 """
 
 import hashlib
@@ -18,13 +19,16 @@ from econode.transport import finish
 
 PARTIES_MAX = 256
 ID_CHARS = 12
-"""So that all parties have room in a cell."""
+"""Length of a party's id, short enough for PARTIES_MAX ids to fit into one cell."""
 
 
 @dataclass(slots=True)
 class _Round:
-    """What the cell holds. `fence` is 0 while that is the cell's own revision; `passed` is the one
-    of the last full round."""
+    """The state of a barrier, as stored in its cell.
+
+    `fence` is the current round's fencing token, or 0 if the token is the cell's own revision.
+    `passed` is the token of the last complete round.
+    """
 
     parties: int
     waiting: list[str]
@@ -36,18 +40,21 @@ class _Round:
 
 
 class Barrier:
-    """One party's way through it. All that give the same name as `party` count as one."""
+    """One party's wait at a barrier. Callers with the same `party` name count as one party."""
 
     def __init__(self, cell: Cell, parties: int, party: str | None) -> None:
         self._cell, self._parties, self._fence = cell, parties, 0
         if not isinstance(parties, int) or not 2 <= parties <= PARTIES_MAX:
-            remedy = f"give 2 to {PARTIES_MAX}"
-            raise self._explain("invalid-request", f"it cannot have {parties!r} parties", remedy)
+            detail = f"expected 2 to {PARTIES_MAX} parties, got {parties!r}"
+            raise self._explain("invalid-request", detail, "pass a whole number in that range")
         name = uuid.uuid4().bytes if party is None else party.encode(errors="surrogateescape")
         self._id = hashlib.sha256(name).hexdigest()[:ID_CHARS]
 
     async def cross(self, wait: float | None) -> int:
-        """The round's fence, once it is full. Who is cancelled leaves it."""
+        """Wait until all parties have arrived, and return the round's fencing token.
+
+        A party that is cancelled leaves the barrier.
+        """
         import anyio
 
         try:
@@ -58,6 +65,10 @@ class Barrier:
             raise
 
     def cross_blocking(self, wait: float | None) -> int:
+        """Block until all parties have arrived, and return the round's fencing token.
+
+        A party that is interrupted by Ctrl-C leaves the barrier.
+        """
         try:
             return finish(self._cross(Patience(wait)))
         except KeyboardInterrupt:
@@ -71,24 +82,25 @@ class Barrier:
         found = await self._cell.read()
         while (now := self._parse(found)).passed < self._fence:
             if now.fence != self._fence or self._id not in now.waiting:
-                detail = "it was deleted, or a party with the same name has left it"
-                raise self._explain("barrier-broken", detail, "wait at it again")
+                detail = "the barrier was deleted, or a party with the same name has left it"
+                raise self._explain("barrier-broken", detail, "wait at the barrier again")
             if patience.left_s:
                 found = await self._cell.watch(found["revision"], patience)
             elif await self._leave():
-                detail = f"only {len(now.waiting)} of {now.parties} parties have come in time"
+                detail = f"only {len(now.waiting)} of {now.parties} parties arrived in time"
                 raise self._explain("timeout", detail, "start the others, or wait longer")
             else:  # it became full meanwhile
                 found = await self._cell.read()
         return self._fence
 
     async def _come(self) -> None:
-        """Be counted, and learn the fence, unless somebody else writes first."""
+        """Try once to register this party and learn the fencing token; a concurrent write defeats
+        it."""
         found = await self._cell.read()
         now = self._parse(found)
         if now.parties != self._parties:
-            detail = f"those who wait there expect {now.parties} parties, not {self._parties}"
-            raise self._explain("cell-in-use", detail, "give the same number everywhere")
+            detail = f"the waiting programs expect {now.parties} parties, not {self._parties}"
+            raise self._explain("cell-in-use", detail, "use the same number everywhere")
         fence = now.fence
         if self._id not in now.waiting:
             now.waiting.append(self._id)
@@ -98,7 +110,7 @@ class Barrier:
             self._fence = fence or revision
 
     async def _leave(self) -> bool:
-        """Be counted no longer. False if it is not among those who wait."""
+        """Remove this party from the barrier. Returns False if the party was not waiting there."""
         while True:
             found = await self._cell.read()
             now = self._parse(found)

@@ -1,4 +1,4 @@
-"""The inputs of a `map` on their way to becoming tasks, as fast as free credits allow."""
+"""Uploads the inputs of a `map` and opens their tasks, as fast as free credits allow."""
 
 from collections import deque
 from collections.abc import Callable, Iterable
@@ -10,23 +10,24 @@ from econode.caller import Caller
 from econode.errors import Error, Refused
 
 INPUT_BYTES_MAX = 64 << 20
-"""The largest input that a committee takes."""
+"""The size of the largest input that a committee accepts."""
 SEAL_BYTES = 76
-"""The bytes that sealing adds to an input."""
+"""The number of bytes that encryption adds to an input."""
 REQUEST_BYTES_MAX = 16 << 20
-"""No more inputs join a request beyond this: members must hold them all before it is answered."""
+"""A request takes no further inputs once they reach this size, because the committee's members must
+download all of them before the node responds."""
 AHEAD_BYTES_MAX = 256 << 20
-"""No more tasks are opened while the inputs of those under way have this many bytes."""
+"""No further tasks are opened while the inputs of unfinished tasks total this many bytes."""
 TASKS_PER_REQUEST = 64
 ATTEMPTS = 3
-"""Of a request that the committee refused because something else had just taken the credits."""
+"""How often to try opening tasks when a concurrent request has just used up the credits."""
 MUST_WAIT = "must-wait"
 T = TypeVar("T")
 
 
 @dataclass(slots=True)
 class Entry(Generic[T]):
-    """The `number`th input. It becomes a `task`, or has a `fault`."""
+    """One input of a batch, with its index (`number`) and either its `task` id or its `fault`."""
 
     number: int
     given: T
@@ -37,8 +38,11 @@ class Entry(Generic[T]):
 
 
 class Feeder(Generic[T]):
-    """Reads inputs, gives them to the node, and opens their tasks. `request` is the body of
-    `POST /v1/tasks` without its tasks. With the same `key` each task is opened once."""
+    """Reads inputs, uploads them to the node and opens a task for each.
+
+    `request` is the body of `POST /v1/tasks` without the tasks. Feeders with the same idempotency
+    `key` open each task only once.
+    """
 
     def __init__(
         self,
@@ -57,15 +61,19 @@ class Feeder(Generic[T]):
         self._stored: deque[Entry[T]] = deque()
         self._is_read = False
         self.position: int | None = None
-        """The position of the log behind which the first tasks end."""
+        """The log position at which the first tasks were opened; their events come after it."""
 
     @property
     def has_more(self) -> bool:
         return bool(self._stored) or not self._is_read
 
     async def advance(self, room: int) -> list[Entry[T]] | None:
-        """At most `room` inputs that became tasks or have a fault; None if the next one must wait
-        for credits. Raises Error for what would befall any input."""
+        """Open tasks for up to `room` more inputs, and return the entries that got a task or a
+        fault.
+
+        Returns None if the next input must wait for credits. Raises Error for a failure that would
+        affect every input.
+        """
         if not self._stored:
             faulty = await self._store(min(room, TASKS_PER_REQUEST))
             if faulty or not self._stored:
@@ -86,7 +94,7 @@ class Feeder(Generic[T]):
         return [self._stored.popleft() for _ in done["tasks"]]
 
     async def _store(self, count: int) -> list[Entry[T]]:
-        """Give the node the next inputs; those that cannot be read or are too large."""
+        """Upload up to `count` more inputs. Returns those that are unreadable or too large."""
         good: list[Entry[T]] = []
         faulty: list[Entry[T]] = []
         contents: list[bytes] = []
@@ -112,9 +120,9 @@ class Feeder(Generic[T]):
 
     def _read_checked(self, given: T) -> bytes:
         data = self._read(given)
-        if len(data) > INPUT_BYTES_MAX - SEAL_BYTES * self._sealed:
-            detail = f"the input has {len(data)} bytes, and a task takes at most {INPUT_BYTES_MAX}"
-            raise Refused(413, "too-large", detail, "", "split it")
+        if len(data) > (bytes_max := INPUT_BYTES_MAX - SEAL_BYTES * self._sealed):
+            detail = f"expected an input of at most {bytes_max} bytes, got {len(data)} bytes"
+            raise Refused(413, "too-large", detail, "", "split the input into several tasks")
         return data
 
     async def _open(self, part: list[Entry[T]], attempts: int = ATTEMPTS) -> Any:

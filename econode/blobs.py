@@ -1,4 +1,4 @@
-"""Gives a node many inputs. Small ones share a request, which costs more than storing one."""
+"""Uploads many inputs to a node. Small inputs share one request, to save round trips."""
 
 from base64 import b64encode
 from collections.abc import Iterable, Iterator
@@ -6,11 +6,11 @@ from collections.abc import Iterable, Iterator
 from econode.caller import Caller
 
 SEVERAL_MAX, SEVERAL_BYTES_MAX = 64, 1 << 20
-"""What `PUT /v1/blobs/several` takes at once."""
+"""The most inputs, and the most bytes, that one `PUT /v1/blobs/several` accepts."""
 
 
 async def put_all(caller: Caller, inputs: Iterable[bytes], sealed: bool = False) -> list[str]:
-    """Their digests, in order."""
+    """Upload inputs to the node, encrypted if `sealed`. Returns their digests in the same order."""
     params, digests = {"sealed": "true"} if sealed else None, []
     for part in _pack(inputs):
         if len(part) == 1:

@@ -1,7 +1,7 @@
-"""Requests to one node: repeated until they have an answer, and carried out once.
+"""Sends requests to one node, and retries them safely until a response arrives.
 
-A change carries an idempotency key, the same in each repetition, so that a lost answer never pays
-twice. While the node restarts, requests wait for it, at its new port, too.
+A request that changes something carries the same idempotency key in every retry, so a lost response
+never causes a double payment. While the node restarts, requests wait for it and find its new port.
 """
 
 import json
@@ -17,19 +17,24 @@ from econode.errors import Error, NoAnswer, NotRunning, Refused, read_refusal
 from econode.transport import CONNECT_S_MAX, Answer, Request, Transport, tell_late
 
 PATIENCE_S = 60.0
-"""For so long a request is repeated while the node is away, busy or still at it."""
+"""Seconds for which a request is retried while the node is down, busy or still processing it."""
 REPEAT_S = 0.2
 NO_STREAM = "too-many-streams"
 _CHANGES = frozenset({"POST", "PUT", "DELETE"})
 _BEFORE_KEY = frozenset({401, 403, 421})
-"""Refusals that say nothing of an earlier attempt: the node may not have looked at the key."""
+"""Statuses that the node may send before it reads the idempotency key. They do not show whether an
+earlier attempt took effect."""
 
 
 class Caller:
-    """Asks the node at the address that `find` gives, about `committee` where nothing else is said.
+    """Sends authenticated requests to one node, with retries.
 
-    `patience_s` is how long requests wait for a node that is away; without it PATIENCE_S, which one
-    that is there and needs more time always has.
+    Args:
+        find: Returns the node's current address.
+        transport: The async or blocking HTTP client.
+        committee: The committee for requests that do not name one.
+        patience_s: How many seconds requests wait for a node that is down. Default: PATIENCE_S. A
+            node that is up but busy always gets PATIENCE_S.
     """
 
     def __init__(
@@ -44,7 +49,7 @@ class Caller:
         self._address: Address | None = None
 
     def at(self, committee: str) -> "Caller":
-        """One that asks about another committee, over the same connections."""
+        """Return a caller for another committee that shares this caller's connections."""
         other = copy(self)
         other.committee = committee
         return other
@@ -56,7 +61,7 @@ class Caller:
         await self._transport.sleep(seconds)
 
     async def open(self) -> None:
-        """Find the node now. Raises NotRunning instead of waiting for it."""
+        """Locate the node now. Raises NotRunning at once if the node is down."""
         self._address = await self._look()
 
     async def send(
@@ -68,7 +73,10 @@ class Caller:
         content: bytes = b"",
         key: str | None = None,
     ) -> Answer:
-        """Raises Refused, NotRunning or NoAnswer."""
+        """Send a request, with retries, and return the response.
+
+        Raises Refused, NotRunning or NoAnswer.
+        """
         headers = {}
         if method in _CHANGES:
             headers["idempotency-key"] = key or uuid.uuid4().hex
@@ -96,7 +104,8 @@ class Caller:
         content: bytes = b"",
         key: str | None = None,
     ) -> Any:
-        """What the answer says, which is JSON. `body` is sent as JSON, `content` as it is."""
+        """Send a request and decode its JSON response. `body` is sent as JSON, `content` as raw
+        bytes."""
         if body is not None:
             content = json.dumps(body).encode()
         return json.loads((await self.send(method, path, params, content=content, key=key)).content)
@@ -104,8 +113,11 @@ class Caller:
     async def follow(
         self, path: str, params: Mapping[str, Any], after: str | None = None, *, queues: bool = True
     ) -> AsyncGenerator[tuple[str, Any], None]:
-        """(name, data) of an event stream's events, without end. After a lost connection it goes
-        on behind the last event that had an id. `after`: the id to begin behind."""
+        """Yield the name and the JSON data of each server-sent event, indefinitely.
+
+        Starts after the event with the id `after`. After a lost connection, resumes after the last
+        event that had an id.
+        """
         while True:
             given = params if after is None else {**params, "from": None}
             async with aclosing(self.read_stream(path, given, after, queues=queues)) as events:
@@ -116,8 +128,11 @@ class Caller:
     async def read_stream(
         self, path: str, params: Mapping[str, Any], after: str | None = None, *, queues: bool = True
     ) -> AsyncGenerator[tuple[str, str, bytes], None]:
-        """(id, name, data) of the events of one connection, until that is lost. Unless it `queues`,
-        the refusal NO_STREAM is raised at once."""
+        """Yield the id, name and data of each server-sent event, until the connection is lost.
+
+        If the token has too many open streams, waits for a free one; with `queues=False`, raises
+        Refused instead.
+        """
         headers = {} if after is None else {"last-event-id": after}
         begun = time.monotonic()
         while True:
@@ -139,8 +154,10 @@ class Caller:
         await self._transport.sleep(REPEAT_S)
 
     async def _pause(self, failure: Error, begun: float, lost: NoAnswer | None = None) -> None:
-        """Wait before the next attempt. Raises the failure where none is worth it; or, of a request
-        that may have been carried out by an earlier attempt, that its answer is `lost`."""
+        """Sleep before the next attempt, or raise `failure` if a retry is useless or time is up.
+
+        If an earlier attempt may have taken effect, raises that attempt's `lost` error instead.
+        """
         match failure:
             case Refused(status=429) | NoAnswer(is_late=True):
                 patience_s = PATIENCE_S
@@ -170,37 +187,39 @@ class Caller:
         return Request(method, self._address.url + path, authorised, given, content)
 
     async def _look(self) -> Address:
-        """The address of a node that says who it is, and is the one of the home: only it gets the
+        """Find the node's address and check its PeerId, so that no other program receives the
         token."""
         address = self._find()
         request = Request("GET", f"{address.url}/health", {}, {}, answer_s=CONNECT_S_MAX)
         try:
             peer_id = json.loads((await self._transport.ask(request)).content)["peer_id"]
-        except NoAnswer as error:  # only of this question: nothing else was asked
-            remedy = "see whether it still runs: econode status"
+        except NoAnswer as error:  # only the health check was lost; the request was not sent
+            remedy = "check that the node is running: econode status"
             raise NotRunning("not-running", error.detail, address.url, remedy) from error
         except (ValueError, KeyError, TypeError):
-            detail, remedy = "what answers there is no node", "look for the right port"
+            detail, remedy = "the program at this address is not an Econode node", "check the port"
             raise NotRunning("not-running", detail, address.url, remedy) from None
         if address.peer_id not in (None, peer_id):
-            detail = "another node has taken its port"
-            raise NotRunning("not-running", detail, address.url, "econode start")
+            detail = (
+                f"another node has taken the port: expected {address.peer_id}, got {peer_id!r:.64}"
+            )
+            raise NotRunning("not-running", detail, address.url, "start your node: econode start")
         return address
 
 
 def _is_of_proxy(refusal: Refused) -> bool:
-    """Whether a proxy says that it got no response from the node, as with 502 and 504."""
+    """Return whether the error comes from a proxy that got no response from the node (502, 504)."""
     return refusal.type == "unexpected-answer" and (refusal.status >= 500 or refusal.status == 408)
 
 
 def _read_failure(request: Request, answer: Answer) -> Refused | NoAnswer:
-    """NoAnswer where the request may have been carried out, or still may be."""
+    """Convert an error response to NoAnswer if the request may take effect, else to Refused."""
     refusal = read_refusal(answer.status, answer.content)
     if refusal.type == "in-flight":
         return tell_late(request)
     if not _is_of_proxy(refusal):
         return refusal
-    detail = f"the answer was lost: a proxy before the node gave status {answer.status}"
+    detail = f"the response was lost: a proxy in front of the node returned status {answer.status}"
     key = request.headers.get("idempotency-key")
     return NoAnswer(detail, request.url, key, is_late=answer.status == 504)
 
@@ -208,7 +227,8 @@ def _read_failure(request: Request, answer: Answer) -> Refused | NoAnswer:
 async def read_events(
     pieces: AsyncGenerator[bytes | Answer, None],
 ) -> AsyncGenerator[tuple[str, str, bytes], None]:
-    """(id, name, data). Raises Refused."""
+    """Parse a server-sent event stream into (id, name, data). Raises Refused for an error
+    response."""
     event: dict[bytes, bytes] = {}
     begun: list[bytes] = []
     async with aclosing(pieces):

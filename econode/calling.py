@@ -1,7 +1,8 @@
 """Calls a seller's function, and decides whether a failure is the input's fault or the machine's.
 
 The node's workers, `econode serve` and `econode.capability` all use this module, so a function
-rejects an input with the same code however it is offered. It needs only the standard library.
+rejects an input with the same code however it is offered. The module needs only the standard
+library.
 """
 
 import errno
@@ -15,10 +16,10 @@ DETAIL_CHARS_MAX = 1_000
 MESSAGE_CHARS_MAX = 500
 CODE_CHARS_MAX = 64
 CAUSES_MAX = 32
-"""Exceptions of a chain or group that are examined."""
+"""The most exceptions that are examined in one exception chain or group."""
 REJECTING_STATUSES = (400, 413, 415, 422)
 _SHELL_CODES = frozenset((126, 127, *range(129, 160)))
-"""A shell's exit codes for a program that cannot be started, or that a signal ended."""
+"""A shell's exit codes for a program that could not start or was killed by a signal."""
 
 _LIMIT_OF_ERRNO = {
     errno.ENOMEM: "memory_bytes",
@@ -37,25 +38,30 @@ _MACHINE_CLASS = re.compile(
     r"\w*(MemoryError|Connect(ion\w*)?Error|Timeout\w*)|BrokenPipeError|ImportError"
     r"|ModuleNotFoundError|KeyboardInterrupt|BrokenProcessPool|gaierror|SSLError"
 )
-"""By name, because libraries have their own: httpx.ConnectError, torch.OutOfMemoryError."""
+"""Names of exception classes that point to the machine rather than the input. Names are matched
+because libraries define their own classes, such as httpx.ConnectError."""
 _NO_MEMORY = re.compile(
     r"MemoryError|[Oo]ut of memory|memory exhausted|bad_alloc|memory allocation of \d+ bytes failed"
 )
 _NO_NATIVE_THREAD = re.compile("failed to create new OS thread|unable to create native thread")
-"""The JVM, Go, Node.js, C++ and Rust print a stack after these, so every line is searched."""
+"""Messages of native runtimes that cannot start a thread. A stack trace follows them, so all lines
+of standard error are searched."""
 _NO_THREAD = "can't start new thread"
 _NO_LIBRARY = "cannot open shared object file"
 
 Run = Callable[[bytes], bytes]
-"""Makes a result of an input. Raises RunFailed, or anything else."""
+"""A function that computes a task's result from its input. It may raise any exception."""
 
 
 class RunFailed(Exception):
-    """A run without a result.
+    """One run of a seller's program ended without a result.
 
-    `reason`: crashed, timeout, memory, output or unreachable. `is_passing`: the same input may work
-    a moment later. `rejection`: the input is at fault, and every honest machine gives this code.
-    `limit`: the key of [limits] that the run hit.
+    Args:
+        reason: The kind of failure: crashed, timeout, memory, output or unreachable.
+        detail: A description of the failure.
+        is_passing: Whether the failure is transient, so that the same input may work later.
+        rejection: If the input is at fault, the code that every honest machine reports for it.
+        limit: If the run hit a limit, that limit's key in the [limits] configuration.
     """
 
     def __init__(
@@ -75,25 +81,28 @@ class RunFailed(Exception):
 
 
 def name_limit(what: str, limit: str, value: float) -> str:
-    """A failure's text with the limit that caused it."""
+    """Append the name and the value of an exceeded limit to the failure message `what`."""
     return f"{what} (limit {limit} = {int(value) if value == int(value) else value})"
 
 
 def fail_in_time(seconds_max: float) -> RunFailed:
+    """Make the failure for a run that exceeded its time limit."""
     return RunFailed(
-        "timeout", name_limit("it ran too long", "wall_s", seconds_max), limit="wall_s"
+        "timeout", name_limit("the program ran too long", "wall_s", seconds_max), limit="wall_s"
     )
 
 
 def fail_in_output(size: int | None, bytes_max: int) -> RunFailed:
-    """`size` is None where the output was not read to its end."""
-    what = "its result is too large" + ("" if size is None else f": {size} bytes")
+    """Make the failure for a result that is too large. `size` is None if it was not read in
+    full."""
+    what = "the result is too large" + ("" if size is None else f": {size} bytes")
     detail = name_limit(what, "output_bytes_max", bytes_max)
     return RunFailed("output", detail, limit="output_bytes_max")
 
 
 def takes_text(function: Callable[..., Any]) -> bool:
-    """Whether the function says that its argument is a `str`; else it gets bytes."""
+    """Return whether the function's first parameter is annotated as `str`; if not, it gets
+    bytes."""
     try:
         parameters = inspect.signature(function).parameters.values()
     except (ValueError, TypeError):  # written in C
@@ -102,7 +111,11 @@ def takes_text(function: Callable[..., Any]) -> bool:
 
 
 def call(function: Callable[..., Any], data: bytes) -> bytes:
-    """The result of a plain function on an input. Raises RunFailed, or what the function raises."""
+    """Call a seller's function on an input, converting between text and bytes as needed.
+
+    Raises RunFailed for an input or a result of the wrong type, and passes the function's own
+    exceptions on.
+    """
     given: bytes | str = data
     if takes_text(function):
         try:
@@ -115,11 +128,11 @@ def call(function: Callable[..., Any], data: bytes) -> bytes:
         return output.encode()
     if isinstance(output, bytes | bytearray | memoryview):
         return bytes(output)
-    raise RunFailed("crashed", f"it returned {type(output).__name__}, not bytes or str")
+    raise RunFailed("crashed", f"the function returned {type(output).__name__}, not bytes or str")
 
 
 def attempt(run: Run, data: bytes) -> bytes | RunFailed:
-    """The result of a run, whatever it raises."""
+    """Call `run` on an input and return its result, or a RunFailed for any exception."""
     try:
         return run(data)
     except RunFailed as failed:
@@ -135,7 +148,7 @@ def attempt(run: Run, data: bytes) -> bytes | RunFailed:
 
 
 def describe(error: BaseException) -> str:
-    """Type, message and the innermost line of the user's code."""
+    """Format an exception as its type, its message and the innermost line of the user's code."""
     where, trace = "", error.__traceback__
     while trace is not None:
         file = trace.tb_frame.f_code.co_filename
@@ -146,21 +159,27 @@ def describe(error: BaseException) -> str:
 
 
 def make_code(text: str) -> str:
-    """A rejection's code: 1 to 64 printable ASCII characters."""
+    """Turn a text into a valid rejection code: 1 to 64 printable ASCII characters."""
     return re.sub(r"[^ -~]", "_", text[:CODE_CHARS_MAX]).strip() or "_"
 
 
 def classify_exit(code: int | None, errors: str = "") -> tuple[str | None, str | None]:
-    """The rejection, or else the limit, that a process's exit code stands for; neither for a signal
-    or for trouble of the machine. `errors` is the end of its standard error."""
+    """Classify a process's exit code as a rejected input or an exceeded limit.
+
+    `errors` is the end of the process's standard error. Returns (rejection code, limit key); both
+    are None for a signal or a fault of the machine.
+    """
     if code is None or code <= 0 or code in _SHELL_CODES:
         return None, None
     return classify_message(f"exit {code}", errors)
 
 
 def classify_message(code: str, errors: str) -> tuple[str | None, str | None]:
-    """`code` as a rejection, unless the last line of `errors` is the system's or Python's wording
-    for a limit or for trouble of the machine. Returns the rejection and the limit."""
+    """Classify a failure by its error output, and return (rejection code, limit key).
+
+    The input is rejected with `code`, unless `errors` ends with a known message of the system or of
+    Python about an exceeded limit or a fault of the machine.
+    """
     line = errors.rstrip().rpartition("\n")[2].strip()
     name = line.partition(":")[0].rpartition(".")[2]
     for number, limit in _LIMIT_OF_ERRNO.items():
@@ -188,7 +207,8 @@ def _read_message(error: BaseException) -> str:
 
 
 def _list_causes(error: BaseException) -> Iterator[BaseException]:
-    """The exception and those behind it: libraries wrap the system's errors in their own."""
+    """Yield an exception and its causes, because libraries wrap the system's errors in their
+    own."""
     waiting = [error]
     for _ in range(CAUSES_MAX):
         if not waiting:

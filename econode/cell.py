@@ -1,4 +1,4 @@
-"""One cell, as locks, counters and barriers use it: read it, wait for a change, swap its value."""
+"""Reads, watches and atomically updates one cell, for locks, counters and barriers."""
 
 import os
 import threading
@@ -14,11 +14,11 @@ PATH = "/v1/cells/value"
 WATCH_S_MAX = 20
 SHOWN_CHARS_MAX = 40
 TURN_S, TURN_S_MAX = 0.01, 1.0
-"""A waiter in a queue looks again after TURN_S for each one ahead of it."""
+"""A queued waiter sleeps TURN_S seconds per waiter ahead of it, and at most TURN_S_MAX."""
 
 
 class _Queues:
-    """The callers in this process that wait for each cell."""
+    """The queues of this process's callers that wait for a cell, one queue per cell."""
 
     def __init__(self) -> None:
         self.clear()
@@ -34,14 +34,14 @@ if hasattr(os, "register_at_fork"):
 
 
 def split_owner(text: str) -> dict[str, Any]:
-    """`name` and `owner` of NAME or PEERID/NAME."""
+    """Split a cell's address, NAME or PEERID/NAME, into the query parameters `name` and `owner`."""
     first, slash, rest = text.partition("/")
     is_foreign = slash and first.startswith("12D3Koo")
     return {"name": rest, "owner": first} if is_foreign else {"name": text}
 
 
 class Patience:
-    """Ends `seconds` from now; with None never."""
+    """A timeout that expires `seconds` from now, or never if `seconds` is None."""
 
     def __init__(self, seconds: float | None) -> None:
         self._until = float("inf") if seconds is None else time.monotonic() + seconds
@@ -52,18 +52,21 @@ class Patience:
 
 
 class Cell:
-    """A node may be behind, so what is read may be old. A write that expects the revision that was
-    read finds that out."""
+    """Access to one cell, a small named value that all nodes of a committee agree on.
+
+    A read may be stale if the node lags. A `swap` that expects the stale revision then fails.
+    """
 
     def __init__(self, caller: Caller, name: str, owner: str | None) -> None:
         self.name, self._caller = name, caller
         self._given = {"name": name, "owner": owner}
 
     async def read(self) -> Any:
+        """Fetch the cell's value and revision from the node."""
         return await self._caller.ask_json("GET", PATH, self._given)
 
     async def watch(self, revision: int, patience: Patience) -> Any:
-        """What it holds once it has another revision, or after some seconds."""
+        """Fetch the cell as soon as its revision differs from `revision`, or after a timeout."""
         seconds = max(1, round(min(WATCH_S_MAX, patience.left_s)))
         news = {"changed_from": revision, "seconds": seconds}
         try:
@@ -71,12 +74,14 @@ class Cell:
         except Refused as refused:
             if refused.status != 429:
                 raise
-        return await self.read()  # all of the node's places for waiting requests are taken
+        return await self.read()  # the node has no free slot for another waiting request
 
     @asynccontextmanager
     async def queue(self, patience: Patience) -> AsyncIterator[None]:
-        """Enter after those of this client who came first, or when `patience` ends. So only one of
-        them at a time asks the node, however many wait for the cell."""
+        """Wait until this client's earlier waiters for the cell are done, or `patience` expires.
+
+        This way only one waiter at a time polls the node.
+        """
         key, ticket = (id(self._caller), self._given["owner"], self.name), object()
         with _queues.changing:
             waiting = _queues.by_cell.setdefault(key, [])
@@ -92,8 +97,11 @@ class Cell:
                     _queues.by_cell.pop(key, None)
 
     async def swap(self, expected: int, value: str, seconds: float = 0) -> int:
-        """Write a value that lasts `seconds`, with 0 for ever: its revision. 0 if the cell has not
-        the `expected` one."""
+        """Write `value` if the cell has the `expected` revision (compare-and-swap).
+
+        The value expires after `seconds`, or never for 0. Returns the new revision, or 0 if the
+        revision did not match.
+        """
         wanted = self._given | {"expected": expected, "lasts_ms": round(seconds * 1000)}
         content = value.encode(errors="surrogateescape")
         try:
@@ -106,10 +114,14 @@ class Cell:
         return revision
 
     async def delete(self, expected: int) -> None:
+        """Delete the cell if it has the `expected` revision; otherwise raise Refused."""
         await self._caller.send("DELETE", PATH, self._given | {"expected": expected})
 
     def explain_other_use(self, found: Any, kind: str) -> Error:
-        """That what was `found` here is no `kind`."""
+        """Make the error for a cell whose content (`found`) is not the expected `kind`, such as a
+        lease."""
         shown = "bytes" if found["text"] is None else repr(found["text"][:SHOWN_CHARS_MAX])
-        detail, remedy = f"it is no {kind}: it holds {shown}", "take another name, or delete it"
+        article = "an" if kind[0] in "aeiou" else "a"
+        detail = f"expected the cell to hold {article} {kind}, got {shown}"
+        remedy = "use another name, or delete the cell"
         return Error("cell-in-use", detail, f"cell {self.name}", remedy)

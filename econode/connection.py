@@ -1,4 +1,4 @@
-"""What `econode.connect` returns: a blocking node, which also opens `with` and `async with`."""
+"""The object that `econode.connect` returns, for both blocking and async programs."""
 
 import hashlib
 import os
@@ -16,8 +16,19 @@ from econode.transport import Blocking, Transport, Waiting, finish
 
 
 class Connection(Node):
-    """A `Node` that connects at its first call. `with` connects at once and closes at the block's
-    end; `async with` and `await` give an `AsyncNode`."""
+    """A `Node` that connects at its first call. Get one from `econode.connect`.
+
+    `with` connects at once, yields a `Node` and disconnects at the end of the block. `async with`
+    does the same with an `AsyncNode`. `await` returns an `AsyncNode` that stays connected.
+
+    Args:
+        home: The node's home directory, or None for `$ECONODE_HOME`, or else `~/.econode`.
+        url: The address of the node's HTTP API, or None for the node that runs in `home`.
+        token: The bearer token for the API, or None for the content of `api.token` in `home`.
+        committee: The name or id of the committee that calls go to.
+        ca_file: A PEM file of the certificate authorities to trust for an `https` URL. Default: as
+            for `econode.connect`.
+    """
 
     def __init__(
         self,
@@ -41,11 +52,12 @@ class Connection(Node):
 
     @property
     def asker(self) -> bytes:
-        """Tells connections with different tokens apart, without showing a token."""
+        """A hash of the token passed to `connect`, to tell callers apart without exposing
+        tokens."""
         return hashlib.sha256((self._place.token or "").encode()).digest()
 
     def close(self) -> None:
-        """Close the connections that calls outside a block have opened."""
+        """Close the HTTP connections opened by calls outside a `with` block."""
         if "_caller" in vars(self):
             finish(self._caller.close())
 
@@ -67,7 +79,7 @@ class Connection(Node):
         finish(self._entered.pop().close())
 
     def _choose_trust(self) -> SSLContext | bool:
-        """Only plain http goes without certificates, which take 30 ms to read."""
+        """Return the TLS context, or False for plain HTTP: loading certificates takes 30 ms."""
         is_plain = (self._place.url or "http://").lower().startswith("http://")
         return False if is_plain else make_context(self._ca_file)
 

@@ -1,4 +1,4 @@
-"""A number in a cell that programs on many machines add to, none of them in vain."""
+"""A shared counter in a cell, which programs on many machines can add to without losing updates."""
 
 import operator
 import re
@@ -9,15 +9,20 @@ from econode.cell import Cell
 
 @dataclass(frozen=True, slots=True)
 class Count:
-    """The `value` that an addition made. `fence` is higher for each later value, also where the
-    counter goes down or was deleted."""
+    """The state of a shared counter after one addition.
+
+    Attributes:
+        value: The counter's new value.
+        fence: A fencing token that is higher for each later addition, even if the counter went down
+            or was deleted.
+    """
 
     value: int
     fence: int
 
 
 async def add(cell: Cell, amount: int) -> Count:
-    """A counter that is not there is 0."""
+    """Add `amount` to the counter in `cell` atomically. A missing counter starts at 0."""
     amount = operator.index(amount)
     while True:
         found = await cell.read()

@@ -1,4 +1,4 @@
-"""Who leads: the holder of a lease whose value tells the others where to find it."""
+"""Reads the leader of an election: the holder of a lease, with the value that it published."""
 
 from collections.abc import AsyncGenerator
 from dataclasses import dataclass
@@ -9,7 +9,13 @@ from econode.cell import Cell, Patience
 
 @dataclass(frozen=True, slots=True)
 class Leader:
-    """`value` is what it was elected with, `holder` its node. `fence` grows with each leader."""
+    """The current leader of an election.
+
+    Attributes:
+        value: The text that the leader passed to `elect`, such as its address.
+        holder: The PeerId of the leader's node.
+        fence: A fencing token that is higher for each new leader.
+    """
 
     value: str
     holder: str
@@ -17,10 +23,12 @@ class Leader:
 
 
 async def find(cell: Cell) -> Leader | None:
+    """Return the leader of the election stored in `cell`, or None if there is no leader."""
     return _read(cell, await cell.read())
 
 
 async def follow(cell: Cell) -> AsyncGenerator[Leader | None, None]:
+    """Yield the leader of the election stored in `cell`, at once and after each change."""
     found = await cell.read()
     while True:
         yield _read(cell, found)

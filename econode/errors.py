@@ -1,4 +1,4 @@
-"""What can go wrong, in one form: `detail` says what, `where` says where, `remedy` what to do."""
+"""The client's exceptions. Each states what went wrong, where, and what to do about it."""
 
 import copyreg
 import json
@@ -8,7 +8,15 @@ TYPE_PREFIX = "urn:econode:problem:"
 
 
 class Error(Exception):
-    """Base of all errors of this package. `type` is a stable word for programs."""
+    """Base class of the client's exceptions. The arguments become attributes.
+
+    Args:
+        type_: A stable identifier for programs to test, such as `"not-running"`. The attribute is
+            called `type`.
+        detail: A description of what went wrong.
+        where: The argument, file, URL or object that the error concerns. Default: empty.
+        remedy: Advice on how to fix the error. Default: empty.
+    """
 
     def __init__(self, type_: str, detail: str, where: str = "", remedy: str = "") -> None:
         super().__init__(detail)
@@ -18,7 +26,8 @@ class Error(Exception):
         self.remedy = remedy
 
     def __reduce__(self) -> tuple[Any, ...]:
-        """Pickle and copy by attributes: `args` does not hold what the constructors take."""
+        """Pickle and copy the error by its attributes, since `args` lacks the constructor's
+        arguments."""
         return copyreg.__newobj__, (type(self), *self.args), vars(self)  # type: ignore[attr-defined]
 
     def __str__(self) -> str:
@@ -27,22 +36,39 @@ class Error(Exception):
 
 
 class NotRunning(Error):
-    """The node cannot be reached, and has not seen the request."""
+    """The node is unreachable, so the request was not sent. Has the attributes of `Error`."""
 
 
 class NoAnswer(Error):
-    """The request was sent and its answer is lost, or late: it may have been carried out. Repeated
-    with `key`, it is carried out once."""
+    """A request was sent, but its response was lost or late. The request may have taken effect.
+
+    Retry the call with `key=error.key`, so that it takes effect only once.
+
+    Args:
+        detail: A description of what went wrong.
+        where: The URL or the actor that did not respond.
+        key: The request's idempotency key, or None if the request changes nothing.
+        is_late: True for a timeout, False for a lost connection. Default: False.
+    """
 
     def __init__(self, detail: str, where: str, key: str | None, is_late: bool = False) -> None:
-        remedy = f"repeat the call with key={key!r}: it is not done twice" if key else "ask again"
+        remedy = f"repeat the call with key={key!r}: it takes effect once" if key else "try again"
         super().__init__("no-answer", detail, where, remedy)
         self.key = key
         self.is_late = is_late
 
 
 class Refused(Error):
-    """The node refused the request. `status` is the answer's HTTP status."""
+    """The node rejected a request. The arguments become attributes.
+
+    Args:
+        status: The HTTP status of the response.
+        type_: A stable identifier for programs to test, such as `"insufficient-credits"`. The
+            attribute is called `type`.
+        detail: The reason for the rejection.
+        where: The field or object that the rejection concerns; may be empty.
+        remedy: Advice on how to fix the request; may be empty.
+    """
 
     def __init__(self, status: int, type_: str, detail: str, where: str, remedy: str) -> None:
         super().__init__(type_, detail, where, remedy)
@@ -50,8 +76,12 @@ class Refused(Error):
 
 
 class TaskFailed(Error):
-    """A task ended without a result that counts. `task` is its id; empty for an input of `map` that
-    never became a task."""
+    """A task ended without a valid result.
+
+    Args:
+        task: The task's id. Empty for an input of `map` that never became a task.
+        detail: The reason for the failure.
+    """
 
     def __init__(self, task: str, detail: str) -> None:
         super().__init__("task-failed", detail, where=task and f"task {task[:16]}")
@@ -59,8 +89,14 @@ class TaskFailed(Error):
 
 
 class InputRejected(TaskFailed):
-    """The capability rejected the input, so another attempt would fail, too. `code` is the class of
-    its exception, its exit code or its HTTP status: "KeyError", "exit 2", "http 422"."""
+    """The capability rejected a task's input, so a retry would fail too.
+
+    Args:
+        task: The task's id.
+        detail: The reason for the rejection.
+        code: The exception class, exit code or HTTP status with which the capability rejected the
+            input, such as `"KeyError"`, `"exit 2"` or `"http 422"`.
+    """
 
     def __init__(self, task: str, detail: str, code: str) -> None:
         super().__init__(task, detail)
@@ -68,7 +104,12 @@ class InputRejected(TaskFailed):
 
 
 class LeaseLost(Error):
-    """A lease ended while its holder still worked. `name` is the lease's."""
+    """The lease of a lock, election or job expired while its holder was still working.
+
+    Args:
+        name: The name of the lock, election or job.
+        detail: The reason why the lease was lost.
+    """
 
     def __init__(self, name: str, detail: str) -> None:
         super().__init__("lease-lost", detail, where=f"lease {name}")
@@ -76,7 +117,12 @@ class LeaseLost(Error):
 
 
 class ActorFailed(Error):
-    """An actor's method raised, or could not run. It changed nothing."""
+    """An actor's method raised an exception or could not run. The actor's state is unchanged.
+
+    Args:
+        actor: The actor's address.
+        detail: The reason for the failure.
+    """
 
     def __init__(self, actor: str, detail: str) -> None:
         super().__init__("actor-failed", detail, where=f"actor {actor}")
@@ -84,24 +130,29 @@ class ActorFailed(Error):
 
 
 class GraphFailed(Error):
-    """A graph of tasks ended without its results. `graph` is its id."""
+    """A graph of tasks failed or was cancelled before it produced its results.
+
+    Args:
+        graph: The graph's id.
+        detail: The reason for the failure.
+    """
 
     def __init__(self, graph: str, detail: str) -> None:
-        remedy = f"see what it did: econode graph show {graph[:12]}"
+        remedy = f"inspect its steps: econode graph show {graph[:12]}"
         super().__init__("graph-failed", detail, where=f"graph {graph[:16]}", remedy=remedy)
         self.graph = graph
 
 
 def read_refusal(status: int, content: bytes) -> Refused:
-    """The refusal in an answer; other programs' answers become one, too."""
+    """Convert an HTTP error response to `Refused`, even if a proxy or another program sent it."""
     try:
         document = json.loads(content)
     except ValueError:
         document = None
     known = isinstance(document, dict) and str(document.get("type", "")).startswith(TYPE_PREFIX)
     if not known:
-        detail = f"the answer has status {status} and is none of a node"
-        return Refused(status, "unexpected-answer", detail, "", "see whether the address is right")
+        detail = f"expected an Econode node's response, got status {status} from another program"
+        return Refused(status, "unexpected-answer", detail, "", "check the node's address")
     told = {key: str(document.get(key, "")) for key in ("type", "detail", "where", "remedy")}
     type_ = told.pop("type").removeprefix(TYPE_PREFIX)
     return Refused(status, type_, **told)

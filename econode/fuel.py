@@ -1,16 +1,20 @@
-"""Fuel is bought as time: a task's lease, which agents see as they bid, bounds its code's steps."""
+"""Converts fuel (the execution steps that a script may use) to the lease time that pays for it.
+
+Agents see a task's lease when they bid, so a task that needs more fuel asks for a longer lease.
+"""
 
 from dataclasses import dataclass
 
 INCLUDED_S = 15
-"""Seconds of a lease that the price of any task includes."""
+"""The seconds of lease that every task's base price includes."""
 LEASE_S_MAX = 100
-"""A longer lease buys no more fuel."""
+"""The longest lease, in seconds, that still buys additional fuel."""
 
 
 @dataclass(frozen=True, slots=True)
 class Rate:
-    """The fuel that a second of lease buys: so little that a slow machine burns it in time."""
+    """The fuel that one second of lease buys, low enough for a slow machine to use it up in
+    time."""
 
     per_second: int
 
@@ -23,12 +27,15 @@ class Rate:
         return self.per_second * LEASE_S_MAX
 
     def compute_lease_s(self, fuel: int | None) -> int:
-        """The lease that a task must name for so much fuel; 0 where any will do."""
+        """Return the seconds of lease needed for `fuel`, or 0 if the base price includes that
+        much."""
         if fuel is None or fuel <= self.included:
             return 0
         return min(-(-fuel // self.per_second), LEASE_S_MAX)
 
     def describe(self) -> str:
+        """Describe the rate for a capability's specification. The capability's id hashes this
+        text."""
         return (
             f"Fuel is {self.included} if left out. More, up to {self.most}, takes a second of "
             f"lease for each {self.per_second}."
@@ -36,4 +43,5 @@ class Rate:
 
 
 RATES = {"python": Rate(1_000_000_000), "wasm": Rate(200_000_000)}
-"""By capability. The steps of an interpreter are light; a module may consist of heavy ones."""
+"""The fuel rate of each sandbox capability. A compiled module gets less fuel per second, because
+its steps can be slower than the Python interpreter's."""

@@ -1,4 +1,4 @@
-"""Graphs of tasks: their files are sent along, and the node walks them."""
+"""Submits a graph of dependent tasks with its files, and waits while the node runs it."""
 
 import glob
 import json
@@ -14,17 +14,23 @@ from econode.errors import Error, GraphFailed
 from econode.plain_text import NotText, decode, normalise_list
 
 Job = str | os.PathLike[str] | Mapping[str, Any]
-"""The path of a TOML file, or what such a file says."""
+"""A graph of tasks: the path of its TOML file, or the same content as a mapping."""
 FILES_MAX = 1_000
-"""Files of one pattern."""
+"""The most files that one `files` pattern of a graph may match."""
 LOOK_S = 0.5
 ENDED = frozenset({"done", "failed", "cancelled"})
 
 
 @dataclass(frozen=True, slots=True)
 class GraphResult:
-    """What the last steps gave, by name: those that no other takes from. `paid` is what all tasks
-    cost, with their fees."""
+    """The results of a finished graph of tasks.
+
+    Attributes:
+        graph: The graph's id.
+        results: The output of each final step, by step name. A step is final if no other step uses
+            its output.
+        paid: The total cost of all tasks in credits, including fees.
+    """
 
     graph: str
     results: Mapping[str, bytes]
@@ -32,7 +38,15 @@ class GraphResult:
 
 
 class Named(NamedTuple):
-    """A file that a graph names: as it is written there, where, and the name that it goes by."""
+    """A file that a graph refers to.
+
+    Attributes:
+        mention: The path or pattern as written in the graph.
+        where: The graph's key that refers to the file, such as `step.count.script`.
+        name: The name under which the file is uploaded.
+        path: The file's location on this machine.
+        is_list: Whether the step splits the file into one input per line or JSON item.
+    """
 
     mention: str
     where: str
@@ -41,7 +55,7 @@ class Named(NamedTuple):
     is_list: bool = False
 
     def read(self) -> bytes:
-        """Its content; of a script or a list the text, however it was saved. Raises Error."""
+        """Read the file, converting scripts and lists to UTF-8. Raises Error if that fails."""
         try:
             data = self.path.read_bytes()
             if self.is_list:
@@ -55,14 +69,17 @@ class Named(NamedTuple):
 
 
 def list_files(graph: Mapping[str, Any], folder: Path) -> Iterator[Named]:
-    """The files that a graph names. Raises Error for those that are missing or would be taken
-    for each other; whatever else is wrong with the graph, the node says."""
+    """Yield the files that a graph refers to.
+
+    Raises Error if a file is missing or two files conflict. The node validates the rest of the
+    graph.
+    """
     found = list(_list_named(graph, folder))
     whole = {named.mention: named for named in found if not named.is_list}
     for named in found:
         if named.is_list and (other := whole.get(named.mention)):  # one content serves both
             if named.read() != other.read().replace(b"\r\n", b"\n"):  # as the node splits it
-                detail = f"{named.mention!r} is read as a list here, and as it is at {other.where}"
+                detail = f"{named.mention!r} is read as a list here, but unchanged at {other.where}"
                 remedy = "save it as UTF-8 without a byte order mark, or give one step a copy"
                 raise Error("invalid-graph", detail, named.where, remedy)
             yield named._replace(is_list=False)
@@ -71,7 +88,7 @@ def list_files(graph: Mapping[str, Any], folder: Path) -> Iterator[Named]:
 
 
 def check_names(paths: Iterable[Path], where: str) -> None:
-    """Raise Error if two of a script's files have one name: it opens them by name alone."""
+    """Raise Error if two of a script's files have the same name, since they share one directory."""
     first: dict[str, Path] = {}
     for path in paths:
         if (other := first.setdefault(path.name, path)).resolve() != path.resolve():
@@ -103,7 +120,7 @@ def _find(name: str, where: str, folder: Path) -> Named:
 
 
 def _explain_absence(path: Path, why: str, where: str) -> Error:
-    remedy = "paths begin in the folder of the graph's file"
+    remedy = "paths are relative to the folder of the graph's file"
     return Error("no-file", f"cannot read {str(path)!r}: {why}", where, remedy)
 
 
@@ -111,33 +128,33 @@ def _match(pattern: str, where: str, folder: Path) -> Iterator[Named]:
     names = glob.glob(pattern, root_dir=folder, recursive=True)
     found = sorted(name for name in names if (folder / name).is_file())
     if not found:
-        remedy = f"the pattern begins in {str(folder.resolve())!r}"
+        remedy = f"the pattern is relative to {str(folder.resolve())!r}"
         raise Error("no-file", f"no file matches {pattern!r}", where, remedy)
     if len(found) > FILES_MAX:
-        detail = f"{len(found)} files match {pattern!r}, and a graph has {FILES_MAX} tasks at most"
+        detail = f"{len(found)} files match {pattern!r}, but a graph has at most {FILES_MAX} tasks"
         raise Error("too-many-files", detail, where, "split the graph")
     for name in found:
         yield Named(pattern, where, name, folder / name)
 
 
 def make_plain(graph: Mapping[str, Any]) -> dict[str, Any]:
-    """The same in what JSON has: TOML also knows dates."""
+    """Convert a parsed TOML graph to JSON types; dates become strings."""
     plain: dict[str, Any] = json.loads(json.dumps(graph, default=str))
     return plain
 
 
 def parse(path: Path) -> dict[str, Any]:
-    """What a graph's file says. Raises Error."""
+    """Read a graph from its TOML file. Raises Error if the file is unreadable or invalid."""
     try:
         return make_plain(tomllib.loads(decode(path.read_bytes())))
     except OSError as error:
-        raise Error("no-file", f"cannot read: {error.strerror}", str(path)) from None
+        raise Error("no-file", f"cannot read the graph: {error.strerror}", str(path)) from None
     except (NotText, tomllib.TOMLDecodeError) as error:
-        raise Error("invalid-graph", f"it is not TOML: {error}", str(path)) from None
+        raise Error("invalid-graph", f"the graph is not valid TOML: {error}", str(path)) from None
 
 
 async def submit(caller: Caller, job: Job, folder: str | os.PathLike[str], key: str | None) -> str:
-    """Put the files, then have the graph walked: its id."""
+    """Upload a graph's files and submit the graph. Returns the graph's id."""
     if isinstance(job, Mapping):
         return await _submit(caller, job, Path(folder), key)
     path = Path(job)
@@ -162,11 +179,11 @@ async def _submit(caller: Caller, graph: Mapping[str, Any], folder: Path, key: s
 
 
 async def wait(caller: Caller, graph: str) -> GraphResult:
-    """Raises GraphFailed."""
+    """Wait for a graph to end, and return its results. Raises GraphFailed if it has none."""
     while (found := await caller.ask_json("GET", f"/v1/graphs/{graph}"))["state"] not in ENDED:
         await caller.sleep(LOOK_S)
     if found["state"] != "done":
-        raise GraphFailed(found["id"], found["reason"] or f"it was {found['state']}")
+        raise GraphFailed(found["id"], found["reason"] or f"the graph ended as {found['state']}")
     taken = {source for step in found["steps"] for source in step["sources"]}
     results = {}
     for name in (step["name"] for step in found["steps"] if step["name"] not in taken):

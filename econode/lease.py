@@ -1,7 +1,7 @@
-"""A lease: one holder at a time, among all programs that ask for the same name.
+"""Leases: distributed locks that have one holder at a time and expire unless they are renewed.
 
-It is a cell that ends unless it is written again. `fence` is its revision, higher than that of all
-holders before: whatever the holder works on can refuse a lower one than it has seen.
+A lease is a cell with an expiry time. The cell's revision is the fencing token, which is higher
+than that of every earlier holder. A protected resource can thus reject writes from a former holder.
 """
 
 import os
@@ -17,22 +17,35 @@ from econode.errors import Error, LeaseLost, NoAnswer, NotRunning, Refused
 from econode.transport import finish
 
 LEASE_S = 30.0
+"""Default length of a lease, in seconds."""
 LEASE_S_MIN = 0.1
 LATE_MAX = 5
-"""So often in a row a lease may be granted too late to be used."""
+"""How many times in a row a lease may be granted too late to use, before `take` gives up."""
 RENEWALS = 3
-"""How often a lease is written in the time that it lasts."""
+"""How many times a lease is renewed within its length."""
 SAFE_PART = 0.8
-"""Of that time, counted from before the request, the holder may take itself for one."""
+"""The fraction of a lease's length that its holder relies on, counted from before the request."""
 RELEASE_S_MAX = 5.0
 
 
 class Lease:
-    """`name` is held since the block began; `fence` grows with each holder."""
+    """A held lock, as yielded by `lock`, `elect` and `once`. It is renewed in the background.
+
+    Args:
+        cell: The cell that stores the lease.
+        seconds: The length of the lease in seconds, at least 0.1.
+        value: The text stored in the cell. Default: the host name and the process id.
+
+    Attributes:
+        name: The name of the lock, election or job.
+        fence: The fencing token, which is higher than that of every earlier holder. Pass it to the
+            protected resource, which should reject tokens lower than the highest it has seen.
+    """
 
     def __init__(self, cell: Cell, seconds: float, value: str | None = None) -> None:
         if not LEASE_S_MIN <= seconds < float("inf"):
-            detail, remedy = f"it cannot last {seconds} s", f"give {LEASE_S_MIN} seconds or more"
+            detail = f"expected a lease of at least {LEASE_S_MIN} s, got {seconds} s"
+            remedy = f"pass a finite number of seconds, {LEASE_S_MIN} or more"
             raise Error("invalid-request", detail, f"lease {cell.name}", remedy)
         self.name, self.fence = cell.name, 0
         self._cell, self._seconds = cell, seconds
@@ -41,21 +54,26 @@ class Lease:
 
     @property
     def is_held(self) -> bool:
-        """False before anybody else can hold it, and from then on."""
+        """Whether the lease is still safe to rely on. Turns False before another program can get
+        it."""
         return self.left_s > 0
 
     @property
     def left_s(self) -> float:
+        """The seconds for which the lease is safe to rely on without another renewal."""
         return max(0.0, self._until - time.monotonic())
 
     @property
     def pause_s(self) -> float:
-        """Until it has to be written again."""
+        """The seconds until the lease's next renewal is due."""
         return max(0.0, self.left_s - self._seconds * (SAFE_PART - 1 / RENEWALS))
 
     async def take(self, wait: float | None) -> None:
-        """Wait until nobody holds it. Raises Refused after `wait` seconds, and LeaseLost where
-        the committee is too slow for so short a lease."""
+        """Wait until the lease is free, then acquire it.
+
+        Raises Refused after `wait` seconds, and LeaseLost if the committee is too slow for a lease
+        this short.
+        """
         patience = Patience(wait)
         async with self._cell.queue(patience):
             await self._contend(patience)
@@ -73,7 +91,7 @@ class Lease:
         raise LeaseLost(self.name, f"the committee is too slow for a lease of {self._seconds:g} s")
 
     async def renew(self) -> None:
-        """Raises LeaseLost once it is somebody else's, or over."""
+        """Extend the lease. Raises LeaseLost if it has expired or another program holds it."""
         try:
             until = await self._write()
         except Refused as refused:
@@ -82,19 +100,20 @@ class Lease:
         if self.is_held:
             self._until = until
         if not until:
-            raise LeaseLost(self.name, "it is over, or somebody has written its cell")
+            raise LeaseLost(self.name, "the lease expired, or its cell was overwritten")
 
     async def conclude(self) -> None:
-        """Called after a block that ended without an error, before `release`."""
+        """Hook for subclasses, called before `release` if the block ended without an exception."""
 
     async def release(self) -> None:
-        """Let others have it now; without this they wait until it ends."""
+        """Release the lease, so that other programs need not wait for it to expire."""
         self._until = 0.0
         with suppress(Error):
             await self._cell.delete(self.fence)
 
     async def _write(self) -> float:
-        """Until when it can be relied on; 0 if the cell has another revision than `fence`."""
+        """Write the lease's cell. Returns the monotonic time until which the lease is safe, or 0 if
+        another program wrote the cell first."""
         begun = time.monotonic()
         revision = await self._cell.swap(self.fence, self._value, self._seconds)
         if not revision:
@@ -107,19 +126,19 @@ class Lease:
         while found["revision"]:
             self._check_holder(found)
             if not patience.left_s:
-                detail = f"it is held by {(found['text'] or '')[:SHOWN_CHARS_MAX]!r}"
+                detail = f"the lease is held by {(found['text'] or '')[:SHOWN_CHARS_MAX]!r}"
                 raise Refused(409, "wrong-revision", detail, f"lease {self.name}", "wait longer")
             found = await self._cell.watch(found["revision"], patience)
 
     def _check_holder(self, found: Any) -> None:
-        """Raises where it is of no use to wait for what the cell holds."""
+        """Raise Error if the cell holds a permanent value, since waiting for it would never end."""
         if found["left_ms"] is None:
             raise self._cell.explain_other_use(found, "lease")
 
 
 @asynccontextmanager
 async def hold(lease: Lease, wait: float | None) -> AsyncGenerator[Lease, None]:
-    """Take a lease, and `keep` it."""
+    """Acquire a lease, renew it during an `async with` block, and release it afterwards."""
     await lease.take(wait)
     async with keep(lease):
         yield lease
@@ -127,6 +146,7 @@ async def hold(lease: Lease, wait: float | None) -> AsyncGenerator[Lease, None]:
 
 @contextmanager
 def hold_blocking(lease: Lease, wait: float | None) -> Iterator[Lease]:
+    """Acquire a lease, renew it during a `with` block, and release it afterwards."""
     finish(lease.take(wait))
     with keep_blocking(lease):
         yield lease
@@ -134,8 +154,11 @@ def hold_blocking(lease: Lease, wait: float | None) -> Iterator[Lease]:
 
 @asynccontextmanager
 async def keep(lease: Lease) -> AsyncGenerator[None, None]:
-    """The block runs while the lease is held; it is cancelled, with LeaseLost, before another can
-    hold it."""
+    """Renew a held lease during an `async with` block, and release it afterwards.
+
+    If renewal fails, the block is cancelled with LeaseLost before another program can get the
+    lease.
+    """
     import anyio
 
     try:
@@ -162,12 +185,15 @@ async def _renew(lease: Lease) -> None:
         with anyio.move_on_after(lease.left_s), suppress(NotRunning, NoAnswer):
             await lease.renew()
         if not lease.is_held:
-            raise LeaseLost(lease.name, "it could not be renewed in time")
+            raise LeaseLost(lease.name, "the lease could not be renewed in time")
 
 
 @contextmanager
 def keep_blocking(lease: Lease) -> Iterator[None]:
-    """The same without an event loop. Nothing can interrupt the block: it looks at `is_held`."""
+    """Renew a held lease in a thread during a `with` block, and release it afterwards.
+
+    The block cannot be interrupted, so it must check `is_held` itself.
+    """
     ended = threading.Event()
 
     def renew() -> None:

@@ -1,5 +1,5 @@
-"""Calls of MCP's `delegate` that are one task, since agents call again when their client gives
-up."""
+"""Maps repeated calls of the MCP tool `delegate` to one task, because agents retry after
+timeouts."""
 
 import hashlib
 import time
@@ -14,14 +14,18 @@ from econode.async_node import AsyncNode
 from econode.errors import Error, Refused
 
 REPEAT_S = 600.0
-"""For so long after its result was given, the same call gets that result again."""
+"""Seconds after a result was returned during which an identical call gets the same result."""
 CALLS_MAX = 4_096
 CANCEL_S_MAX = 10.0
 
 
 @dataclass(slots=True)
 class Call:
-    """`key` opens the task once. `is_told`: a response has named the task to the client."""
+    """The task shared by identical `delegate` calls.
+
+    `key` is the idempotency key that opens the task. `is_told` is True once a response has given
+    the task's id to the client.
+    """
 
     key: str = field(default_factory=lambda: uuid.uuid4().hex)
     task: str = ""
@@ -31,7 +35,10 @@ class Call:
     lock: anyio.Lock = field(default_factory=anyio.Lock)
 
     async def open(self, node: AsyncNode, capability: str, text: str, **terms: Any) -> bool:
-        """Open the task, or a new one if the last has failed or is old. False for a repetition."""
+        """Open the call's task, or a new one if the last one failed or expired.
+
+        Returns False if the existing task is reused.
+        """
         async with self.lock:
             if self.task:
                 is_old = time.monotonic() - self.given_at > REPEAT_S
@@ -47,7 +54,7 @@ class Call:
             return True
 
     async def give_up(self, node: AsyncNode) -> None:
-        """Take the task back if no client knows of it or waits for it."""
+        """Cancel the task, unless a client knows its id or another call is waiting for it."""
         with anyio.move_on_after(CANCEL_S_MAX, shield=True):
             async with self.lock:
                 if self.task and not self.is_told and self.waiting == 1:
@@ -63,7 +70,8 @@ _WITHOUT_RESULT = ("failed", "cancelled")
 
 
 def _is_definite(refused: Refused) -> bool:
-    """Whether the refusal shows that no task was opened with the key, by an earlier try neither."""
+    """Return whether a refusal proves that neither this attempt nor an earlier one opened a
+    task."""
     return (
         refused.status < 500
         and refused.status not in (401, 403, 408, 421, 429)
@@ -72,12 +80,13 @@ def _is_definite(refused: Refused) -> bool:
 
 
 class Calls:
-    """The last CALLS_MAX different calls."""
+    """A cache of the last CALLS_MAX distinct `delegate` calls."""
 
     def __init__(self) -> None:
         self._calls: dict[bytes, Call] = {}
 
     def find(self, *arguments: object) -> Call:
+        """Return the record of the call with these arguments, creating it if the call is new."""
         name = hashlib.sha256(ascii(arguments).encode()).digest()
         call = self._calls[name] = self._calls.pop(name) if name in self._calls else Call()
         if len(self._calls) > CALLS_MAX:
@@ -85,7 +94,8 @@ class Calls:
         return call
 
     def note_given(self, task: str) -> None:
-        """A response has held the task's result."""
+        """Record that a response has delivered the task's result, which starts the REPEAT_S
+        timer."""
         for call in self._calls.values():
             if call.task == task:
                 call.given_at = min(call.given_at, time.monotonic())

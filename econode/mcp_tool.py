@@ -1,4 +1,4 @@
-"""Calls a tool of an MCP server with the inputs of tasks."""
+"""Offers a tool of an MCP server as a capability, by calling the tool with each task's input."""
 
 import base64
 import json
@@ -28,9 +28,17 @@ from econode.serving import CannotServe, RunFailed
 
 
 class McpTool:
-    """`server` is a URL, or the words of a command that is started in `folder`. Without a `name` it
-    is the server's only tool. The connection stays open, and is opened anew once it was lost.
-    Raises CannotServe."""
+    """A connection to one tool of an MCP server, which reconnects if the connection is lost.
+
+    Args:
+        server: The server's URL, or the command that starts it.
+        name: The tool's name, or None if the server has only one tool.
+        folder: The working directory of the command.
+        seconds_max: The timeout of one call.
+
+    Raises:
+        CannotServe: The server is unreachable or has no such tool.
+    """
 
     def __init__(
         self, server: str | Sequence[str], name: str | None, folder: Path, seconds_max: float
@@ -53,7 +61,7 @@ class McpTool:
         self.specification = (self._tool.description or "").strip().partition("\n")[0]
 
     def run(self, data: bytes) -> bytes:
-        """What the tool answers. Raises RunFailed."""
+        """Call the tool with a task's input and return its output. Raises RunFailed."""
         arguments = _read_arguments(self._tool, data)
         client = self._connect()
         try:
@@ -66,7 +74,7 @@ class McpTool:
             raise fail_in_time(self._seconds_max) from None
         except (ConnectionClosedError, SessionNotFoundError) as error:
             self._disconnect(client)
-            raise RunFailed("unreachable", f"the MCP server went away: {error}", True) from None
+            raise RunFailed("unreachable", f"the MCP server disconnected: {error}", True) from None
         except MCPError as error:
             raise RunFailed("crashed", str(error)) from None
 
@@ -86,7 +94,7 @@ class McpTool:
             return self._client
 
     def _disconnect(self, lost: Client | None) -> None:
-        """Unless somebody has connected anew."""
+        """Close the connection `lost`, unless another thread has already replaced it."""
         with self._lock:
             if self._client is lost:
                 self._client = None
@@ -120,12 +128,15 @@ def _choose(tools: list[Tool], name: str | None) -> Tool:
     if len(found) == 1:
         return found[0]
     names = ", ".join(each.name for each in tools) or "none"
-    wanted = "it has several tools: choose one" if name is None else f"it has no tool {name}"
-    raise CannotServe(f"{wanted}; there are: {names}")
+    wanted = "several tools: choose one" if name is None else f"no tool {name}"
+    raise CannotServe(f"the MCP server has {wanted}; its tools are: {names}")
 
 
 def _read_arguments(tool: Tool, data: bytes) -> dict[str, Any]:
-    """A tool with one parameter, a text, gets the input as it is; others get a JSON object."""
+    """Convert a task's input to a tool's arguments.
+
+    A tool with a single string parameter gets the input as text; other tools need a JSON object.
+    """
     parameters: dict[str, Any] = tool.input_schema.get("properties", {})
     try:
         text = data.decode()
@@ -136,16 +147,16 @@ def _read_arguments(tool: Tool, data: bytes) -> dict[str, Any]:
         arguments = None
     if isinstance(arguments, dict):
         return arguments
-    names = ", ".join(parameters) or "nothing in it"
+    names = ", ".join(parameters) or "no keys"
     detail = f"the input must be a JSON object with {names}"
     raise RunFailed("crashed", detail, rejection="invalid arguments")
 
 
 def _read_answer(answer: CallToolResult) -> bytes:
-    """The texts of an answer, its only picture or sound, or its structured content as JSON."""
+    """Convert a tool's response to bytes: its text, its one image or audio clip, or its JSON."""
     texts = [part.text for part in answer.content if isinstance(part, TextContent)]
     if answer.is_error:
-        detail = "\n".join(texts) or "the tool failed and does not say why"
+        detail = "\n".join(texts) or "the tool failed without an error message"
         raise RunFailed("crashed", detail, rejection=classify_message("tool error", detail)[0])
     if len(texts) == len(answer.content):
         if not any(texts) and (structured := answer.structured_content) is not None:
@@ -154,7 +165,10 @@ def _read_answer(answer: CallToolResult) -> bytes:
     match answer.content:
         case [ImageContent() | AudioContent() as part]:
             return base64.b64decode(part.data)
-    raise RunFailed("crashed", "the tool answered with more than text, or one picture or sound")
+    kinds = ", ".join(part.type for part in answer.content)
+    raise RunFailed(
+        "crashed", f"expected text, one image or one audio clip from the tool, got {kinds}"
+    )
 
 
 def _explain(error: BaseException) -> str:

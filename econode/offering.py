@@ -18,25 +18,31 @@ from econode.runs import get_control
 from econode.serving import Host, RunFailed, attempt, call, name_capability, read_specification
 
 RENEW_S = 1.0
-"""Between two renewals of the offer, which ends by itself after a few seconds without any."""
+"""Seconds between two renewals of an offer, which expires after a few seconds without one."""
 TRIAL_S = 0.1
-"""The same while the node compares its results with those of recent tasks."""
+"""Seconds between two renewals of an offer while the node tests it on recent tasks."""
 SAMPLE = b"to be or not to be\n"
+"""The default input on which a function is tested before it is offered."""
 LIMITS = ("wall_s", "input_bytes_max", "output_bytes_max")
-"""The keys of [limits] that can hold for a thread. The others hold for whole processes."""
+"""The keys of [limits] that can be enforced for a thread. The other keys need a whole process."""
 
 P = ParamSpec("P")
 R = TypeVar("R", bound=str | bytes)
 
 
 class RunCancelled(BaseException):
-    """Raised in the thread of a run that the node needs no longer, as Ctrl-C raises
-    KeyboardInterrupt. A call into C code ends first."""
+    """Raised inside a running function when the node no longer needs its result.
+
+    Like KeyboardInterrupt, the exception arrives only after a running call into C code returns.
+    """
 
 
 def _call_until_cancelled(function: Callable[..., Any], data: bytes) -> bytes:
-    """A late RunCancelled arrives while the block is left, never after it. It must not be
-    withdrawn with NULL: Python 3.11 then hangs in any debugger or coverage tool."""
+    """Call a seller's function, raising RunCancelled in its thread if the run is cancelled.
+
+    A late RunCancelled arrives while the `with` block exits, never afterwards. Do not clear a
+    pending one by passing NULL: Python 3.11 then hangs under debuggers and coverage tools.
+    """
     thread, raise_in = (
         ctypes.c_ulong(threading.get_ident()),
         ctypes.pythonapi.PyThreadState_SetAsyncExc,
@@ -46,7 +52,7 @@ def _call_until_cancelled(function: Callable[..., Any], data: bytes) -> bytes:
 
 
 class _ErrorCopier:
-    """Stands in for sys.stderr, and copies what the thread of a run writes into that run's log."""
+    """A replacement for sys.stderr that also copies each run's output into that run's log."""
 
     def __init__(self, stream: Any) -> None:
         self.stream = stream
@@ -73,8 +79,15 @@ def _copying_errors() -> Iterator[None]:
 
 
 class Capability(Generic[P, R]):
-    """A function that is called as before, and can be offered. Its tasks run in threads of this
-    process, at most `jobs` at once, and get what it has loaded."""
+    """A function decorated with `econode.capability`. Call it as usual, or offer it to the network.
+
+    Its tasks run in threads of this process, so they share loaded models and other state.
+
+    Args:
+        function: The function to wrap.
+        terms: The offer's fields, such as `price` and `jobs`; `econode.capability` builds them.
+        sample: The input on which the function is tested before it is offered.
+    """
 
     def __init__(self, function: Callable[P, R], terms: dict[str, Any], sample: bytes) -> None:
         self._function, self._sample, self._warning = function, sample, ""
@@ -89,20 +102,40 @@ class Capability(Generic[P, R]):
         return self._function(*arguments, **named)
 
     def serve(self, home: str | os.PathLike[str] | None = None) -> None:
-        """Offer it until Ctrl-C."""
+        """Offer the function to the network until Ctrl-C.
+
+        Args:
+            home: The home directory of a node that runs on this machine. Default: `$ECONODE_HOME`,
+                or else `~/.econode`.
+
+        Raises:
+            Error: The function fails on its sample input, or the node is down or refuses the offer.
+        """
         with suppress(KeyboardInterrupt), self.offered(home):
             threading.Event().wait()
 
     @contextmanager
     def offered(self, home: str | os.PathLike[str] | None = None) -> Iterator[dict[str, Any]]:
-        """Offer it through the node that runs on `home`, on this machine, for the time of the
-        block, which gets the terms; then finish what is under way. Raises Error for a function that
-        cannot run, and for what the node refuses."""
+        """Offer the function to the network for the duration of a `with` block.
+
+        At the end of the block, the offer is withdrawn and tasks in progress are finished.
+
+        Args:
+            home: The home directory of a node that runs on this machine. Default: `$ECONODE_HOME`,
+                or else `~/.econode`.
+
+        Yields:
+            The offer as the node accepted it, with its `name`, `price` and `verification`.
+
+        Raises:
+            Error: The function fails on its sample input, or the node is down or refuses the offer.
+        """
         run = functools.partial(_call_until_cancelled, self._function)
         tried = attempt(run, self._sample)
         if isinstance(tried, RunFailed):
-            remedy = "correct it, or give a sample that it takes"
-            raise Error("cannot-serve", f"it makes nothing of the sample: {tried}", remedy=remedy)
+            detail = f"the function failed on the sample input: {tried}"
+            remedy = "fix the function, or pass sample=... with an input that it accepts"
+            raise Error("cannot-serve", detail, remedy=remedy)
         host = Host(run, jobs=self._terms["jobs"])
         host.start()
         with closing(host), _copying_errors(), Connection(home, None, None, "main") as node:
@@ -144,7 +177,7 @@ class Capability(Generic[P, R]):
                 self._renew(node, host)
 
     def _withdraw(self, node: Node) -> None:
-        """Take no more work, and finish what is under way."""
+        """Withdraw the offer, and wait until the tasks in progress have finished."""
         with suppress(Error):  # nothing is under way, or the node is away
             while node.ask("DELETE", f"/v1/offers/{self._terms['name']}")["under_way"]:
                 threading.Event().wait(RENEW_S)
@@ -162,21 +195,48 @@ def capability(
     sample: bytes = SAMPLE,
     limits: Mapping[str, float] | None = None,
 ) -> Any:
-    """Make a function from text or bytes to text or bytes one that can be offered:
+    """Decorate a function so that it can be offered to the network as paid work.
 
         @econode.capability(price=5)
-        def count_words(text: str) -> str: ...
+        def count_words(text: str) -> str:
+            return str(len(text.split()))
 
         count_words.serve()
 
-    The terms mean what they do for `econode serve`. It is tried with `sample` first. `limits`
-    holds any of wall_s, input_bytes_max and output_bytes_max, in seconds and bytes."""
+    Args:
+        function: The function, if the decorator is used without parentheses. It takes bytes, or
+            text if its parameter is annotated `str`, and returns bytes or text. An exception
+            rejects the input. The first line of its docstring is published as the specification.
+            Default: return a decorator.
+        name: The name that buyers ask for. Default: the function's name, with `-` for `_`.
+        version: The capability's version; change it when the same input gives another result.
+            Default: `"1"`.
+        price: The asking price per task, in credits. Default: the price in the node's `[agent]`
+            configuration.
+        verification: How results are verified: other agents run the task again (`"exact"`), the
+            buyer decides (`"accepted"`), or several agents vote (`"votes"`). Default: `"votes"`
+            with `answers`, `"exact"` if other agents already offer the capability that way, and
+            otherwise `"accepted"`.
+        answers: The form of the answers that agents vote on: a list such as `"yes,no"`,
+            `"number:0.5"` or `"text"`. Default: no voting.
+        jobs: The maximum number of tasks that run at a time, each in its own thread. Default: 1.
+        sample: The input on which the function is tested before it is offered. Default: a short
+            line of English.
+        limits: Limits per task: `wall_s` in seconds, `input_bytes_max` and `output_bytes_max` in
+            bytes. Default: the node's `[limits]` configuration.
+
+    Returns:
+        A `Capability`, or a decorator that makes one if `function` is omitted.
+
+    Raises:
+        Error: `limits` has an unknown key.
+    """
     for key in set(limits or ()).difference(LIMITS):
         raise Error(
             "invalid-option",
             f"expected limits among {', '.join(LIMITS)}, got {key!r}",
             where="limits",
-            remedy="limits of memory, CPU and files hold for whole processes: offer the function "
+            remedy="memory, CPU and file limits apply to whole processes: offer the function "
             "with `econode serve MODULE:FUNCTION --limit KEY=VALUE`",
         )
     terms: dict[str, Any] = {"name": name, "version": version, "price": price, "jobs": jobs}

@@ -1,6 +1,6 @@
-"""A job that is finished once: a lease that its holder turns into a lasting mark.
+"""Completes a job once across machines: its holder replaces the lease with a permanent marker.
 
-Both are one cell, so that there is no moment between them at which another could begin.
+The lease and the marker share one cell, so no other program can start the job in between.
 """
 
 import re
@@ -16,14 +16,14 @@ DONE = "done under fence "
 
 
 class _DoneBefore(Exception):
-    """Ends the wait for a job's lease."""
+    """Raised to stop waiting for a job's lease when the job is already done."""
 
 
 class Once(Lease):
-    """The lease of who does the job."""
+    """The lease held by the program that is doing a one-time job."""
 
     async def begin(self, wait: float | None) -> bool:
-        """Take it, unless the job is done."""
+        """Acquire the job's lease. Returns False if the job is already done."""
         try:
             await self.take(wait)
         except _DoneBefore:
@@ -31,14 +31,15 @@ class Once(Lease):
         return True
 
     async def conclude(self) -> None:
-        """Mark the job as done. Raises LeaseLost: a block that has lost it may have left early."""
+        """Mark the job as done. Raises LeaseLost if the lease expired, as the work may be
+        incomplete."""
         was_held, mark = self.is_held, f"{DONE}{self.fence}"
         self._until = 0.0
         # The lease may end while the mark is on its way; then it is set if nobody has begun anew.
         for expected in (self.fence, 0) if was_held else ():
             if await self._cell.swap(expected, mark):
                 return
-        raise LeaseLost(self.name, "it ended before the job was marked as done")
+        raise LeaseLost(self.name, "the lease expired before the job was marked as done")
 
     def _check_holder(self, found: Any) -> None:
         if found["left_ms"] is None and re.fullmatch(f"{DONE}[0-9]+", found["text"] or ""):
@@ -48,6 +49,7 @@ class Once(Lease):
 
 @asynccontextmanager
 async def do_once(job: Once, wait: float | None) -> AsyncGenerator[Lease | None, None]:
+    """Yield the job's lease to an `async with` block, or None if the job is already done."""
     if await job.begin(wait):
         async with keep(job):
             yield job
@@ -57,6 +59,7 @@ async def do_once(job: Once, wait: float | None) -> AsyncGenerator[Lease | None,
 
 @contextmanager
 def do_once_blocking(job: Once, wait: float | None) -> Iterator[Lease | None]:
+    """Yield the job's lease to a `with` block, or None if the job is already done."""
     if finish(job.begin(wait)):
         with keep_blocking(job):
             yield job

@@ -1,6 +1,5 @@
-"""Bytes of a file as the text that a person saw: editors and shells put a byte order mark in front,
-write UTF-16, end lines with CR LF, or leave zero bytes behind. The file itself shows all of that.
-"""
+"""Decodes text files however they were saved: with a byte order mark, in UTF-16 or UTF-32, with CR
+LF line endings, or padded with zero bytes."""
 
 import re
 
@@ -17,23 +16,40 @@ _UNMARKED = (
     (re.compile(rb"[^\0]\0", re.DOTALL), "utf-16-le"),
     (re.compile(rb"\0[^\0]", re.DOTALL), "utf-16-be"),
 )
-"""Our texts begin with an ASCII character, so that its zero bytes tell the width of all."""
+"""Patterns that detect UTF-16 and UTF-32 without a byte order mark, from the zero bytes of the
+first character, which is assumed to be ASCII."""
 _CONTROLS = re.compile(r"[\x00-\x08\x0e-\x1f]")
 
 
 class NotText(ValueError):
-    """The bytes are no text in `encoding`, from `line` on."""
+    """A file's bytes are not valid text. The error is a `ValueError`.
+
+    Args:
+        encoding: The encoding that was tried, such as `"UTF-8"`.
+        line: The number of the first invalid line, counted from 1. Also an attribute.
+    """
 
     def __init__(self, encoding: str, line: int) -> None:
         super().__init__(
             f"line {line} is not {encoding} text: perhaps it is in an old code page, "
-            "or no text at all"
+            "or the file is binary"
         )
         self.line = line
 
 
 def decode(data: bytes) -> str:
-    """The text, lines ended by LF. Raises NotText."""
+    """Decode the content of a text file in UTF-8, UTF-16 or UTF-32, with or without a byte order
+    mark.
+
+    Args:
+        data: The file's bytes.
+
+    Returns:
+        The text, with LF line endings and without trailing zero bytes.
+
+    Raises:
+        NotText: The bytes are not valid in the detected encoding.
+    """
     mark, encoding = next((each for each in MARKS if data.startswith(each[0])), (b"", ""))
     if not encoding:
         encoding = next((name for form, name in _UNMARKED if form.match(data)), "utf-8")
@@ -49,8 +65,10 @@ def decode(data: bytes) -> str:
 
 
 def normalise_list(data: bytes) -> bytes:
-    """A list of lines as UTF-8 with LF, however it was saved. Bytes that are no text, or text in an
-    old code page, stay as they are."""
+    """Convert a file of lines to UTF-8 with LF line endings.
+
+    Binary data and text in a legacy code page are returned unchanged.
+    """
     try:
         text = decode(data)
     except NotText:

@@ -1,4 +1,5 @@
-"""Checks what `Node.prove` gave, without a node: the only part that loads the protocol's code."""
+"""Checks a proof from `Node.prove` without a node. Only this client module loads the node's
+code."""
 
 import os
 import time
@@ -22,7 +23,7 @@ Subject = Literal[
     "reputation",
     "cell",
 ]
-"""What a node gives proofs of."""
+"""The kinds of things that a node can prove."""
 
 
 def check_proof(
@@ -30,10 +31,25 @@ def check_proof(
     genesis: str | os.PathLike[str],
     anchor: str | os.PathLike[str] | None = None,
 ) -> dict[str, Any]:
-    """What the document proves to whoever trusts the network's genesis file. `anchor` is a saved
-    anchor's file, needed once the genesis is older than the network's `unbonding_ms`. Raises
-    ValueError where anything in it does not follow from a quorum's signatures, and Error where the
-    code that checks it is not to be had."""
+    """Check a proof offline, trusting only the network's genesis file.
+
+    This function needs the full Econode installation, not only the client.
+
+    Args:
+        document: The proof, as returned by `Node.prove`.
+        genesis: The path of the network's `genesis.json`.
+        anchor: The path of a saved anchor, a trusted recent record of the committee's members.
+            Required once the genesis is older than the network's `unbonding_ms`. Default: start
+            from the genesis.
+
+    Returns:
+        The proven statement: its subject (`about`, `id`), its log `position`, and its `facts` or
+        `account`.
+
+    Raises:
+        ValueError: The proof is invalid.
+        Error: Only the client is installed, or one of your modules shadows one of Econode's.
+    """
     _check_code()
     import msgspec
 
@@ -54,20 +70,20 @@ def check_proof(
 
 
 def _check_code() -> None:
-    """Raise Error where the client was installed alone, or a module of the program's own has the
-    name of one of ours: Python finds that first."""
+    """Raise Error if a package needed to check proofs is missing, or shadowed by a user's
+    module."""
     for name in ("msgspec", "identity", "crdt", "protocols", "node"):
         found = find_spec(name)
         if found is None:
             raise Error(
                 "not-installed",
-                f"checking a proof takes the whole of Econode, and {name} is not installed",
+                f"checking a proof needs all of Econode, but {name} is not installed",
                 remedy="install the node's libraries too (README.md, Install it elsewhere)",
             )
         if name != "msgspec" and Path(found.origin or "").parent.parent != _PACKAGES:
             raise Error(
                 "name-taken",
-                f"a module called {name} hides the one of Econode that checks proofs",
+                f"a module called {name} hides Econode's own {name}, which checks proofs",
                 where=str(found.origin),
-                remedy="rename it, or run: econode proof verify FILE --genesis FILE",
+                remedy="rename that module, or run: econode proof verify FILE --genesis FILE",
             )

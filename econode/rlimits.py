@@ -8,11 +8,12 @@ import signal
 import sys
 
 KEYS = ("cpu_s", "memory_bytes", "processes_max", "files_max", "file_bytes_max")
-"""The keys of [limits] that hold for a whole process."""
+"""The keys of the [limits] configuration that apply to a whole process."""
 
 
 def lower(kind: int, value: int) -> None:
-    """Set both limits to `value`, or to the present hard limit where that is lower."""
+    """Set a resource's soft and hard limit to `value`, or to the current hard limit if that is
+    lower."""
     hard = resource.getrlimit(kind)[1]
     if hard != resource.RLIM_INFINITY:
         value = min(value, hard)
@@ -20,12 +21,12 @@ def lower(kind: int, value: int) -> None:
 
 
 def limit_process(limits: dict[str, int], bounds_addresses: bool = False) -> None:
-    """Apply those of KEYS that are given, except `cpu_s`.
+    """Apply the given resource limits to this process, except `cpu_s` (see `limit_cpu`).
 
-    Only writable private memory counts towards `memory_bytes`, because numpy's threads, CUDA, V8,
-    the JVM and Go reserve far more address space than they use. With `bounds_addresses` all of it
-    counts, so that memory which was reserved can always be used. What the interpreter has already
-    comes on top.
+    `memory_bytes` is added to the memory that the interpreter already uses. It counts only writable
+    private memory, because numpy's threads, CUDA, V8, the JVM and Go reserve far more address space
+    than they use. With `bounds_addresses` it counts all address space, so that reserved memory is
+    always usable.
     """
     if "files_max" in limits:
         lower(resource.RLIMIT_NOFILE, limits["files_max"])
@@ -41,7 +42,7 @@ def limit_process(limits: dict[str, int], bounds_addresses: bool = False) -> Non
 
 
 def limit_cpu(cpu_s: int) -> None:
-    """A fresh CPU budget: the soft limit is moved to what is used so far plus `cpu_s`."""
+    """Allow this process `cpu_s` more seconds of CPU time, by moving its soft limit."""
     usage = resource.getrusage(resource.RUSAGE_SELF)
     soft = int(usage.ru_utime + usage.ru_stime) + 1 + cpu_s
     hard = resource.getrlimit(resource.RLIMIT_CPU)[1]
@@ -51,6 +52,7 @@ def limit_cpu(cpu_s: int) -> None:
 
 
 def name_signal(number: int) -> str:
+    """Return a signal's name, such as SIGKILL, or "signal N" for an unknown number."""
     try:
         return signal.Signals(number).name
     except ValueError:
@@ -58,13 +60,13 @@ def name_signal(number: int) -> str:
 
 
 def flush_errors() -> None:
-    """Write out an unfinished line of standard error, which would else go to the next run's log."""
+    """Flush standard error, so that an unfinished line does not end up in the next run's log."""
     with contextlib.suppress(Exception):  # the user's code may have closed or replaced the stream
         sys.stderr.flush()
 
 
 def _read_own_bytes(field: int) -> int:
-    """A field of proc(5)'s statm; 0 where there is none."""
+    """Read one of this process's memory sizes from /proc/self/statm, in bytes; 0 without /proc."""
     try:
         with open("/proc/self/statm") as file:
             return int(file.read().split()[field]) * resource.getpagesize()

@@ -1,5 +1,5 @@
-"""State of one run that other threads use while it lasts: its standard error, its progress, and the
-means to cancel it. Needs only the standard library."""
+"""Shares the state of one run of a seller's program between threads: its standard error, its
+progress and its cancellation. Needs only the standard library."""
 
 import threading
 from collections.abc import Callable, Iterator
@@ -8,11 +8,11 @@ from contextvars import ContextVar
 from functools import partial
 
 TAIL_BYTES_MAX = 64 << 10
-"""Of a run's standard error, the end that is kept."""
+"""How many bytes are kept from the end of a run's standard error."""
 
 
 class Tail:
-    """The end of a stream of bytes. Offsets count from the stream's start."""
+    """A thread-safe buffer of the last bytes of a stream. Offsets count from the stream's start."""
 
     def __init__(self) -> None:
         self._kept, self._lock = bytearray(), threading.Lock()
@@ -25,7 +25,8 @@ class Tail:
             self.end += len(data)
 
     def read(self, offset: int, size_max: int = TAIL_BYTES_MAX) -> tuple[int, bytes]:
-        """The bytes kept from `offset` on, and the offset at which they begin."""
+        """Return (start offset, bytes) for the buffered data from `offset` on, up to `size_max`
+        bytes."""
         with self._lock:
             first = self.end - len(self._kept)
             start = min(max(offset, first), self.end)
@@ -33,20 +34,24 @@ class Tail:
 
 
 class Control:
-    """One run of a served program. `task` is its task's id in hex, or empty."""
+    """The log, the progress and the cancellation of one run of a seller's program.
+
+    `task` is the task's id in hex, or empty if the run has no task.
+    """
 
     def __init__(self, task: str = "") -> None:
         self.task, self.errors = task, Tail()
         self._progress_ppm = 0
         self.read_progress: Callable[[], int] = lambda: self._progress_ppm
         self.report: Callable[[int], None] = partial(setattr, self, "_progress_ppm")
-        """These two get and set the progress in ppm. A run in another process replaces them."""
+        """`read_progress` and `report` get and set the progress, in millionths. A run in another
+        process replaces both."""
         self.is_cancelled = False
         self._lock = threading.RLock()
         self._stop: Callable[[], object] | None = None
 
     def cancel(self) -> None:
-        """End the run, from any thread."""
+        """Cancel the run. Safe to call from any thread."""
         with self._lock:
             self.is_cancelled = True
             stop, self._stop = self._stop, None
@@ -55,7 +60,7 @@ class Control:
 
     @contextmanager
     def stopped_by(self, stop: Callable[[], object]) -> Iterator[None]:
-        """Within the block, cancelling calls `stop`, once."""
+        """Register `stop` to be called once if the run is cancelled during the `with` block."""
         try:
             with self._lock:
                 self._stop = stop
@@ -68,7 +73,7 @@ class Control:
 
     @contextmanager
     def as_current(self) -> Iterator[None]:
-        """Within the block, `get_control` returns this one in this thread."""
+        """Make `get_control` return this control in the current thread during the `with` block."""
         token = _current.set(self)
         try:
             yield
@@ -80,11 +85,16 @@ _current: ContextVar[Control] = ContextVar("run")
 
 
 def get_control() -> Control:
-    """The control of the run that this thread does; outside a run, one that nobody else has."""
+    """Return the `Control` of the current thread's run, or an unused one outside a run."""
     return _current.get(None) or Control()
 
 
 def progress(percent: float) -> None:
-    """Report how far the run is, from 0 to 100, from the thread that called the function. The buyer
-    sees it with `econode task logs`. Outside a run it does nothing."""
+    """Report the progress of the running task, for its buyer to see with `econode task logs`.
+
+    Call it from the thread that runs your offered function. Outside a task it does nothing.
+
+    Args:
+        percent: The progress, from 0 to 100. Values outside that range are clamped.
+    """
     get_control().report(int(min(max(percent, 0), 100) * 10_000) if percent == percent else 0)

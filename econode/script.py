@@ -1,7 +1,7 @@
-"""Code that travels with its input: Python source or a WASI module, for agents that offer
-`python` or `wasm`.
+"""Encodes the input and decodes the result of a task that runs a Python script or a WASI module.
 
-The task's input and its result are JSON, which the capability's specification describes.
+Both are JSON, in the format that the specifications of the capabilities `python` and `wasm`
+describe.
 """
 
 import base64
@@ -20,8 +20,17 @@ MODULE_START = b"\0asm"
 
 @dataclass(frozen=True, slots=True)
 class ScriptResult:
-    """How a script ended: what it wrote, in the same way wherever it ran. `fuel` is how many steps
-    it took, by a count that does not depend on the machine."""
+    """The outcome of `run_script`, which is the same on every machine.
+
+    Attributes:
+        exit_code: The program's exit code; 152 if it ran out of fuel.
+        output: The program's standard output.
+        errors: The program's standard error, decoded as UTF-8.
+        files: The files that the program created or changed, as contents by name.
+        fuel: The number of execution steps that the program used.
+        task: The task's id.
+        price: The price of the task, in credits.
+    """
 
     exit_code: int
     output: bytes
@@ -39,9 +48,9 @@ def pack(
     files: Mapping[str, bytes] | None = None,
     fuel: int | None = None,
 ) -> bytes:
-    """The input of a task that runs `source`: a script's text, or a module's bytes."""
+    """Encode the input of a task that runs `source`: a script's text or a WASI module's bytes."""
     if isinstance(arguments, str):
-        raise TypeError(f"`arguments` is a list of texts: write [{arguments!r}]")
+        raise TypeError(f"`arguments` expected a list of strings, got one: write [{arguments!r}]")
     code = {"script": source} if isinstance(source, str) else {"module": _encode(source)}
     request: dict[str, Any] = {**code, "arguments": list(arguments)}
     request["input"] = spell(_read_content(data, "the input"))
@@ -56,11 +65,12 @@ def pack(
 
 def _read_content(given: bytes | str, what: str) -> bytes:
     if not isinstance(given, bytes | bytearray | memoryview | str):
-        raise TypeError(f"{what} of a script is bytes or a text, not {type(given).__name__}")
+        raise TypeError(f"expected bytes or str for {what} of a script, got {type(given).__name__}")
     return given.encode() if isinstance(given, str) else bytes(given)
 
 
 def unpack(result: "Result") -> ScriptResult:
+    """Decode the JSON result of a task that ran a script or a WASI module."""
     answer = json.loads(result)
     return ScriptResult(
         exit_code=answer["exit_code"],
@@ -74,7 +84,7 @@ def unpack(result: "Result") -> ScriptResult:
 
 
 def spell(data: bytes) -> str | dict[str, str]:
-    """Bytes in JSON: a text where they are one, else base64."""
+    """Encode bytes for JSON: as a string if they are UTF-8, otherwise as `{"base64": ...}`."""
     try:
         return data.decode()
     except UnicodeDecodeError:
@@ -86,4 +96,5 @@ def _encode(data: bytes) -> dict[str, str]:
 
 
 def read(value: str | dict[str, str]) -> bytes:
+    """Decode bytes from their JSON form: a string, or `{"base64": ...}`."""
     return value.encode() if isinstance(value, str) else base64.b64decode(value["base64"])

@@ -1,4 +1,4 @@
-"""Who runs code that travels, and on what terms."""
+"""Chooses the capability and the lease for a task that runs a script or a WASI module."""
 
 from econode.errors import Error
 from econode.fuel import RATES
@@ -7,18 +7,22 @@ from econode.work import Terms
 
 
 def choose_terms(source: str | bytes, fuel: int | None, terms: Terms) -> tuple[str, Terms]:
-    """The capability, and `terms` with a lease that buys the fuel. Raises Error."""
+    """Return the capability that runs `source`, and `terms` with a lease long enough for `fuel`.
+
+    Raises Error if `source` is invalid, or if `fuel` is out of range or does not fit the lease.
+    """
     if not isinstance(source, str) and not source.startswith(MODULE_START):
-        remedy = "give a script as str, a compiled module as bytes"
-        raise Error("no-module", "these bytes are no WebAssembly", "source", remedy)
+        detail = f"expected a WebAssembly module, got bytes that start with {source[:8]!r}"
+        remedy = "pass a script as str, or a compiled module as bytes"
+        raise Error("no-module", detail, "source", remedy)
     name = CAPABILITY if isinstance(source, str) else MODULE_CAPABILITY
     rate = RATES[name]
     if fuel is not None and not 1 <= fuel <= rate.most:
-        remedy = f"give 1 to {rate.most}, or split the work"
-        raise Error("invalid-fuel", f"{name} cannot have {fuel} of fuel", "fuel", remedy)
+        detail = f"expected fuel from 1 to {rate.most} for {name}, got {fuel}"
+        raise Error("invalid-fuel", detail, "fuel", "stay in that range, or split the work")
     lease_s = rate.compute_lease_s(fuel)
     chosen = Terms(lease_ms=1_000 * lease_s) | terms
     if chosen["lease_ms"] < 1_000 * lease_s:
-        detail = f"so much fuel takes a lease of {lease_s} s"
+        detail = f"this much fuel needs a lease of {lease_s} s, got {chosen['lease_ms']} ms"
         raise Error("invalid-fuel", detail, "lease_ms", "leave the lease out")
     return name, chosen

@@ -1,7 +1,7 @@
-"""Hosts a function for a node: loads it, calls it, and answers the node over HTTP.
+"""Hosts a seller's function for a node: loads the function, and serves it over loopback HTTP.
 
-The function gets the bytes of a task's input and gives those of the result; text is UTF-8. This
-module needs nothing of the node, and of Python only the standard library.
+The function gets a task's input as bytes and returns the result as bytes; text is UTF-8. This
+module needs only the standard library.
 """
 
 import contextlib
@@ -33,38 +33,42 @@ from econode.runs import Control
 
 INPUT_BYTES_MAX = 64 << 20
 REQUEST_SECONDS_MAX = 30.0
-"""The node may take so long for a part of its request, or of the answer."""
+"""The socket timeout for reading the node's request or writing the response, in seconds."""
 USER = "node"
-"""The name under which the node sends the secret."""
+"""The user name that the node sends with the secret, in HTTP basic authentication."""
 JUDGE_PATH = "/judge"
 TASK_HEADER = "Econode-Task"
-"""The task that a request is about, in hex."""
+"""Request header with the task's id, in hex."""
 FAILURE_HEADER = "Econode-Failure"
-"""Why there is no result, in one word of `node.work.executor.Reason`; the body says more."""
+"""Response header with the kind of failure, a value of `node.work.executor.Reason`. The body has
+the details."""
 REJECTION_HEADER = "Econode-Rejection"
-"""Beside FAILURE_HEADER: the input is at fault, and this is the rejection's code."""
+"""Response header with the rejection code, if a run failed because of its input."""
 LIMIT_HEADER = "Econode-Limit"
-"""Beside FAILURE_HEADER: the key of the limit that the run hit."""
+"""Response header with the key of the limit that a failed run exceeded."""
 LOG_PATH = "/log"
-"""GET gives the standard error of the run that TASK_HEADER names, from the offset in LOG_HEADER."""
+"""The route that returns the standard error of TASK_HEADER's run, from the offset in LOG_HEADER."""
 LOG_HEADER = "Econode-Log"
-"""In an answer: how many bytes of standard error the run has written."""
+"""Header with an offset in a run's standard error; in a response, the bytes written so far."""
 PROGRESS_HEADER = "Econode-Progress"
-"""In an answer of LOG_PATH: the run's progress, in ppm."""
+"""Response header of LOG_PATH with the run's progress, in millionths."""
 LOGS_MAX = 512
-"""Runs whose standard error is kept for the node to fetch."""
+"""The number of runs whose standard error is kept for the node to fetch."""
 LATE_SECONDS = 0.5
-"""The node's clock for a run starts up to this much before the host's."""
+"""The node starts timing a run up to this many seconds before the host does."""
 
 
 class CannotServe(Exception):
-    """A function that cannot be offered; the message says why."""
+    """Raised when a function or tool cannot be offered. The message gives the reason."""
 
 
 @dataclass(frozen=True, slots=True)
 class Ended:
-    """A request that was answered. `task` is empty for a judge's work; `failure` for a result.
-    `rejection` and `limit` are those of RunFailed."""
+    """A report on one request that the host has finished.
+
+    `task` is empty if the request was to judge a result. `failure` is empty on success. `rejection`
+    and `limit` are copied from RunFailed.
+    """
 
     task: str
     input_bytes: int
@@ -76,12 +80,14 @@ class Ended:
 
 
 def load(target: str, folder: Path) -> Callable[..., Any]:
-    """The function `module:function`, of a module in `folder` or an installed one. Raises
-    CannotServe."""
+    """Import the function `module:function` from `folder` or from an installed package.
+
+    Raises CannotServe if the import fails or the function does not exist.
+    """
     module, _, name = target.partition(":")
     module = module.removesuffix(".py").replace("/", ".")
     if not module or not name.isidentifier():
-        raise CannotServe(f"{target!r} is not module:function, such as words:count_words")
+        raise CannotServe(f"expected module:function, such as words:count_words, got {target!r}")
     if str(folder) not in sys.path:
         sys.path.insert(0, str(folder))
     try:
@@ -103,22 +109,26 @@ def load(target: str, folder: Path) -> Callable[..., Any]:
 
 
 def name_capability(function: Callable[..., Any]) -> str:
-    """What a function is called as a capability: count_words is count-words."""
+    """Derive a capability's name from a function's name: count_words becomes count-words."""
     name: str = getattr(function, "__name__", type(function).__name__)
     return name.strip("_<>").replace("_", "-").lower()
 
 
 def read_specification(function: Callable[..., Any]) -> str:
-    """The first line of its docstring."""
+    """Return the first line of a function's docstring, as the capability's specification."""
     return (inspect.getdoc(function) or "").partition("\n")[0].strip()
 
 
 class Host:
-    """Answers on a loopback port of its own, from `start` until `close`, whoever knows `secret`.
+    """An HTTP server on a free loopback port that runs a seller's function for the node.
 
-    `run` does the work of POST /, at most `jobs` at once; `judge` that of POST /judge. Both are
-    called in threads. `tell` hears how each request ended, in such a thread, too. A run whose
-    request the node gives up is cancelled: see `econode.runs.get_control`.
+    Requests must carry `secret`. A run is cancelled when the node closes its connection.
+
+    Args:
+        run: Computes a task's result, for `POST /`. Called in a request's thread.
+        judge: Scores another agent's result, for `POST /judge`. Default: no judging.
+        jobs: The maximum number of runs at a time.
+        tell: Receives a report on each finished request, in that request's thread.
     """
 
     def __init__(
@@ -142,7 +152,7 @@ class Host:
         self._wall_s, self._output_bytes_max = float("inf"), INPUT_BYTES_MAX
 
     def adopt_limits(self, limits: Mapping[str, Any]) -> None:
-        """Take the limits that the node enforces, so that `tell` hears what the buyer does."""
+        """Adopt the limits that the node enforces, so that reports match what the buyer sees."""
         self._wall_s = limits.get("wall_s", self._wall_s)
         self._output_bytes_max = limits.get("output_bytes_max", self._output_bytes_max)
 
@@ -151,7 +161,7 @@ class Host:
         threading.Thread(target=self._server.serve_forever, daemon=True).start()
 
     def close(self) -> None:
-        """Answer nothing any more. Runs under way lose whoever waits for them."""
+        """Stop the server. The results of runs in progress are not delivered."""
         if self._is_started:
             self._server.shutdown()  # waits for what `start` began
         self._server.server_close()
@@ -164,7 +174,7 @@ class Host:
         return self._runs.get(path)
 
     def open_control(self, task: str) -> Control:
-        """The control of a new run, which `get_control` finds until the node has its log."""
+        """Create the `Control` of a new run, and keep it for the node to fetch the run's log."""
         with self._lock:
             control = self._controls[task] = Control(task)
             if len(self._controls) > LOGS_MAX:
@@ -182,7 +192,8 @@ class Host:
     def answer(
         self, run: Run, data: bytes, task: str, control: Control | None = None
     ) -> bytes | RunFailed:
-        """Run it when there is a place, and tell of it."""
+        """Call `run` on an input once a job slot is free, report to `tell`, and return the
+        outcome."""
         control, asked = control or Control(task), time.monotonic()
         with self._places, control.as_current():
             began = time.monotonic()
@@ -191,7 +202,7 @@ class Host:
         if control.is_cancelled and ended - asked > self._wall_s - LATE_SECONDS:
             outcome = fail_in_time(self._wall_s)
         elif control.is_cancelled:
-            outcome = RunFailed("crashed", "the node cancelled the run: it is needed no longer")
+            outcome = RunFailed("crashed", "the node cancelled the run: its result is not needed")
         elif isinstance(outcome, bytes) and len(outcome) > self._output_bytes_max:
             outcome = fail_in_output(len(outcome), self._output_bytes_max)
         if isinstance(outcome, bytes):
@@ -211,7 +222,7 @@ class _Server(ThreadingHTTPServer):
     request_queue_size = 128
 
     def handle_error(self, *_: Any) -> None:
-        """The node gave up waiting, and says so itself."""
+        """Ignore a broken connection: the node stopped waiting, and logs that itself."""
 
 
 class _Handler(BaseHTTPRequestHandler):
@@ -221,15 +232,19 @@ class _Handler(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         host = self.server.host
         if not host.is_node(self.headers.get("Authorization", "")):
-            self._reply(401, b"this is for the node that it was offered to\n")
+            self._reply(401, b"only the node that holds this offer's secret may call it\n")
             return
         run, length = host.find(self.path), self.headers.get("Content-Length", "")
         if run is None:
-            self._reply(404, b"there is only / here, and /judge where something judges\n")
+            self._reply(404, b"unknown path: expected /, or /judge if the offer has a judge\n")
         elif not (length.isascii() and length.isdigit()):
-            self._reply(411, b"a request says how long it is\n")
+            self._reply(411, b"the request needs a numeric Content-Length header\n")
         elif len(length) > 12 or int(length) > INPUT_BYTES_MAX:
-            self._reply(413, f"at most {INPUT_BYTES_MAX} bytes\n".encode(), _REFUSED)
+            self._reply(
+                413,
+                f"expected at most {INPUT_BYTES_MAX} bytes, got {length[:20]}\n".encode(),
+                _REFUSED,
+            )
         else:
             self._work(run, int(length))
 
@@ -237,9 +252,9 @@ class _Handler(BaseHTTPRequestHandler):
         host, offset = self.server.host, self.headers.get(LOG_HEADER, "")
         control = host.get_control(self.headers.get(TASK_HEADER, ""))
         if not host.is_node(self.headers.get("Authorization", "")):
-            self._reply(401, b"this is for the node that it was offered to\n")
+            self._reply(401, b"only the node that holds this offer's secret may call it\n")
         elif self.path != LOG_PATH or not (offset.isascii() and offset.isdigit()):
-            self._reply(404, b"there is only /log here, with an offset\n")
+            self._reply(404, b"expected GET /log with an offset in the Econode-Log header\n")
         else:
             control = control or Control()  # the run's request may still be on its way
             start, text = control.errors.read(int(offset[:18]))
@@ -270,7 +285,7 @@ class _Handler(BaseHTTPRequestHandler):
 
     @contextlib.contextmanager
     def _cancelling(self, control: Control) -> Iterator[None]:
-        """Within the block, cancel the run when the node closes the connection."""
+        """Cancel the run if the node closes the connection during the `with` block."""
         has_ended = threading.Event()
 
         def watch() -> None:
@@ -307,4 +322,4 @@ class _Handler(BaseHTTPRequestHandler):
             self.wfile.write(body)
 
     def log_message(self, *_: Any) -> None:
-        """`tell` hears of what was done."""
+        """Suppress the HTTP access log; the host's `tell` callback reports each request instead."""

@@ -1,6 +1,6 @@
-"""Spans of tasks in the trace of the program that has them done, if it uses OpenTelemetry.
+"""Adds a span for each task to the calling program's OpenTelemetry trace, if the program has one.
 
-Nothing is imported for that: a program that traces has loaded OpenTelemetry itself.
+This module never imports OpenTelemetry: a program that traces has already loaded it.
 """
 
 import sys
@@ -17,7 +17,7 @@ WorkOff = Callable[[Iterable[Input]], AsyncGenerator[Done, None]]
 
 @contextmanager
 def trace_call(name: str) -> Iterator[Callable[[str], None]]:
-    """A span for as long as the block takes, which tells the id of its task once it knows that."""
+    """Record a span around a `with` block. Yields a function that links the span to a task's id."""
     api: Any = sys.modules.get("opentelemetry.trace")
     if api is None:
         yield lambda task: None
@@ -32,7 +32,7 @@ def trace_call(name: str) -> Iterator[Callable[[str], None]]:
 
 
 def trace_each(name: str, inputs: Iterable[Input], work_off: WorkOff) -> AsyncGenerator[Done, None]:
-    """What `work_off` gives for `inputs`, with a span for each, from when it was read."""
+    """Run `work_off` on `inputs`, recording one span per input from its reading to its outcome."""
     api: Any = sys.modules.get("opentelemetry.trace")
     return work_off(inputs) if api is None else _trace_each(api, name, inputs, work_off)
 
@@ -63,8 +63,11 @@ async def _trace_each(
 
 
 def _link(api: Any, span: Any, task: str) -> None:
-    """To the span of the whole task, which the node sends: its ids are parts of the task's
-    (`make_root_id` in `node/watch/spans.py`)."""
+    """Link a client span to the node's span for the whole task.
+
+    The trace id and the span id of the node's span are taken from the task's id; see the node's
+    `make_root_id`.
+    """
     span.set_attribute("econode.task", task)
     flags = api.TraceFlags(api.TraceFlags.SAMPLED)
     ids = int(task[:32], 16), int(task[32:48], 16)

@@ -1,8 +1,7 @@
-"""HTTP for both kinds of programs: the same coroutines, on an event loop or on none.
+"""Async and blocking HTTP transports with the same coroutine interface.
 
-Everything above this file is written once, with `await`. `Waiting` gives it an event loop's HTTP
-client, asyncio's or trio's. `Blocking` never suspends, so that `finish` runs a coroutine to its end
-without any loop.
+The rest of the client is written once, with `await`. `Waiting` runs it on asyncio or trio.
+`Blocking` never suspends, so `finish` can run the same coroutines without an event loop.
 """
 
 import os
@@ -20,7 +19,7 @@ from econode.errors import NoAnswer, NotRunning
 
 CONNECT_S_MAX = 3.0
 ANSWER_S_MAX = 60.0
-"""Longer than an answer takes; a stream sends a sign of life every 15 s."""
+"""Default read timeout, in seconds. Event streams stay within it by a keep-alive every 15 s."""
 CONNECTIONS_MAX = 64
 
 T = TypeVar("T")
@@ -28,8 +27,11 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """`params` are the query's, without what is None. `answer_s`: how long the answer may take,
-    without it ANSWER_S_MAX."""
+    """An HTTP request to the node.
+
+    Query `params` that are None are left out. `answer_s` is the read timeout in seconds, by default
+    ANSWER_S_MAX.
+    """
 
     method: str
     url: str
@@ -41,18 +43,24 @@ class Request:
 
 @dataclass(frozen=True, slots=True)
 class Answer:
+    """An HTTP response from the node."""
+
     status: int
     content: bytes
     headers: Mapping[str, str]
 
 
 class Transport(Protocol):
-    """Raises NotRunning for what was not sent, and NoAnswer for what was and got no answer."""
+    """The interface of an HTTP client for the node's API.
+
+    Methods raise NotRunning if the request was not sent, and NoAnswer if it was sent but got no
+    response.
+    """
 
     async def ask(self, request: Request) -> Answer: ...
 
     def stream(self, request: Request) -> AsyncGenerator[bytes | Answer, None]:
-        """Pieces of the body as they come; or, if the request is refused, that answer alone."""
+        """Yield the response body in chunks as they arrive, or one `Answer` for an error status."""
 
     async def sleep(self, seconds: float) -> None: ...
 
@@ -63,8 +71,11 @@ Http = TypeVar("Http", httpx.Client, httpx.AsyncClient)
 
 
 class _Pools(Generic[Http]):
-    """The HTTP clients of one transport, made on demand. A forked process makes its own: on its
-    parent's connections it would read the responses to others' requests."""
+    """The httpx clients of one transport, created on demand.
+
+    A forked process creates its own clients, because on its parent's connections it would read
+    responses to other requests.
+    """
 
     def __init__(self, kind: type[Http], verify: SSLContext | bool) -> None:
         self._kind: type[Http] = kind
@@ -75,8 +86,12 @@ class _Pools(Generic[Http]):
         return type(self), (self._kind, self._verify)
 
     def choose(self, request: Request, is_stream: bool = False) -> Http:
-        """Ordinary requests queue for CONNECTIONS_MAX connections. Streams and waits for a cell
-        would block that queue, and the renewal of a lease must not stand in it."""
+        """Return the httpx client for a request.
+
+        Ordinary requests share CONNECTIONS_MAX connections. Streams, cell watches and lease
+        renewals use an unlimited pool: the first two would block the shared one, and renewals must
+        not wait.
+        """
         params = request.params
         is_apart = is_stream or params.get("changed_from") is not None or params.get("lasts_ms")
         key = (os.getpid(), bool(is_apart))
@@ -90,15 +105,15 @@ class _Pools(Generic[Http]):
         return client
 
     def take_all(self) -> list[Http]:
-        """This process's clients, to be closed."""
+        """Remove and return this process's httpx clients, for the caller to close."""
         return [self._clients.pop(key) for key in list(self._clients) if key[0] == os.getpid()]
 
 
 class Waiting:
-    """On the event loop that runs, asyncio's or trio's."""
+    """The async HTTP transport, for asyncio or trio."""
 
     def __init__(self, verify: SSLContext | bool) -> None:
-        """`verify`: for https alone, since reading certificates takes 30 ms."""
+        """`verify` is the TLS context, or False for plain HTTP, to avoid loading certificates."""
         self._pools = _Pools(httpx.AsyncClient, verify)
 
     async def ask(self, request: Request) -> Answer:
@@ -135,7 +150,7 @@ class Waiting:
 
 
 class Blocking:
-    """On no event loop: what is awaited here is there at once."""
+    """The blocking HTTP transport. Its coroutines never suspend, so they need no event loop."""
 
     def __init__(self, verify: SSLContext | bool) -> None:
         self._pools = _Pools(httpx.Client, verify)
@@ -163,17 +178,17 @@ class Blocking:
 
 
 def finish(work: Awaitable[T]) -> T:
-    """The result of a coroutine that stands on `Blocking`, which never suspends."""
+    """Run a coroutine that uses the `Blocking` transport to completion, and return its result."""
     try:
         work.__await__().send(None)
     except StopIteration as end:
         result: T = end.value
         return result
-    raise AssertionError("a blocking client has no event loop to wait on")
+    raise AssertionError("the blocking client awaited something that needs an event loop")
 
 
 def iterate(source: AsyncGenerator[T, None]) -> Iterator[T]:
-    """The same for what comes one by one."""
+    """Turn an async generator that uses the `Blocking` transport into an ordinary iterator."""
     try:
         while True:
             yield finish(anext(source))
@@ -197,7 +212,7 @@ def _render(request: Request) -> dict[str, Any]:
 
 
 def tell_late(request: Request) -> NoAnswer:
-    """The node is still at it."""
+    """Make the error for a request that timed out and that the node may still be processing."""
     detail = f"the node did not answer {request.method} {urlsplit(request.url).path} in time"
     return NoAnswer(detail, request.url, request.headers.get("idempotency-key"), is_late=True)
 
@@ -207,17 +222,17 @@ def _explain(request: Request) -> Iterator[None]:
     try:
         yield
     except (httpx.ConnectError, httpx.ConnectTimeout) as error:
-        remedy = "see whether it still runs: econode status"
+        remedy = "check that the node is running: econode status"
         if "CERTIFICATE_VERIFY_FAILED" in str(error):
-            remedy = "name its certificate's authority by ca_file=... or SSL_CERT_FILE"
+            remedy = "trust the node's certificate authority with ca_file=... or SSL_CERT_FILE"
         detail = f"the node cannot be reached: {error}"
         raise NotRunning("not-running", detail, request.url, remedy) from error
     except (httpx.InvalidURL, httpx.UnsupportedProtocol) as error:
-        remedy = "give it as http://HOST:PORT"
+        remedy = "use the form http://HOST:PORT"
         raise NotRunning("bad-url", f"not a URL: {error}", request.url, remedy) from None
     except httpx.TimeoutException as error:
         raise tell_late(request) from error
     except httpx.TransportError as error:
         key = request.headers.get("idempotency-key")
-        detail = f"the answer was lost: {error or type(error).__name__}"
+        detail = f"the response was lost: {error or type(error).__name__}"
         raise NoAnswer(detail, request.url, key) from error

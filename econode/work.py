@@ -1,4 +1,4 @@
-"""Tasks, from an input to its checked result."""
+"""Submits tasks, waits for them to end, and fetches their results."""
 
 import re
 import threading
@@ -18,27 +18,67 @@ from econode.plain_text import normalise_list
 
 BUDGET = 100
 SECONDS = 60.0
-"""The former defaults, for programs that import them. The node chooses both now."""
+"""Former defaults of `budget` and `seconds`, kept for programs that import them."""
 WAIT_S = 0.5
-"""Between two attempts to open a task while other tasks hold the credits."""
+"""Seconds between two attempts to open a task while other tasks hold the credits."""
 STREAMS_MAX = 8
-"""Event streams with which one process waits for tasks."""
+"""The most event streams that one process opens to wait for tasks; further waiters poll."""
 POLL_S_MAX = 5.0
 _streams = threading.Semaphore(STREAMS_MAX)
 REJECTED = "the input was rejected: "
 FINAL_STATES = frozenset({"settled", "failed", "cancelled"})
 
 Input = bytes | str | PathLike[str]
-"""Bytes, text (sent as UTF-8), or the path of a file."""
+"""A task's input: bytes, a string (sent as UTF-8), or the `pathlib.Path` of a file."""
 Accept = Callable[[bytes], bool]
-"""Whether a result is worth its price, where nobody else checks it."""
+"""A function that gets an unverified result and returns whether to pay for it."""
 
 
 class Terms(TypedDict, total=False):
-    """What is asked of a task: the most that it may cost, in credits, and the time from its
-    opening to its deadline. The node chooses what is left out or None. With `sealed`, only the
-    agents that work on it can read it, and this node its result. docs/reference-api.md tells the
-    others, under TaskOptions."""
+    """Keyword arguments of `run`, `map`, `submit` and `run_script`. All are optional.
+
+    Names that end in `_ms` are milliseconds; names that end in `_ppm` are millionths.
+
+    Attributes:
+        budget: The highest price of one task, in credits. Default: the node chooses from the
+            agents' asking prices.
+        seconds: The time from opening the task to its deadline, in seconds. Default: the node
+            chooses, usually a week.
+        sealed: Whether to encrypt the input and the result, so that only this node and the agents
+            that run or verify the task can read them. Default: False.
+        verification: How the result is verified: other agents run the task again (`"exact"`), a
+            panel scores it (`"judged"`), you decide (`"accepted"`), or several agents vote
+            (`"votes"`). Default: the mode that the capability is offered with.
+        or_judged: Whether an `"exact"` task with too few verifiers runs as `"judged"` instead of
+            being refused. Default: False.
+        lease_ms: The time that the executor, and then a verifier, has for the work. Default: until
+            the deadline.
+        grace_ms: How long after the lease a late result still counts, for part of the price.
+            Default: 0.
+        heartbeat_ms: The longest time between two heartbeats of an agent that runs the task.
+            Default: the network's `work_phase_ms`.
+        accept_ms: The time that you have to accept or refuse an `"accepted"` result; after that it
+            is paid in full. Default: the network's `accept_phase_ms`.
+        panel: The number of judges of a `"judged"` result, 1 to 15. Default: 3.
+        votes: The number of agents that vote, 3 to 15. Default: all `voters`, or else 5 if that
+            many are available.
+        votes_max: The most agents that vote if the first ones disagree, up to 15. Default: `votes`.
+        voters: The PeerIds of the 3 to 15 agents that may vote. Default: agents drawn at random.
+        questions: The number of questions in the input of a vote, one per line, 1 to 256. Default:
+            1.
+        weights: How votes are weighted. Default: `"skill"` for 8 or more questions, otherwise
+            `"reputation"`.
+        sure_ppm: The share of the voting weight that must agree; below it more agents vote, up to
+            `votes_max`. Default: 700,000.
+        audit_ppm: The probability that an `"exact"` result is verified. A lower value needs
+            executors with larger bonds. Default: 1,000,000, which means always.
+        mechanism: Whether the auction's winner is paid the second-best bid (`"vickrey"`) or its own
+            (`"first_price"`). Default: the node chooses.
+        bonus_ppm: The bonus for an excellent result, as a share of the price. Default: the
+            network's `bonus_ppm`.
+        pool: Extra credits that are split among the excellent results of one request. Default: 0.
+        check_fee: The credits paid to each verifier or judge. Default: the node chooses.
+    """
 
     budget: int | None
     seconds: float | None
@@ -64,22 +104,34 @@ class Terms(TypedDict, total=False):
 
 
 class Result(bytes):
-    """The bytes of a task's result, and what is known of it."""
+    """The result of a task: a `bytes` object with extra attributes.
+
+    Attributes:
+        task: The task's id. `node.prove("result", result.task)` proves the result to others.
+        price: The price of the task, in credits.
+        executor: The PeerId of the agent that ran the task; empty if several agents voted.
+        sure_ppm: The share of the voting weight that agreed with the result, in millionths;
+            1,000,000 if there was no vote.
+        checked: Whether other agents verified the result. False for verification `"accepted"`, and
+            for an `"exact"` result that was not drawn for an audit.
+    """
 
     task: str
-    """Its id: `await node.prove("result", result.task)` proves it to others."""
     price: int
     executor: str
-    """The PeerId of who did it; empty where several agents voted."""
     sure_ppm: int
-    """How much weight is behind what agents voted for, in millionths; a million elsewhere."""
     checked: bool
-    """False if nobody but the executor vouches for it: it was `accepted`, or not audited."""
 
 
 @dataclass(frozen=True, slots=True)
 class Done:
-    """How one of several tasks ended. `input` is what was given, the `number`th from 0."""
+    """The outcome of one input of `map`.
+
+    Attributes:
+        number: The input's index, counted from 0.
+        input: The input, as it was passed to `map`.
+        outcome: The task's result, or the `TaskFailed` error that explains why there is none.
+    """
 
     number: int
     input: Input
@@ -87,14 +139,15 @@ class Done:
 
     @property
     def result(self) -> Result:
-        """Raises TaskFailed where there is none."""
+        """The task's result. Raises `TaskFailed` if the task failed."""
         if isinstance(self.outcome, TaskFailed):
             raise self.outcome
         return self.outcome
 
 
 def name_limits(budget: int | None, seconds: float | None) -> dict[str, int]:
-    """The fields of a request for the budget and the duration that were named."""
+    """Convert `budget` and `seconds` to the request fields `budget` and `duration_ms`, omitting
+    None."""
     named = {"budget": budget, "duration_ms": None if seconds is None else round(seconds * 1000)}
     return {name: value for name, value in named.items() if value is not None}
 
@@ -106,9 +159,11 @@ async def submit(
     terms: Terms,
     key: str | None = None,
 ) -> tuple[list[str], int]:
-    """Open a task for each input, waiting while other tasks hold the credits: their ids in that
-    order, and the position in the log behind which they end. With the same `key` it is done
-    once."""
+    """Open one task per input, waiting while other tasks hold the credits.
+
+    Returns the task ids in input order, and the log position after which their events appear. Calls
+    with the same idempotency `key` open the tasks only once.
+    """
     feeder, tasks = _make_feeder(caller, capability, inputs, terms, key), []
     while feeder.has_more:
         entries = await feeder.advance(TASKS_PER_REQUEST)
@@ -131,9 +186,11 @@ async def work_off(
     ahead: int,
     key: str | None = None,
 ) -> AsyncGenerator[Done, None]:
-    """Run one task per input; yield how they end, as they do. At most `ahead` are under way, and
-    as many as the free credits pay. An Error that keeps further tasks from being opened is raised
-    once those under way have ended."""
+    """Run one task per input; yield the outcomes as the tasks finish.
+
+    At most `ahead` tasks are in progress, and only as many as the free credits cover. If an Error
+    prevents opening more tasks, it is raised after the open ones have ended.
+    """
     feeder = _make_feeder(caller, capability, inputs, terms, key)
     under_way: dict[str, _Open] = {}
     stopped: Error | None = None
@@ -181,7 +238,7 @@ def _make_feeder(
 
 
 async def wait(caller: Caller, task: str, accept: Accept | None) -> Result:
-    """The result of a task of this node that was submitted before. Raises TaskFailed."""
+    """Wait for the result of a task that this node submitted earlier. Raises TaskFailed."""
     start = (await caller.ask_json("GET", "/v1/status"))["position"]
     found = await caller.ask_json("GET", f"/v1/tasks/{task}")
     opened = _Open(found["id"], 0, b"")
@@ -195,7 +252,7 @@ async def wait(caller: Caller, task: str, accept: Accept | None) -> Result:
 
 
 async def wait_behind(caller: Caller, task: str, accept: Accept | None, start: int) -> Result:
-    """The same of a task that was opened at the position `start`."""
+    """Wait for the result of a task that was opened at log position `start`. Raises TaskFailed."""
     async with aclosing(_follow(caller, {task: _Open(task, 0, b"")}, start, accept)) as ended:
         return (await anext(ended)).result
 
@@ -203,8 +260,10 @@ async def wait_behind(caller: Caller, task: str, accept: Accept | None, start: i
 async def _follow(
     caller: Caller, under_way: "dict[str, _Open]", start: int, accept: Accept | None
 ) -> AsyncGenerator[Done, None]:
-    """How the tasks `under_way` end; without end. A token has few event streams, so any number of
-    further calls poll their tasks."""
+    """Yield the outcome of each task in `under_way` as it ends, until the generator is closed.
+
+    Uses an event stream if one is free, and otherwise polls the tasks.
+    """
     if _streams.acquire(blocking=False):
         try:
             async with aclosing(_listen(caller, under_way, start, accept)) as ended:
@@ -231,7 +290,8 @@ async def _follow(
 async def _listen(
     caller: Caller, under_way: "dict[str, _Open]", start: int, accept: Accept | None
 ) -> AsyncGenerator[Done, None]:
-    """How the tasks `under_way` end, told by the log behind the position `start`; without end."""
+    """Yield the outcome of each task in `under_way`, from the log's events after position
+    `start`."""
     events = caller.follow("/v1/events", {"topic": "tasks", "from": start + 1}, queues=False)
     async with aclosing(events):
         async for _, event in events:
@@ -256,7 +316,7 @@ async def _listen(
 
 @dataclass(slots=True)
 class _Open:
-    """A task under way, the input that it is for, and who works on it for what price."""
+    """The client's record of an unfinished task: its input, its executor and its price."""
 
     task: str
     number: int
@@ -271,7 +331,7 @@ class _Open:
     is_answered: bool = False
 
     def update(self, found: Any) -> None:
-        """Take over what the node says of the task."""
+        """Update this record from the task's status, as returned by the node."""
         self.executor, self.price = found["executor"] or "", found["price"] or 0
         self.is_checked = bool(found["verifiers"] or found.get("checked"))
         self.is_answered &= found["state"] == "delivered"
@@ -279,7 +339,7 @@ class _Open:
             self.sure_ppm = 10_000 * found["score"]
 
     async def answer(self, caller: Caller, accept: Accept | None) -> None:
-        """Pay for a result that nobody else checks, unless `accept` refuses it."""
+        """Pay for an unverified result, unless the `accept` callback refuses it."""
         if accept is not None:
             self.is_rejected = not accept(await self._fetch(caller))
         body = {"paid_ppm": 0 if self.is_rejected else 1_000_000}
@@ -310,10 +370,11 @@ class _Open:
 def _explain(task: str, reason: str, outcome: str) -> TaskFailed:
     if reason.startswith(REJECTED):
         return InputRejected(task, reason, re.split("[;:,(\n]", reason[len(REJECTED) :])[0].strip())
-    return TaskFailed(task, reason or f"it was {outcome}")
+    return TaskFailed(task, reason or f"the task ended as {outcome}")
 
 
 def read_input(given: Input) -> bytes:
+    """Convert a task's input to bytes: encode a string, or read the file at a path."""
     if isinstance(given, str):
         return given.encode()
     if isinstance(given, PathLike):
@@ -324,12 +385,12 @@ def read_input(given: Input) -> bytes:
         if hasattr(given, "__bytes__"):
             return bytes(given)
     raise TypeError(
-        f"an input is bytes, a text or a pathlib.Path, not {type(given).__name__}: "
-        "for data write json.dumps(data), and for an open file file.read()"
+        f"expected bytes, str or pathlib.Path as the input, got {type(given).__name__}: "
+        "pass json.dumps(data) for structured data, or file.read() for an open file"
     )
 
 
 def read_questions(given: Input) -> bytes:
-    """An input that holds a question on each line. Bytes are sent as they are."""
+    """Read an input with one question per line, converting a string or file to UTF-8 with LF."""
     data = read_input(given)
     return normalise_list(data) if isinstance(given, str | PathLike) else data

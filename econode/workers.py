@@ -1,5 +1,7 @@
-"""Runs a function in processes of their own, so that several run at once, and one that crashes or
-hangs is replaced. Of Python it needs only the standard library."""
+"""Runs a seller's function in a pool of processes, and replaces those that crash or hang.
+
+Needs only the standard library.
+"""
 
 import os
 import signal
@@ -31,10 +33,10 @@ from econode.serving import (
 )
 
 START_SECONDS_MAX = 300.0
-"""Importing may load a large model."""
+"""The time that a worker has to import the function, which may load a large model."""
 END_SECONDS = 2.0
 _WAIT_SECONDS_MAX = 3_600.0
-"""poll(2) takes no more than 24 days."""
+"""The longest single wait for a worker, because poll(2) rejects timeouts above 24 days."""
 _PIPE_BYTES_MAX = 1 << 16
 _COMMAND_PACKAGES = frozenset({"node", "identity", "crdt", "protocols", "devnet"})
 _SPAWN = get_context("spawn")  # a fork of a process with threads may hang
@@ -42,7 +44,7 @@ _SPAWN = get_context("spawn")  # a fork of a process with threads may hang
 
 @dataclass(frozen=True, slots=True)
 class Described:
-    """What a function says of itself."""
+    """A loaded function's capability name, specification and input type."""
 
     name: str
     specification: str
@@ -50,9 +52,16 @@ class Described:
 
 
 class Workers:
-    """Up to `jobs` processes that have loaded `target` (module:function) of `folder`. A run that
-    takes longer than `seconds_max`, or is cancelled, is killed with the processes that it started.
-    `limits` holds any of `econode.rlimits.KEYS`."""
+    """A pool of processes that each load and run a seller's function.
+
+    Args:
+        target: The function, as `module:function`.
+        folder: The directory to import the module from.
+        jobs: The maximum number of processes.
+        seconds_max: The time limit of one run. A run that exceeds it or is cancelled is killed,
+            with its child processes.
+        limits: Resource limits for each process, with keys from `econode.rlimits.KEYS`.
+    """
 
     def __init__(
         self,
@@ -65,13 +74,13 @@ class Workers:
         self._limits, self._seconds_max = dict(limits or {}), seconds_max
         self._start = partial(_Worker, target, folder, self._limits)
         self._places: LifoQueue[_Worker | None] = LifoQueue()
-        """A process that waits, or None for one that is to be started."""
+        """One slot per job: an idle worker, or None if the worker is yet to be started."""
         for _ in range(jobs):
             self._places.put(None)
         self._jobs = jobs
 
     def start(self) -> Described:
-        """Start the first one. Raises CannotServe for what cannot be loaded."""
+        """Start the first worker and describe its function. Raises CannotServe if loading fails."""
         self._places.get()
         worker = None
         try:
@@ -81,7 +90,7 @@ class Workers:
             self._places.put(worker)
 
     def run(self, data: bytes) -> bytes:
-        """Call the function, as soon as a process is free. Raises RunFailed."""
+        """Run the function on one input as soon as a worker is free. Raises RunFailed."""
         worker = self._places.get()
         kept = None
         try:
@@ -105,7 +114,7 @@ class Workers:
         raise outcome
 
     def close(self) -> None:
-        """End the processes that wait. Those at work end with this process."""
+        """Stop the idle workers. Busy workers stop when this process exits."""
         for _ in range(self._jobs):
             if self._places.empty():
                 return
@@ -115,7 +124,7 @@ class Workers:
 
 
 class _Worker:
-    """One process. Raises CannotServe where the function cannot be loaded."""
+    """One worker process. The constructor raises CannotServe if the function cannot be loaded."""
 
     def __init__(self, target: str, folder: Path, limits: dict[str, int]) -> None:
         self._limits = limits
@@ -138,7 +147,10 @@ class _Worker:
         self.described = found
 
     def run(self, data: bytes, seconds_max: float, control: Control) -> bytes | RunFailed:
-        """Raises RunFailed when the process is of no use any more."""
+        """Run the function on one input and return the outcome.
+
+        Raises RunFailed if the process died or timed out, and so cannot be reused.
+        """
         self._pass_errors(Control())  # written between two runs: no business of this one's buyer
         self._progress.value, control.read_progress = 0, lambda: int(self._progress.value)
         try:
@@ -163,7 +175,8 @@ class _Worker:
         raise fail_in_time(seconds_max)
 
     def _pass_errors(self, control: Control) -> bool:
-        """Copy what waits of its standard error to ours and to `control`. False at its end."""
+        """Copy the worker's pending standard error to ours and to the run's log. Returns False at
+        EOF."""
         try:
             data = os.read(self._errors.fileno(), _PIPE_BYTES_MAX)
         except BlockingIOError:
@@ -177,20 +190,26 @@ class _Worker:
         self._process.join(END_SECONDS)
         code = self._process.exitcode or 0
         if code == -signal.SIGXCPU and "cpu_s" in self._limits:
-            detail = name_limit("it used too much CPU time", "cpu_s", self._limits["cpu_s"])
+            detail = name_limit(
+                "the program used too much CPU time", "cpu_s", self._limits["cpu_s"]
+            )
             return RunFailed("timeout", detail, limit="cpu_s")
-        how = f"was killed by {rlimits.name_signal(-code)}" if code < 0 else f"ended with {code}"
-        return RunFailed("crashed", f"its process {how}", rejection=classify_exit(code)[0])
+        how = (
+            f"was killed by {rlimits.name_signal(-code)}"
+            if code < 0
+            else f"ended with exit code {code}"
+        )
+        return RunFailed("crashed", f"the worker process {how}", rejection=classify_exit(code)[0])
 
     def kill(self) -> None:
-        """From any thread: the process, and those that it started."""
+        """Kill the worker process and its children. Safe to call from any thread."""
         assert self._process.pid is not None
         with suppress(ProcessLookupError, PermissionError):
             os.killpg(self._process.pid, signal.SIGKILL)
         self._process.kill()
 
     def close(self, patience_s: float = 0.0) -> None:
-        """A process that waits ends by itself; `patience_s` is for what its module does then."""
+        """Stop the worker, allowing it `patience_s` seconds to exit cleanly before it is killed."""
         self._connection.close()
         wait([self._process.sentinel], patience_s)
         self.kill()
@@ -207,8 +226,8 @@ def _work(
     folder: Path,
     limits: dict[str, int],
 ) -> None:
-    """The process: what the function is, then a result for each input, until the other end is
-    closed."""
+    """Run a worker process: load and describe the function, then answer inputs until the pipe
+    closes."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C is for the parent, which lets us finish
     os.setsid()
     os.dup2(2, 1)  # what the function prints is no answer of the command
@@ -241,15 +260,17 @@ def _work(
 
 
 def _forget_command() -> None:
-    """A new process imports the module that began its parent, and so parts of the node. A function
-    that imports a person's own `node.py` would get those."""
+    """Unload the node's packages from a new worker, which inherits them from the `econode` command.
+
+    Otherwise they would shadow a user's module of the same name, such as `node.py`.
+    """
     for name in list(sys.modules):
         if name.partition(".")[0] in _COMMAND_PACKAGES:
             del sys.modules[name]
 
 
 def _end_with_parent() -> None:
-    """A run that is under way would outlive it."""
+    """Kill this worker and its children when the parent process exits, even during a run."""
     parent = parent_process()
     assert parent is not None
     parent.join()
