@@ -11,6 +11,7 @@ public API; everything else in this package is internal.
 """
 
 import os
+import sys
 from typing import TYPE_CHECKING
 
 from econode.actor import Actor
@@ -29,6 +30,8 @@ from econode.proofs import check_proof
 from econode.runs import progress
 
 if TYPE_CHECKING:
+    from importlib.machinery import ModuleSpec
+
     from econode.connection import Connection
     from econode.offering import capability
 
@@ -89,3 +92,20 @@ def __getattr__(name: str) -> object:
 
         return capability
     raise AttributeError(f"module 'econode' has no attribute {name!r}")
+
+
+class _FormerGateways:
+    """Import hook for the gateways' former module names, such as `econode.mcp_server`.
+
+    The hook loads `identity.legacy` only for such a name, so other programs never import it.
+    """
+
+    def find_spec(self, name: str, *_: object) -> "ModuleSpec | None":
+        if not name.startswith(("econode.a2a_", "econode.mcp_")):
+            return None
+        from identity.legacy import _Finder
+
+        return _Finder().find_spec(name)
+
+
+sys.meta_path.append(_FormerGateways())

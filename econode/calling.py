@@ -152,7 +152,7 @@ def describe(error: BaseException) -> str:
     where, trace = "", error.__traceback__
     while trace is not None:
         file = trace.tb_frame.f_code.co_filename
-        if os.path.dirname(file) != os.path.dirname(__file__):
+        if not file.startswith(os.path.dirname(__file__) + os.sep):
             where = f" ({os.path.basename(file)}:{trace.tb_lineno})"
         trace = trace.tb_next
     return f"{type(error).__name__}: {_read_message(error)}{where}"

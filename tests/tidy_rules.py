@@ -15,8 +15,8 @@ from pathlib import PurePosixPath
 Rule = Callable[[PurePosixPath, str], list[str]]
 
 LAYERS = ("econode", "identity", "crdt", "protocols", "node", "devnet")
-LEFT_EXCEPTIONS = frozenset({"econode/proofs.py"})
-"""Loads the code of the protocol when it is first used, and not with the package."""
+LEFT_EXCEPTIONS = frozenset({"econode/__init__.py", "econode/proofs.py"})
+"""Load the table of former names, or the protocol's code, on first use and not with the package."""
 PURE_LAYERS = ("identity", "crdt", "protocols")
 NODE_ORDER = (
     *("problem", "version", "pages", "machine", "text", "home", "logger", "answers", "client"),

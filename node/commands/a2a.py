@@ -14,7 +14,7 @@ from node.problem import Problem
 from node.version import get_version
 
 if TYPE_CHECKING:
-    from econode.a2a_tasks import TaskBook
+    from econode.gateways.a2a_tasks import TaskBook
 
 
 def serve_a2a(
@@ -62,8 +62,8 @@ def serve_a2a(
     import asyncio
 
     import econode
-    from econode.a2a_forms import Order
-    from econode.a2a_server import make_app, serve
+    from econode.gateways.a2a_forms import Order
+    from econode.gateways.a2a_server import make_app, serve
 
     usual = None if capability is None else Order(capability=capability, budget=budget)
     app = make_app(
@@ -82,7 +82,7 @@ def serve_a2a(
 def _open_book(home: Path) -> "TaskBook":
     import sqlite3
 
-    from econode.a2a_tasks import FILE, TaskBook
+    from econode.gateways.a2a_tasks import FILE, TaskBook
 
     try:
         return TaskBook(home)

@@ -38,7 +38,7 @@ def serve_mcp(
     import anyio
 
     import econode
-    from econode.mcp_server import make_server
+    from econode.gateways.mcp_server import make_server
 
     anyio.run(make_server(partial(econode.connect, folder)).run_stdio_async)
 

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from econode.errors import Refused
-from econode.mcp_calls import Call
+from econode.gateways.mcp_calls import Call
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from mcp_types import CallToolResult, TextContent
 
-from econode.mcp_tool import McpTool, _read_answer
+from econode.gateways.mcp_tool import McpTool, _read_answer
 from econode.serving import RunFailed
 from node.maintenance.doctor_network import try_connect
 from tests.waiting import wait_until

@@ -12,7 +12,7 @@ from mcp import Client
 
 import econode
 from econode import caller
-from econode.mcp_server import make_server
+from econode.gateways.mcp_server import make_server
 from node.api.server import STREAMS_MAX
 from tests.system.holder import Holder
 from tests.system.network import wait_until

@@ -79,7 +79,7 @@ class McpDoor:
 def _load(connect: "Callable[[], Connection]") -> "StreamableHTTPSessionManager":
     from mcp.server.transport_security import TransportSecuritySettings
 
-    from econode.mcp_server import make_server
+    from econode.gateways.mcp_server import make_server
 
     server = make_server(connect)
     guarded = TransportSecuritySettings(

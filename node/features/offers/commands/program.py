@@ -143,7 +143,7 @@ def _open_functions(
 def _open_tool(stack: ExitStack, server: str, tool: str | None, limits: Limits) -> Program:
     """`server`: its command or URL."""
     check_extra("mcp", "mcp", "mcp<3")
-    from econode.mcp_tool import McpTool
+    from econode.gateways.mcp_tool import McpTool
 
     folder = Path.cwd()
     is_url = server.startswith(("http://", "https://"))

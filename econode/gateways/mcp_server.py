@@ -23,7 +23,7 @@ from econode import responses
 from econode.async_node import AsyncNode
 from econode.connection import Connection
 from econode.errors import Error
-from econode.mcp_calls import Calls
+from econode.gateways.mcp_calls import Calls
 from econode.work import FINAL_STATES, Result
 
 INSTRUCTIONS = """\

@@ -43,7 +43,10 @@ from starlette.routing import Route
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from econode import responses
-from econode.a2a_forms import (
+from econode.async_node import AsyncNode, Document
+from econode.connection import Connection
+from econode.errors import Error, Refused
+from econode.gateways.a2a_forms import (
     Order,
     TaskName,
     explain,
@@ -56,10 +59,7 @@ from econode.a2a_forms import (
     read_order,
     read_states,
 )
-from econode.a2a_tasks import TaskBook
-from econode.async_node import AsyncNode, Document
-from econode.connection import Connection
-from econode.errors import Error, Refused
+from econode.gateways.a2a_tasks import TaskBook
 from econode.serving import INPUT_BYTES_MAX
 from econode.work import FINAL_STATES
 
