@@ -18,9 +18,9 @@ from econode.election import Leader
 from econode.graphs import GraphResult, Job
 from econode.lease import LEASE_S, Lease, hold
 from econode.once import Once, do_once
-from econode.proofs import Subject
 from econode.script import ScriptResult, pack, unpack
 from econode.script_terms import choose_terms
+from econode.subject import Subject
 from econode.tracing import trace_call, trace_each
 from econode.work import FINAL_STATES, Accept, Done, Input, Result, Terms
 

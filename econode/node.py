@@ -20,8 +20,8 @@ from econode.election import Leader
 from econode.graphs import GraphResult, Job
 from econode.lease import LEASE_S, Lease, hold_blocking
 from econode.once import Once, do_once_blocking
-from econode.proofs import Subject
 from econode.script import ScriptResult
+from econode.subject import Subject
 from econode.transport import finish, iterate
 from econode.work import Accept, Done, Input, Result, Terms
 
@@ -789,7 +789,7 @@ class Node:
         body: Any = None,
         key: str | None = None,
     ) -> Document:
-        """Call any route of the node's HTTP API; docs/reference-api.md lists the routes.
+        """Call any route of the node's HTTP API. docs/reference-api.md lists the routes.
 
         Args:
             method: The HTTP method, such as `"GET"`.

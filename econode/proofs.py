@@ -5,25 +5,12 @@ import os
 import time
 from importlib.util import find_spec
 from pathlib import Path
-from typing import Any, Literal
+from typing import Any
 
 from econode.errors import Error
+from econode.subject import Subject as Subject  # its former location
 
 _PACKAGES = Path(__file__).parents[1]
-
-Subject = Literal[
-    "task",
-    "result",
-    "auction",
-    "variable",
-    "halt",
-    "evidence",
-    "members",
-    "account",
-    "reputation",
-    "cell",
-]
-"""The kinds of things that a node can prove."""
 
 
 def check_proof(

@@ -15,7 +15,7 @@ import msgspec
 
 from crdt.auctions import get_subject
 from crdt.facts import AnyFact, CellEnded, CellWritten, Fact, MarketHalted, Slashed, TaskEnded
-from econode.proofs import Subject
+from econode.subject import Subject
 from identity.errors import EconodeError, InvalidBytes, InvalidSchema
 from identity.keys import compute_peer_id, parse_peer_id
 from node.audit.verify import make_chain

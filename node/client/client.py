@@ -40,7 +40,7 @@ from node.schemas.task_options import PLAIN, TaskOptions
 from node.text.shell import render_command
 
 if TYPE_CHECKING:  # `prove` alone needs it
-    from econode.proofs import Subject
+    from econode.subject import Subject
 
 
 def connect(home: Home, tell: Callable[[str], None] = lambda _: None) -> "NodeClient":
