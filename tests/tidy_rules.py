@@ -17,8 +17,8 @@ from node.features import FEATURES
 Rule = Callable[[PurePosixPath, str], list[str]]
 
 LAYERS = ("econode", "identity", "crdt", "protocols", "node", "devnet")
-LEFT_EXCEPTIONS = frozenset({"econode/proofs.py"})
-"""Loads the code of the protocol when it is first used, and not with the package."""
+LEFT_EXCEPTIONS = frozenset({"econode/__init__.py", "econode/proofs.py"})
+"""Load the table of former names, or the protocol's code, on first use and not with the package."""
 PURE_LAYERS = ("identity", "crdt", "protocols")
 NODE_ORDER = (
     "file_stats",
@@ -87,7 +87,10 @@ PURE_EXCEPTIONS = {"identity/keys.py": frozenset({"os.urandom"})}
 
 FILE_LINES_MAX = 700
 FUNCTION_LINES_MAX = 60
-SIZE_EXCEPTIONS: dict[str, str] = {}
+SIZE_EXCEPTIONS: dict[str, str] = {
+    "econode/async_node.py": "one public class, most of whose lines document its arguments",
+    "econode/node.py": "generated from econode/async_node.py, with its docstrings",
+}
 """What is longer, by "path" or "path::function", and why it is easier to read in one piece. A limit
 is there to make one think: nothing is split, or inherits, for its sake alone."""
 
