@@ -1,6 +1,6 @@
 # A node in a container: `docker build -t econode .`, then compose.yaml beside it.
 #
-# BASE_IMAGE is any Debian-like image with Python 3.11 to 3.13 and venv. The build needs pip's index;
+# BASE_IMAGE is any Debian-like image with Python 3.11 to 3.14 and venv. The build needs pip's index;
 # a machine that has its own passes its configuration: --secret id=pipconf,src=/etc/pip.conf
 ARG BASE_IMAGE=python:3.11-slim-bookworm
 

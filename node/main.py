@@ -9,7 +9,6 @@ import socket
 import time
 
 import trio
-import trio_asyncio
 
 from identity.errors import EconodeError
 from identity.keys import PrivateKey, compute_peer_id
@@ -57,7 +56,7 @@ async def _run(home: Home, config: Config, key: PrivateKey, genesis: Genesis) ->
         async with trio.open_nursery() as nursery:
             await nursery.start(stop.watch)
             with stop.start:
-                async with trio_asyncio.open_loop(), open_node(home, config, key, genesis) as node:
+                async with open_node(home, config, key, genesis) as node:
                     stop.has_started = True
                     await _serve(home, config, node, stop.asked, listener, watched)
             nursery.cancel_scope.cancel()

@@ -278,7 +278,7 @@ class Node(Means):
 async def open_node(
     home: Home, config: Config, key: PrivateKey, genesis: Genesis
 ) -> AsyncIterator[Node]:
-    """A running node until the end of the block. Needs an open trio_asyncio loop.
+    """A running node until the end of the block.
 
     Raises Problem, LedgerError, VoteLogError or ListenError when it cannot start or go on.
     """

@@ -7,7 +7,7 @@
 set -eu
 cd "$(dirname "$0")/.."
 
-PYTHON_WANTED="Python 3.11, 3.12 or 3.13 (libp2p's dependencies have no wheels for others)"
+PYTHON_WANTED="Python 3.11 to 3.14"
 
 fail() {
     echo "setup: $1" >&2
@@ -15,8 +15,8 @@ fail() {
 }
 
 find_python() {
-    for name in ${PYTHON:-python3 python3.11 python3.12 python3.13}; do
-        if "$name" -c 'import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 14))' \
+    for name in ${PYTHON:-python3 python3.11 python3.12 python3.13 python3.14}; do
+        if "$name" -c 'import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 15))' \
             >/dev/null 2>&1; then
             echo "$name"
             return
@@ -66,7 +66,13 @@ market)
     echo "setup: the extra solver"
     install_locked -r requirements/requirements-market.lock
     ;;
-browser | fuzz | mcp | a2a | otel | scripts | examples)
+fuzz)
+    .venv/bin/python -c 'import sys; sys.exit(sys.version_info >= (3, 14))' ||
+        fail "the fuzzer atheris has no wheel for Python 3.14. Fuzz with 3.11 to 3.13: \
+make clean fuzz PYTHON=/path/to/python3.13"
+    install_locked -r requirements/requirements-fuzz.lock
+    ;;
+browser | mcp | a2a | otel | scripts | examples)
     install_locked -r "requirements/requirements-$1.lock"
     ;;
 project)

@@ -6,6 +6,8 @@ import signal
 
 from hypothesis import settings
 
+import node.links  # noqa: F401  (lets libp2p load on Python 3.14)
+
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     # Whoever runs the tests in the background ignores Ctrl-C, and processes inherit that.
     signal.signal(signal.SIGINT, signal.default_int_handler)

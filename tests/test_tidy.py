@@ -221,7 +221,7 @@ def test_locked_versions_lie_within_the_ranges(extra):
 def test_locks_hold_the_pins_with_hashes(name):
     locked = _locked(f"{name}.lock")
     for pin in _pins(f"{name}.in"):
-        package, version = re.fullmatch(r"([\w-]+)(?:\[\w+\])?==(\S+)", pin).groups()
+        package, version = re.fullmatch(r"([\w-]+)(?:\[\w+\])?==(\S+)(?: ; .*)?", pin).groups()
         assert locked[package.lower()] == version
     entries = re.split(r"^(?=[a-z0-9-]+==)", _read(Path(f"requirements/{name}.lock")), flags=re.M)
     assert [e.splitlines()[0] for e in entries[1:] if "--hash=sha256:" not in e] == []
@@ -231,9 +231,9 @@ def test_locks_hold_the_pins_with_hashes(name):
 def test_overrides_are_in_the_lock():
     locked = _locked("requirements.lock")
     for pin in _pins("overrides.in"):
-        package, _, rest = pin.partition("==")
-        dropped = "python_version" in rest
-        assert locked.get(package) == (None if dropped else rest)
+        package, _, version = pin.split()[0].partition("==")
+        dropped = pin.endswith('python_version < "3"')
+        assert locked.get(package) == (None if dropped else version)
 
 
 def test_development_tools_share_the_locked_versions():

@@ -10,7 +10,6 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 import trio
-import trio_asyncio
 
 from crdt import log
 from crdt.facts import OfferedCapability
@@ -194,7 +193,7 @@ def make_home(folder: Path, tasks: int, progress: Callable[[str], None]) -> Home
 
 async def _write(path: Path, made: Ledgers, tasks: int, progress: Callable[[str], None]) -> None:
     every, network = made.genesis.parameters.checkpoint_batches, made.committee.network
-    async with trio_asyncio.open_loop(), Ledger.open(path, network) as ledger:
+    async with Ledger.open(path, network) as ledger:
         for batch in made.make_batches(tasks):
             await ledger.append_wait(batch)
             if batch.position:

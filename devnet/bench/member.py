@@ -19,7 +19,6 @@ from typing import Literal
 
 import msgspec
 import trio
-import trio_asyncio
 
 from crdt.facts import Fact, Paid, PaidAll
 from devnet.bench.member_protocol import (
@@ -223,7 +222,6 @@ async def _run(path: Path, *, batches_only: bool) -> None:
     home = Home(path)
     config = Config(network=NetworkSection(listen=("/ip4/127.0.0.1/tcp/0",)))
     async with (
-        trio_asyncio.open_loop(),
         open_node(home, config, home.load_key(), home.load_genesis()) as node,
         trio.open_nursery() as nursery,
     ):

@@ -12,6 +12,10 @@ from typing import Any
 
 import cbor2
 import trio
+
+import node.links  # noqa: F401  (lets libp2p load on Python 3.14)
+
+# isort: split
 from libp2p.pubsub.pb import rpc_pb2
 from libp2p.utils.varint import encode_varint_prefixed
 

@@ -9,7 +9,6 @@ from pathlib import Path
 from typing import BinaryIO
 
 import trio
-import trio_asyncio
 
 from crdt.facts import decode_fact
 from crdt.heads import Prover, check_fork
@@ -67,13 +66,8 @@ def load_archive(source: Path, target: Path, genesis: Genesis) -> LogsHeader:
 def run_with_loop(function: Callable[..., Awaitable[None]], *arguments: object) -> None:
     """Run an async function that opens ledgers. What it raises on purpose comes out as it is: the
     nurseries on the way wrap it."""
-
-    async def run() -> None:
-        async with trio_asyncio.open_loop():
-            await function(*arguments)
-
     try:
-        trio.run(run)
+        trio.run(function, *arguments)
     except BaseExceptionGroup as group:
         meant, _ = group.split(EconodeError)
         raise _find_leaf(meant or group) from group

@@ -33,7 +33,7 @@ from node.text.shell import quote
 Level = Literal["ok", "warn", "fail"]
 DISK_FAIL_BYTES = 256 << 20
 DISK_WARN_BYTES = 1 << 30
-PYTHON_MIN, PYTHON_MAX = (3, 11), (3, 13)
+PYTHON_MIN, PYTHON_MAX = (3, 11), (3, 14)
 LOCK = find_shared("requirements/requirements.lock")
 _SEE = "see the message; `econode debug dump FILE` helps others to help"
 _OTHERS = stat.S_IRWXG | stat.S_IRWXO
@@ -179,9 +179,14 @@ def check_versions(home: Home) -> Iterator[Finding]:
 
 def read_pins() -> dict[str, str]:
     """Name and version of each library that this program was tested with."""
-    lines = LOCK.read_text().splitlines()
-    here = [line for line in lines if "sys_platform == 'win32'" not in line]
-    return {found[1]: found[2] for found in map(_PIN.match, here) if found}
+    from packaging.markers import Marker  # only this check needs it
+
+    pins = {}
+    for line in LOCK.read_text().splitlines():
+        marker = line.partition(";")[2].strip(" \\")
+        if (found := _PIN.match(line)) and (not marker or Marker(marker).evaluate()):
+            pins[found[1]] = found[2]
+    return pins
 
 
 def check_databases(home: Home) -> Iterator[Finding]:

@@ -8,7 +8,6 @@ import tempfile
 from pathlib import Path
 
 import trio
-import trio_asyncio
 
 from identity.errors import EconodeError
 from identity.keys import PrivateKey, compute_peer_id
@@ -37,8 +36,7 @@ async def claim(invitation: Invitation, genesis: Genesis, to: bytes) -> int:
     Raises Problem when others took the invitation's, alone or in a group.
     """
     with tempfile.TemporaryDirectory(prefix="econode-join-") as folder:
-        async with trio_asyncio.open_loop():
-            credits = await _claim(invitation, genesis, to, Home(Path(folder)))
+        credits = await _claim(invitation, genesis, to, Home(Path(folder)))
     if not credits:
         raise Problem(
             "used-invitation",

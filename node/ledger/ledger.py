@@ -4,17 +4,16 @@ What a committee ordered is appended: batches, entries and records with a hash c
 committee; projections change in the same transaction. The ledger may lag behind consensus: after
 a crash the node appends again what `get_last` says is missing.
 
-aiosqlite opens and closes through trio-asyncio: whoever opens a ledger does so inside
-`trio_asyncio.open_loop()`. A whole transaction is one call in its thread, since a cancellation
-between BEGIN and COMMIT would leave the write lock held, and closing is shielded, since an open
-connection keeps its thread, and with it the process, alive.
+A whole transaction is one call in aiosqlite's thread, since a cancellation between BEGIN and COMMIT
+would leave the write lock held. Closing is shielded, since an open connection keeps its thread, and
+with it the process, alive.
 """
 
 import logging
 import sqlite3
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Mapping
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -22,7 +21,6 @@ from typing import Any
 
 import aiosqlite
 import trio
-import trio_asyncio
 
 from crdt import log
 from node.ledger.bid_notes import BidNote
@@ -50,7 +48,7 @@ from node.ledger.rows import (
     build_log_entry_row,
 )
 from node.ledger.states import Statements, build_begin, build_coming, build_snapshot
-from node.ledger.thread import run_in_thread
+from node.ledger.thread import _open_asyncio, run_in_thread
 from node.ledger.troubles import Troubles
 from node.logger.lines import about
 from node.machine.disk_words import describe
@@ -172,23 +170,21 @@ class Ledger(LedgerReader):
     async def open(
         path: Path | str, network: bytes, *, retention_ms: int = 0
     ) -> "AsyncIterator[Ledger]":
-        """Open or create the ledger of `network` at `path`, in trio under an open asyncio loop.
+        """Open or create the ledger of `network` at `path`, under trio.
         With `retention_ms` it keeps states to prune by, which is for others to do.
 
         Leaving the block writes what is queued and closes, also when cancelled. Raises
         LedgerError for a file that is no ledger, is of another network or a newer version.
         """
-        loop = trio_asyncio.current_loop.get()
-        if loop is None:
-            raise LedgerError("open the ledger inside trio_asyncio.open_loop()")
-        run_asyncio = partial(_run_asyncio, loop)
         await trio.to_thread.run_sync(migrate, Path(path))
-        writer = await connect(path, run_asyncio)
-        reader = None
-        try:
+        async with AsyncExitStack() as stack:
+            run_asyncio = stack.enter_context(_open_asyncio())
             try:
+                writer = await connect(path, run_asyncio)
+                stack.push_async_callback(_close, writer, run_asyncio)
                 await run_asyncio(prepare, writer, str(path), network)
                 reader = await connect(path, run_asyncio)
+                stack.push_async_callback(_close, reader, run_asyncio)
                 await run_asyncio(prepare_reader, reader)
             except sqlite3.Error as error:
                 raise LedgerError(f"{path}: {describe(error, Path(path))}") from error
@@ -208,10 +204,6 @@ class Ledger(LedgerReader):
                 if len(set(map(id, group.exceptions))) == 1:
                     raise group.exceptions[0]  # noqa: B904
                 raise
-        finally:
-            with trio.CancelScope(shield=True):
-                for connection in filter(None, (reader, writer)):
-                    await run_asyncio(connection.close)
 
     def append(self, batch: ExecutedBatch) -> None:
         """Queue the batch that follows the committee's last one.
@@ -488,7 +480,6 @@ class Ledger(LedgerReader):
         self._note_stale(stale)
 
 
-async def _run_asyncio(loop: Any, function: Callable[..., Any], *arguments: Any) -> Any:
-    """Call an asyncio function from trio. The loop is the one of `open`: a task that was started
-    outside of `open_loop` may use the ledger as well."""
-    return await trio_asyncio.aio_as_trio(function, loop=loop)(*arguments)
+async def _close(connection: aiosqlite.Connection, run_asyncio: RunAsyncio) -> None:
+    with trio.CancelScope(shield=True):
+        await run_asyncio(connection.close)

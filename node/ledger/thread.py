@@ -1,12 +1,14 @@
 """Work in the thread of an aiosqlite connection, awaited from trio.
 
-Through asyncio a call takes some eight turns of two event loops, which cost more than most queries.
-So the work is put into the thread's queue directly, and wakes its caller itself.
+aiosqlite is written for asyncio. Connections are opened and closed on a private asyncio loop. A
+detour through that loop costs more than most queries, so all other work is put into the thread's
+queue directly, and wakes its caller itself.
 """
 
+import asyncio
 import sqlite3
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import closing, contextmanager, suppress
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
 import aiosqlite
@@ -14,6 +16,25 @@ import trio
 
 P = ParamSpec("P")
 T = TypeVar("T")
+
+
+@contextmanager
+def _open_asyncio() -> Iterator[Callable[..., Awaitable[Any]]]:
+    """A function that calls an asyncio function from trio, on a loop that runs in a worker thread
+    for the length of each call. A call that has begun is not cancelled.
+
+    The loop lasts for the whole block, so that closing a connection needs no free file descriptor.
+    """
+    one_at_a_time = trio.CapacityLimiter(1)
+    # Not `new_event_loop`: trio-asyncio replaces it, where a program has imported that.
+    with closing(asyncio.SelectorEventLoop()) as loop:
+
+        async def run(function: Callable[..., Awaitable[T]], *arguments: Any) -> T:
+            return await trio.to_thread.run_sync(
+                lambda: loop.run_until_complete(function(*arguments)), limiter=one_at_a_time
+            )
+
+        yield run
 
 
 async def run_in_thread(

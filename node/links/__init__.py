@@ -1,6 +1,9 @@
 """Links to peers over libp2p: frames, gossip, and who may connect."""
 
 from identity.legacy import find_former
+from node.links import _optional
+
+_optional.replace_missing()
 
 TYPE_CHECKING = False
 if not TYPE_CHECKING:

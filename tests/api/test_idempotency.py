@@ -6,7 +6,6 @@ from contextlib import closing
 import httpx
 import pytest
 import trio
-import trio_asyncio
 from msgspec import msgpack
 from msgspec.structs import replace
 
@@ -162,7 +161,7 @@ async def test_every_change_takes_a_key(served):
 
 
 async def test_the_ledger_keeps_the_last_answers(tmp_path):
-    async with trio_asyncio.open_loop(), Ledger.open(tmp_path / "l.sqlite3", bytes(32)) as ledger:
+    async with Ledger.open(tmp_path / "l.sqlite3", bytes(32)) as ledger:
         answers = AnswerStore(ledger)
         kept = KeptAnswer(bytes(32), 200, "application/json", b"{}")
         rows = [
@@ -180,7 +179,7 @@ async def test_the_ledger_keeps_the_last_answers(tmp_path):
 async def test_nobody_pushes_out_the_keys_of_another(tmp_path, monkeypatch):
     monkeypatch.setattr(kept_answers, "ANSWERS_KEPT_MAX", 20)
     kept, tokens = KeptAnswer(bytes(32), 200, "application/json", b"{}"), [1, 12]
-    async with trio_asyncio.open_loop(), Ledger.open(tmp_path / "l.sqlite3", bytes(32)) as ledger:
+    async with Ledger.open(tmp_path / "l.sqlite3", bytes(32)) as ledger:
         answers = AnswerStore(ledger, lambda: tokens)
         for key in ("invoice", "12/invoice"):
             await answers.write(key, kept)
@@ -197,7 +196,7 @@ async def test_nobody_pushes_out_the_keys_of_another(tmp_path, monkeypatch):
 async def test_an_old_long_answer_gives_way_and_its_key_stays(tmp_path, monkeypatch):
     monkeypatch.setattr(kept_answers, "LONG_ANSWERS_BYTES_MAX", 250_000)
     kept = KeptAnswer(bytes(32), 200, "application/json", bytes(100_000))
-    async with trio_asyncio.open_loop(), Ledger.open(tmp_path / "l.sqlite3", bytes(32)) as ledger:
+    async with Ledger.open(tmp_path / "l.sqlite3", bytes(32)) as ledger:
         answers = AnswerStore(ledger)
         for key in "abc":
             await answers.write(key, kept)

@@ -8,7 +8,6 @@ from contextlib import closing
 
 import pytest
 import trio
-import trio_asyncio
 from people import Person
 
 from node.consensus.vote_log import VoteLog
@@ -49,7 +48,7 @@ def run_once(person: Person) -> None:
     network = home.load_genesis().compute_network_id()
 
     async def open_ledger() -> None:
-        async with trio_asyncio.open_loop(), Ledger.open(home.ledger_path, network):
+        async with Ledger.open(home.ledger_path, network):
             pass
 
     trio.run(open_ledger)

@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 import trio
-import trio_asyncio
 
 from crdt import log
 from crdt.heads import sign_head
@@ -85,7 +84,7 @@ def test_what_is_missing_is_added_to_what_is_there(exported: Path, tmp_path: Pat
     target = tmp_path / "ledger.sqlite3"
 
     async def begin() -> None:
-        async with trio_asyncio.open_loop(), Ledger.open(target, NETWORK.id) as held:
+        async with Ledger.open(target, NETWORK.id) as held:
             for batch in test_verify.BATCHES[:3]:
                 held.append(batch)
 
@@ -188,7 +187,7 @@ def test_two_copies_of_a_log_that_differ_freeze_its_author(exported: Path, tmp_p
     source = tmp_path / "source.sqlite3"
 
     async def write() -> None:
-        async with trio_asyncio.open_loop(), Ledger.open(source, NETWORK.id) as held:
+        async with Ledger.open(source, NETWORK.id) as held:
             first = log.append(key.public, 0, bytes(32), 5, [b"item", b"other"])
             held.append_log_entry(first, sign_head(key, NETWORK.id, first.header))
             second = log.append(key.public, 1, first.header.hash(), 6, [b"another"])
@@ -240,7 +239,7 @@ def test_a_forked_committee_is_evidence_and_nothing_is_merged(
     target, other = tmp_path / "ledger.sqlite3", Network()
 
     async def write() -> None:
-        async with trio_asyncio.open_loop(), Ledger.open(target, NETWORK.id) as held:
+        async with Ledger.open(target, NETWORK.id) as held:
             held.append(other.make_genesis_batch())
             for amount in (11, 12):
                 batch = other.make_batch(1, amount)

@@ -5,7 +5,6 @@ from pathlib import Path
 
 import pytest
 import trio
-import trio_asyncio
 from msgspec.structs import replace
 
 from crdt.facts import AuctionEnded
@@ -100,7 +99,7 @@ def path(tmp_path_factory: pytest.TempPathFactory) -> Path:
     found = tmp_path_factory.mktemp("auctions") / "ledger.sqlite3"
 
     async def write() -> None:
-        async with trio_asyncio.open_loop(), Ledger.open(found, NETWORK.id) as ledger:
+        async with Ledger.open(found, NETWORK.id) as ledger:
             for batch in BATCHES:
                 ledger.append(batch)
                 if batch.position not in (0, 3):  # the entry of the result links to a later one
@@ -117,7 +116,7 @@ def data(path: Path) -> bytes:
 
 
 async def test_the_ledger_knows_the_auctions(path):
-    async with trio_asyncio.open_loop(), Ledger.open(path, NETWORK.id) as ledger:
+    async with Ledger.open(path, NETWORK.id) as ledger:
         committee = NETWORK.committee.id
         sale = await ledger.get_auction(committee, AUCTION)
         assert (sale.state, sale.bids, sale.pending) == ("delivering", 3, 1)
@@ -141,17 +140,16 @@ async def test_a_fetched_state_has_them(path, tmp_path):
     begun, chunks, state = NETWORK.make_transfer()
     assert {row.auction for row in state.auctions} >= {AUCTION}
     file = tmp_path / "ledger.sqlite3"
-    async with trio_asyncio.open_loop():
-        async with Ledger.open(file, NETWORK.id) as ledger:
-            ledger.append(GENESIS)
-            await ledger.keep_state(begun)
-            for chunk in chunks:
-                await ledger.keep_state(chunk)
-            await ledger.begin(state)
-        async with Ledger.open(file, NETWORK.id) as ledger:
-            row = await ledger.get_auction(NETWORK.committee.id, AUCTION)
-            assert (row.state, row.pending) == ("delivering", 1)
-            assert row.price in PAID
+    async with Ledger.open(file, NETWORK.id) as ledger:
+        ledger.append(GENESIS)
+        await ledger.keep_state(begun)
+        for chunk in chunks:
+            await ledger.keep_state(chunk)
+        await ledger.begin(state)
+    async with Ledger.open(file, NETWORK.id) as ledger:
+        row = await ledger.get_auction(NETWORK.committee.id, AUCTION)
+        assert (row.state, row.pending) == ("delivering", 1)
+        assert row.price in PAID
     assert verify_ledger(file, NETWORK.genesis).findings == []
 
 

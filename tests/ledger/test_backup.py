@@ -276,11 +276,10 @@ def test_alone_it_says_that_nobody_remembers(home: Home, tmp_path: Path) -> None
     network.genesis, network.id = genesis, genesis.compute_network_id()
 
     async def open_ledger() -> None:
-        import trio_asyncio
 
         from node.ledger.ledger import Ledger
 
-        async with trio_asyncio.open_loop(), Ledger.open(alone.ledger_path, network.id):
+        async with Ledger.open(alone.ledger_path, network.id):
             pass
 
     trio.run(open_ledger)

@@ -2,7 +2,6 @@
 
 import msgspec
 import pytest
-import trio_asyncio
 
 from identity.errors import EconodeError
 from node.audit.proven import Trust, check_document
@@ -28,7 +27,7 @@ async def test_the_last_value_is_proven_and_no_other(tmp_path, monkeypatch, is_w
         network.order(write("speed", None), write("speed", b"80"), write("gone", None)),
         network.order(write("speed-2", b"speed"), write("speed", b"90", MEMBERS[1])),
     ]
-    async with trio_asyncio.open_loop(), Ledger.open(path, network.id) as ledger:
+    async with Ledger.open(path, network.id) as ledger:
         ledger.append(network.make_genesis_batch())
         for batch in batches if is_whole else batches[:1]:
             ledger.append(batch)

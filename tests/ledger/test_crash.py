@@ -5,7 +5,6 @@ import sys
 from pathlib import Path
 
 import pytest
-import trio_asyncio
 
 from node.audit.verify import verify_ledger
 from node.ledger.ledger import Ledger
@@ -28,5 +27,5 @@ async def test_no_acknowledged_row_is_lost(tmp_path: Path, lines: int) -> None:
     report = verify_ledger(path, network.genesis)
     assert report.findings == []
     assert report.position >= acknowledged[-1]
-    async with trio_asyncio.open_loop(), Ledger.open(path, network.id) as ledger:
+    async with Ledger.open(path, network.id) as ledger:
         assert await ledger.get_last(network.committee.id) == (report.position, report.head)

@@ -5,7 +5,6 @@ from pathlib import Path
 
 import pytest
 import trio
-import trio_asyncio
 from msgspec.structs import replace
 
 from crdt.facts import BorderRenewed, Imported
@@ -38,7 +37,7 @@ def write(path: Path, place: Place, uncertified: Container[int] = ()) -> Path:
     """The ledger of a node that has executed all of it."""
 
     async def run() -> None:
-        async with trio_asyncio.open_loop(), Ledger.open(path, place.first.network) as ledger:
+        async with Ledger.open(path, place.first.network) as ledger:
             for position, entry in enumerate(place.entries):
                 time_ms = entry.header.time_ms
                 ledger.append(ExecutedBatch(place.id, position, bytes(32), time_ms, (), (), entry))

@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 import trio
-import trio_asyncio
 
 from node.audit.exports import export_logs
 from node.audit.imports import import_archive, verify_archive
@@ -66,7 +65,7 @@ def path(tmp_path: Path, network: Network) -> Path:
 
 @contextlib.asynccontextmanager
 async def opened(path: Path, network: Network):
-    async with trio_asyncio.open_loop(), Ledger.open(path, network.id) as ledger:
+    async with Ledger.open(path, network.id) as ledger:
         yield ledger
 
 
@@ -165,7 +164,7 @@ def test_a_neighbour_is_shown_epochs_whose_entries_are_gone(tmp_path: Path) -> N
     path = write(tmp_path / "l", main)
 
     async def keep_ends() -> None:
-        async with trio_asyncio.open_loop(), Ledger.open(path, main.first.network) as ledger:
+        async with Ledger.open(path, main.first.network) as ledger:
             await ledger.change([build_ends(main.id, await collect_ends(ledger, main.id, last))])
 
     trio.run(keep_ends)

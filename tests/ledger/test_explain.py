@@ -5,7 +5,6 @@ from itertools import pairwise
 
 import msgspec
 import pytest
-import trio_asyncio
 
 from crdt import facts, log
 from crdt.facts import Fact, Snapshot, encode_fact
@@ -73,7 +72,6 @@ def append(ledger: Ledger, entries: list[list[Fact]]) -> None:
 @pytest.fixture
 async def ledger(tmp_path):
     async with (
-        trio_asyncio.open_loop(),
         Ledger.open(tmp_path / "ledger.sqlite3", NETWORK) as opened,
     ):
         yield opened
@@ -136,7 +134,6 @@ async def test_facts_of_an_account_are_proven_up_to_the_quorums_certificate(tmp_
     """From the answer alone: leaf, path, headers, and the signatures of the genesis' members."""
     network, account = Network(), MEMBERS[0].public
     async with (
-        trio_asyncio.open_loop(),
         Ledger.open(tmp_path / "ledger.sqlite3", network.id) as ledger,
     ):
         ledger.append(network.make_genesis_batch())

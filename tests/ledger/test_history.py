@@ -5,7 +5,6 @@ from typing import Any
 
 import pytest
 import trio
-import trio_asyncio
 
 from crdt.auctions import AuctionRow
 from crdt.tasks import TaskRow
@@ -27,7 +26,7 @@ def path(tmp_path_factory: pytest.TempPathFactory) -> Path:
     found = tmp_path_factory.mktemp("history") / "ledger.sqlite3"
 
     async def write() -> None:
-        async with trio_asyncio.open_loop(), Ledger.open(found, NETWORK.id) as ledger:
+        async with Ledger.open(found, NETWORK.id) as ledger:
             for batch in BATCHES:
                 ledger.append(batch)
 

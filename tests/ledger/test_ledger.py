@@ -1,16 +1,13 @@
 """The ledger writes in order, in groups and durably, and reads back what was written."""
 
-import functools
 import os
 import sqlite3
-from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any
 
 import msgspec
 import pytest
 import trio
-import trio_asyncio
 
 from crdt import log
 from crdt.facts import decode_fact
@@ -21,21 +18,7 @@ from node.ledger.opening import IDLE_WAL_BYTES
 from protocols.graphs.walk import Progress
 from tests.ledger.network import MEMBERS, Network
 
-Test = Callable[..., Awaitable[None]]
 
-
-def in_loop(test: Test) -> Test:
-    """The test inside an asyncio loop, as the node runs."""
-
-    @functools.wraps(test)
-    async def run(*arguments: Any, **named: Any) -> None:
-        async with trio_asyncio.open_loop():
-            await test(*arguments, **named)
-
-    return run
-
-
-@in_loop
 async def test_batches_come_back_whole(tmp_path: Path) -> None:
     network = Network()
     batches = [network.make_genesis_batch(), *(network.make_batch(i % 4) for i in range(40))]
@@ -58,7 +41,6 @@ async def test_batches_come_back_whole(tmp_path: Path) -> None:
     assert certificate == network.certify(batches[3].entry)
 
 
-@in_loop
 async def test_it_goes_on_after_a_restart(tmp_path: Path) -> None:
     network = Network()
     batches = [network.make_genesis_batch(), *(network.make_batch() for _ in range(9))]
@@ -73,7 +55,6 @@ async def test_it_goes_on_after_a_restart(tmp_path: Path) -> None:
     assert balances == network.chain.state.stake.balances()
 
 
-@in_loop
 async def test_facts_of_a_kind_or_task_are_found_by_its_index(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -97,7 +78,6 @@ async def test_facts_of_a_kind_or_task_are_found_by_its_index(
     assert all("USING INDEX records_by_" in step for step in records), records
 
 
-@in_loop
 async def test_facts_by_filter_and_page(tmp_path: Path) -> None:
     network = Network()
     batches = [network.make_genesis_batch(), network.make_batch(4), network.make_batch(3, 10**9)]
@@ -131,7 +111,6 @@ async def test_facts_by_filter_and_page(tmp_path: Path) -> None:
     assert decode_fact(proof.data)
 
 
-@in_loop
 async def test_rows_are_never_changed(tmp_path: Path) -> None:
     network = Network()
     async with Ledger.open(tmp_path / "l", network.id) as ledger:
@@ -152,7 +131,6 @@ async def test_rows_are_never_changed(tmp_path: Path) -> None:
     connection.close()
 
 
-@in_loop
 async def test_foreign_newer_and_damaged_files(tmp_path: Path) -> None:
     network = Network()
     async with Ledger.open(tmp_path / "l", network.id):
@@ -176,7 +154,6 @@ async def test_foreign_newer_and_damaged_files(tmp_path: Path) -> None:
                 pass
 
 
-@in_loop
 async def test_a_full_queue_refuses_and_the_waiting_variant_waits(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -197,7 +174,6 @@ async def test_a_full_queue_refuses_and_the_waiting_variant_waits(
         )
 
 
-@in_loop
 async def test_a_failing_write_reaches_everyone(tmp_path: Path) -> None:
     network = Network()
 
@@ -220,7 +196,6 @@ async def test_a_failing_write_reaches_everyone(tmp_path: Path) -> None:
     connection.close()
 
 
-@in_loop
 async def test_a_ledger_that_lost_its_second_half_says_so_and_what_helps(tmp_path: Path) -> None:
     network, path = Network(), tmp_path / "ledger.sqlite3"
     batches = [network.make_genesis_batch(), *(network.make_batch(9) for _ in range(300))]
@@ -234,7 +209,6 @@ async def test_a_ledger_that_lost_its_second_half_says_so_and_what_helps(tmp_pat
             await ledger.read_batches(network.committee.id, 0, count_max=1_000, bytes_max=1 << 30)
 
 
-@in_loop
 async def test_a_cancelled_ledger_writes_what_is_queued(tmp_path: Path) -> None:
     network = Network()
     with trio.CancelScope() as scope:
@@ -249,14 +223,12 @@ async def test_a_cancelled_ledger_writes_what_is_queued(tmp_path: Path) -> None:
         assert last[0] == 1
 
 
-@in_loop
 async def test_an_error_of_the_block_stays_itself(tmp_path: Path) -> None:
     with pytest.raises(KeyError):
         async with Ledger.open(tmp_path / "l", bytes(32)):
             raise KeyError("x")
 
 
-@in_loop
 async def test_peers_logs_and_forks_come_back(tmp_path: Path) -> None:
     author = MEMBERS[0].public
     entries = []
@@ -276,7 +248,6 @@ async def test_peers_logs_and_forks_come_back(tmp_path: Path) -> None:
         assert await ledger.read_forks() == [(author, 3, b"fork")]
 
 
-@in_loop
 async def test_a_read_sees_the_batches_that_were_appended_before(tmp_path: Path) -> None:
     network = Network()
     batches = [network.make_genesis_batch(), network.make_batch(37), network.make_batch()]
@@ -287,7 +258,6 @@ async def test_a_read_sees_the_batches_that_were_appended_before(tmp_path: Path)
     assert read == batches
 
 
-@in_loop
 async def test_what_a_long_reader_has_piled_up_is_given_back(tmp_path: Path) -> None:
     path = tmp_path / "l"
     async with Ledger.open(path, Network().id) as ledger:
@@ -309,7 +279,7 @@ async def test_what_a_long_reader_has_piled_up_is_given_back(tmp_path: Path) -> 
 async def test_any_number_of_changes_of_a_graph_share_one_write(tmp_path):
     """Cancelling a graph changes each of its tasks before the writer has its turn."""
     state = State(Progress(0))
-    async with trio_asyncio.open_loop(), Ledger.open(tmp_path / "l.sqlite3", bytes(32)) as ledger:
+    async with Ledger.open(tmp_path / "l.sqlite3", bytes(32)) as ledger:
         ledger.put_graph(bytes(32), True, b"job", b"")
         for ended_ms in range(2 * QUEUE_COUNT_MAX):
             state.ended_ms = ended_ms

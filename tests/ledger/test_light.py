@@ -7,7 +7,6 @@ from pathlib import Path
 import msgspec
 import pytest
 import trio
-import trio_asyncio
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -48,7 +47,7 @@ def path(tmp_path_factory: pytest.TempPathFactory) -> Path:
     found = tmp_path_factory.mktemp("light") / "ledger.sqlite3"
 
     async def write() -> None:
-        async with trio_asyncio.open_loop(), Ledger.open(found, NETWORK.id) as ledger:
+        async with Ledger.open(found, NETWORK.id) as ledger:
             for batch in BATCHES:
                 ledger.append(batch)
                 # the entry of the tasks has no certificate of its own

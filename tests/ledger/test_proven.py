@@ -7,7 +7,6 @@ from pathlib import Path
 import msgspec
 import pytest
 import trio
-import trio_asyncio
 
 from crdt.facts import OfferedCapability, TaskOpened
 from identity import envelope, schema
@@ -46,7 +45,7 @@ def path(tmp_path_factory: pytest.TempPathFactory, network: Network) -> Path:
     batches = [network.make_genesis_batch(), *network.make_task_batches(), *network.make_epochs()]
 
     async def write() -> None:
-        async with trio_asyncio.open_loop(), Ledger.open(found, network.id) as ledger:
+        async with Ledger.open(found, network.id) as ledger:
             for batch in batches:
                 ledger.append(batch)
                 if batch.position:

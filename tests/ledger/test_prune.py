@@ -11,7 +11,6 @@ from unittest.mock import Mock
 
 import pytest
 import trio
-import trio_asyncio
 from msgspec.structs import replace
 
 from node import cli
@@ -56,7 +55,6 @@ def path(tmp_path: Path, network: Network) -> Path:
 
     async def fill() -> None:
         async with (
-            trio_asyncio.open_loop(),
             Ledger.open(tmp_path / "ledger.sqlite3", network.id) as ledger,
         ):
             ledger.append(network.make_genesis_batch())
@@ -77,7 +75,7 @@ def path(tmp_path: Path, network: Network) -> Path:
 
 @contextlib.asynccontextmanager
 async def opened(path: Path, network: Network, **named: int):
-    async with trio_asyncio.open_loop(), Ledger.open(path, network.id, **named) as ledger:
+    async with Ledger.open(path, network.id, **named) as ledger:
         yield ledger
 
 
@@ -222,7 +220,7 @@ def test_with_a_retention_older_states_are_kept_apart(tmp_path: Path, network: N
 
 async def ask(path: Path, main: Place, work: Place, position: int) -> str:
     states = {main.id: main.state, work.id: work.state}
-    async with trio_asyncio.open_loop(), Ledger.open(path, main.first.network) as ledger:
+    async with Ledger.open(path, main.first.network) as ledger:
         return await find_hindrance(ledger, states, main.id, position)
 
 
@@ -261,7 +259,7 @@ def test_a_committee_keeps_its_name(tmp_path: Path) -> None:
     path = write(tmp_path / "l", main)
 
     async def keep() -> None:
-        async with trio_asyncio.open_loop(), Ledger.open(path, main.first.network) as ledger:
+        async with Ledger.open(path, main.first.network) as ledger:
             await ledger.change([(ledger_prune._KEEP_FORMATIONS, [(main.id, last)])])
 
     trio.run(keep)

@@ -4,7 +4,6 @@ import sqlite3
 from pathlib import Path
 
 import pytest
-import trio_asyncio
 
 from node.consensus.vote_log import VoteLog, VoteLogError
 from node.ledger.ledger import Ledger, LedgerError
@@ -14,10 +13,9 @@ from tests.ledger.network import MEMBERS, Network
 
 
 async def refuse_ledger(path, match):
-    async with trio_asyncio.open_loop():
-        with pytest.raises(LedgerError, match=match):
-            async with Ledger.open(path, Network().id):
-                pass
+    with pytest.raises(LedgerError, match=match):
+        async with Ledger.open(path, Network().id):
+            pass
 
 
 def open_votes(path):

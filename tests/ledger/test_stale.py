@@ -6,7 +6,6 @@ from types import SimpleNamespace
 
 import pytest
 import trio
-import trio_asyncio
 
 from crdt.facts import TaskOpened
 from node.audit.prune import find_target, prune
@@ -24,7 +23,7 @@ PROJECTIONS = {"tasks", "auctions", "balances", "record_accounts"}
 
 @contextlib.asynccontextmanager
 async def opened(path, network):
-    async with trio_asyncio.open_loop(), Ledger.open(path, network.id) as ledger:
+    async with Ledger.open(path, network.id) as ledger:
         yield ledger
 
 

@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 import trio
-import trio_asyncio
 
 from identity.errors import EconodeError
 from node.audit.log_page import read_log
@@ -42,7 +41,7 @@ GAP = (3, 7)
 async def write(path: Path, network: Network) -> None:
     """Genesis and two batches; then the state at 7; then three batches and an own state at 9."""
     tasks = network.make_task_batches
-    async with trio_asyncio.open_loop(), Ledger.open(path, network.id) as ledger:
+    async with Ledger.open(path, network.id) as ledger:
         for batch in (network.make_genesis_batch(), network.make_batch(), network.make_batch()):
             ledger.append(batch)
         missed = [network.make_batch(), *tasks(), *(network.make_batch() for _ in range(2))]
@@ -83,7 +82,7 @@ def make_fresh(network: Network) -> Chain:
 
 async def open_and_replay(path: Path, network: Network) -> tuple[Chain, int | None]:
     chain = make_fresh(network)
-    async with trio_asyncio.open_loop(), Ledger.open(path, network.id) as ledger:
+    async with Ledger.open(path, network.id) as ledger:
         start = (await replay(ledger, path, chain)).start
     return chain, None if start is None else start.position
 
@@ -142,7 +141,7 @@ def test_a_start_begins_from_the_newest_state_that_proves_good(
     change(copy, "UPDATE chunks SET data = zeroblob(length(data)) WHERE position = 7")
 
     async def fail() -> None:
-        async with trio_asyncio.open_loop(), Ledger.open(copy, network.id) as ledger:
+        async with Ledger.open(copy, network.id) as ledger:
             with pytest.raises(EconodeError, match="behind which the batches begin, is damaged"):
                 await replay(ledger, copy, make_fresh(network))
 
@@ -154,7 +153,7 @@ def test_without_states_it_begins_at_the_genesis(network: Network, tmp_path: Pat
     batches = [other.make_genesis_batch(), *(other.make_batch() for _ in range(4))]
 
     async def write_whole() -> None:
-        async with trio_asyncio.open_loop(), Ledger.open(tmp_path / "l", other.id) as ledger:
+        async with Ledger.open(tmp_path / "l", other.id) as ledger:
             for batch in batches:
                 ledger.append(batch)
 
@@ -169,27 +168,26 @@ def test_a_fetched_state_outlives_a_restart_before_any_batch(tmp_path: Path) -> 
     network = Network()
 
     async def run() -> None:
-        async with trio_asyncio.open_loop():
-            async with Ledger.open(tmp_path / "l", network.id) as ledger:
-                ledger.append(network.make_genesis_batch())
-                for _ in range(3):
-                    network.make_batch()
-                begun, chunks, transferred = network.make_transfer()
-                await ledger.keep_state(begun)
-                for chunk in chunks:
-                    await ledger.keep_state(chunk)
-                await ledger.flush()
-                coming = await ledger.get_coming(network.committee.id)
-                assert coming is not None
-                assert coming.position == 3
+        async with Ledger.open(tmp_path / "l", network.id) as ledger:
+            ledger.append(network.make_genesis_batch())
+            for _ in range(3):
+                network.make_batch()
+            begun, chunks, transferred = network.make_transfer()
+            await ledger.keep_state(begun)
+            for chunk in chunks:
+                await ledger.keep_state(chunk)
+            await ledger.flush()
+            coming = await ledger.get_coming(network.committee.id)
+            assert coming is not None
+            assert coming.position == 3
+            await ledger.begin(transferred)
+        async with Ledger.open(tmp_path / "l", network.id) as ledger:
+            slot = (network.committee.id, 3)
+            assert await ledger.get_last(slot[0]) == (3, network.chain.get_head())
+            assert await ledger.get_coming(slot[0]) is None
+            with pytest.raises(LedgerError, match="does not follow"):
                 await ledger.begin(transferred)
-            async with Ledger.open(tmp_path / "l", network.id) as ledger:
-                slot = (network.committee.id, 3)
-                assert await ledger.get_last(slot[0]) == (3, network.chain.get_head())
-                assert await ledger.get_coming(slot[0]) is None
-                with pytest.raises(LedgerError, match="does not follow"):
-                    await ledger.begin(transferred)
-                ledger.append(network.make_batch())
+            ledger.append(network.make_batch())
 
     trio.run(run)
     report = verify(tmp_path / "l", network)
@@ -201,7 +199,7 @@ def test_only_the_newest_own_states_are_kept(tmp_path: Path) -> None:
     network = Network()
 
     async def run() -> None:
-        async with trio_asyncio.open_loop(), Ledger.open(tmp_path / "l", network.id) as ledger:
+        async with Ledger.open(tmp_path / "l", network.id) as ledger:
             ledger.append(network.make_genesis_batch())
             for _ in range(5):
                 ledger.append(network.make_batch())
@@ -220,7 +218,7 @@ def test_a_new_transfer_takes_the_place_of_an_unfinished_one(tmp_path: Path) -> 
     network = Network()
 
     async def run() -> None:
-        async with trio_asyncio.open_loop(), Ledger.open(tmp_path / "l", network.id) as ledger:
+        async with Ledger.open(tmp_path / "l", network.id) as ledger:
             ledger.append(network.make_genesis_batch())
             for _ in range(2):
                 network.make_batch()
@@ -241,7 +239,7 @@ def test_peers_are_served_what_is_held_and_nothing_else(path: Path, network: Net
     committee, peer = network.committee.id, bytes(32)
 
     async def run() -> None:
-        async with trio_asyncio.open_loop(), Ledger.open(path, network.id) as ledger:
+        async with Ledger.open(path, network.id) as ledger:
             serving = Serving(ledger)
             for start, positions in ((1, [1, 2]), (4, []), (7, []), (8, [8, 9, 10]), (11, [])):
                 (answer,) = await serving.answer(ServeBatches(committee, peer, start))
@@ -267,7 +265,7 @@ def test_peers_are_served_what_is_held_and_nothing_else(path: Path, network: Net
 
 def test_the_views_go_on_behind_a_gap(path: Path, network: Network) -> None:
     async def run() -> None:
-        async with trio_asyncio.open_loop(), Ledger.open(path, network.id) as ledger:
+        async with Ledger.open(path, network.id) as ledger:
             views = Views(lambda: make_fresh(network), ledger, NoPeers())
             position, update = await views.read()
             assert position == 10
@@ -289,7 +287,7 @@ def test_of_what_a_gap_hides_nothing_is_claimed(path: Path, network: Network) ->
     account, committee = MEMBERS[0].public, network.committee.id
 
     async def run() -> None:
-        async with trio_asyncio.open_loop(), Ledger.open(path, network.id) as ledger:
+        async with Ledger.open(path, network.id) as ledger:
             with pytest.raises(Problem) as caught:
                 await Explainer(ledger, committee).explain(account, 5)
             assert caught.value.type == "not-held"

@@ -9,7 +9,6 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 import trio
-import trio_asyncio
 
 from crdt.facts import TaskOpened
 from crdt.heads import ForkProof, sign_head
@@ -43,7 +42,7 @@ FLIPS_PER_COLUMN = 6
 
 
 async def write(path: Path) -> None:
-    async with trio_asyncio.open_loop(), Ledger.open(path, NETWORK.id) as ledger:
+    async with Ledger.open(path, NETWORK.id) as ledger:
         for batch in BATCHES:
             ledger.append(batch)
             ledger.put_certificate(batch.committee, batch.position, NETWORK.certify(batch.entry))

@@ -6,7 +6,6 @@ from pathlib import Path
 import msgspec
 import pytest
 import trio
-import trio_asyncio
 
 from crdt.facts import CommitteeFormed, decode_fact, encode_fact
 from node.audit.verify import Report, verify_ledger
@@ -39,7 +38,7 @@ def form(
 
 def write(path: Path, *parts: tuple[Network, list[ExecutedBatch]]) -> None:
     async def run() -> None:
-        async with trio_asyncio.open_loop(), Ledger.open(path, parts[0][0].id) as ledger:
+        async with Ledger.open(path, parts[0][0].id) as ledger:
             for network, batches in parts:
                 for batch in batches:
                     ledger.append(batch)

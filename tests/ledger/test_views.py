@@ -4,7 +4,6 @@ from contextlib import asynccontextmanager
 
 import pytest
 import trio
-import trio_asyncio
 from pycrdt import Doc, Map
 
 from crdt.facts import OfferedCapability
@@ -65,7 +64,6 @@ class Rig:
 async def rig(tmp_path):
     network = Network()
     async with (
-        trio_asyncio.open_loop(),
         Ledger.open(tmp_path / "ledger.sqlite3", network.id) as ledger,
     ):
         made = Rig(ledger, network)

@@ -3,7 +3,6 @@
 import sys
 
 import trio
-import trio_asyncio
 
 from node.ledger.ledger import Ledger
 from tests.ledger.network import Network
@@ -11,7 +10,7 @@ from tests.ledger.network import Network
 
 async def main(path: str) -> None:
     network = Network()
-    async with trio_asyncio.open_loop(), Ledger.open(path, network.id) as ledger:
+    async with Ledger.open(path, network.id) as ledger:
         ledger.append(network.make_genesis_batch())
         while True:
             for _ in range(5):

@@ -4,7 +4,6 @@ import contextlib
 
 import pytest
 import trio
-import trio_asyncio
 
 from crdt import replica, upkeep
 from crdt.heads import sign_head
@@ -45,7 +44,7 @@ class Wire:
 
 @contextlib.asynccontextmanager
 async def open_logs(path):
-    async with trio_asyncio.open_loop(), Ledger.open(path, NETWORK.id) as ledger:
+    async with Ledger.open(path, NETWORK.id) as ledger:
         logs = Logs(NETWORK.id, lambda: ALONE, KEY, ledger, Wire(), lambda _: True)
         await logs.load()
         yield logs, ledger
@@ -133,7 +132,7 @@ async def test_a_slow_disk_ends_nothing_and_loses_nothing(tmp_path, monkeypatch)
 async def fill(path, count):
     """A log as earlier releases left it: a card, a value, and receipts to the brim."""
     items = [encode_item(CARD), encode_item(Data("n", "kept", b"value"))]
-    async with trio_asyncio.open_loop(), Ledger.open(path, NETWORK.id) as ledger:
+    async with Ledger.open(path, NETWORK.id) as ledger:
         previous = bytes(32)
         for position in range(count):
             entry = append(KEY.public, position, previous, position, items)

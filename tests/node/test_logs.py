@@ -3,7 +3,6 @@
 import contextlib
 
 import pytest
-import trio_asyncio
 
 from crdt import log
 from crdt.heads import ForkProof, sign_head
@@ -52,7 +51,6 @@ async def pump(transport: Transport, logs: Logs) -> None:
 async def exchanging(folder):
     transports = [make(n) for n in (1, 2)]
     async with (
-        trio_asyncio.open_loop(),
         Ledger.open(folder / "1.sqlite3", NETWORK) as one,
         Ledger.open(folder / "2.sqlite3", NETWORK) as two,
         running(*transports) as nursery,

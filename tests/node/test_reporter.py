@@ -8,7 +8,6 @@ from types import SimpleNamespace
 import pytest
 import trio
 import trio.testing
-import trio_asyncio
 from msgspec.structs import replace
 
 from crdt.facts import Rejected
@@ -70,7 +69,7 @@ class Place:
 
 @contextlib.asynccontextmanager
 async def open_ledger(folder):
-    async with trio_asyncio.open_loop(), Ledger.open(folder / "ledger", NETWORK) as ledger:
+    async with Ledger.open(folder / "ledger", NETWORK) as ledger:
         yield ledger
 
 
