@@ -5,6 +5,7 @@ a number 8 bytes, in millionths; texts as lines, filled up so that their length 
 while they are sealed. An agent may leave out what it cannot answer.
 """
 
+import re
 import unicodedata
 from decimal import Decimal, InvalidOperation
 
@@ -27,6 +28,13 @@ NUMBER_DIGITS = 20
 """A number with more than these before its point is not even looked at."""
 TEXT_STEP = 128
 """Texts are filled up to a multiple of this many bytes."""
+_AFTER_UNICODE_14 = re.compile(
+    "([\u0897\U000105c0-\U000105ff\U00010d40-\U00010d8f\U00010efd-\U00010eff\U00011380-\U000113ff"
+    "\U00011f41\U00011f42\U00016100-\U0001613f\U00016d40-\U00016d7f\U0001e08f"
+    "\U0001e4ec-\U0001e4ef\U0001e5ee\U0001e5ef])"
+)
+"""Covers the characters of Unicode 15 and 16 that NFC moves or joins; Unicode 14 has none of them.
+Members must agree on a text whichever Python they run, so all leave them alone as 3.11 does."""
 _NO_OPTION = 255
 _NO_NUMBER = -(1 << 63)
 QUESTIONS_MAX: dict[AnswerKind, int] = {
@@ -181,4 +189,6 @@ def _write(form: AnswerForm, answer: Answer) -> str:
 
 def _tidy(line: str) -> str:
     """The same text for the same words: one spelling of accents, single spaces."""
-    return " ".join(unicodedata.normalize("NFC", line.replace("\0", " ")).split())
+    parts = _AFTER_UNICODE_14.split(line.replace("\0", " "))
+    parts[::2] = [unicodedata.normalize("NFC", part) for part in parts[::2]]
+    return " ".join("".join(parts).split())

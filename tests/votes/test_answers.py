@@ -1,5 +1,7 @@
 """Answers on their way from a program's output to ordered data and back."""
 
+import hashlib
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -7,6 +9,7 @@ from hypothesis import strategies as st
 from crdt.facts_votes import ANSWERS_BYTES_MAX, AnswerForm, VoteTerms
 from protocols.votes.answers import (
     InvalidAnswers,
+    _tidy,
     find_fault,
     parse_form,
     read_output,
@@ -97,3 +100,11 @@ def test_only_who_knows_the_salt_reads_sealed_answers():
     assert open_hidden(place, hidden, seal, salt) == b"\x00\x01"
     assert open_hidden(place, hidden, seal, derive_salt(b"other", b"t" * 32, 1)) is None
     assert open_hidden((*place[:4], b"b" * 32), hidden, seal, salt) is None
+
+
+def test_every_python_normalises_text_as_python_3_11_does():
+    """Members refuse options that are not normalised, so Unicode's version must not matter."""
+    characters = (chr(code) for code in range(0x20000) if not 0xD800 <= code <= 0xDFFF)
+    text = "|".join(f"a\u0345{each}\u0334{each}{each}" for each in characters)
+    by_unicode_14 = "2bb15b03d7ac324b6a5b3bbc3e5d250cab386b127b4366b0c4a926226098cb85"
+    assert hashlib.sha256(_tidy(text).encode()).hexdigest() == by_unicode_14
