@@ -9,7 +9,7 @@ import re
 import unicodedata
 from decimal import Decimal, InvalidOperation
 
-from crdt.facts_votes import (
+from crdt.facts.votes import (
     ANSWERS_BYTES_MAX,
     OPTION_CHARACTERS_MAX,
     OPTIONS_MAX,
