@@ -9,7 +9,7 @@ WORKDIR /app
 COPY requirements requirements
 RUN --mount=type=secret,id=pipconf,target=/etc/pip.conf,required=false \
     sh requirements/install.sh run
-COPY pyproject.toml README.md ./
+COPY pyproject.toml README.md LICENSE THIRD-PARTY-NOTICES.txt ./
 COPY econode econode
 COPY identity identity
 COPY crdt crdt

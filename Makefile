@@ -175,7 +175,7 @@ debian-test: ## Test and devnet in a bare Debian root (needs root and debootstra
 image-test: ## Build the image and run four containers (needs root, buildah, podman and debootstrap)
 	@bash .ci/image-test
 
-install-test: ## Install the wheel and a git URL elsewhere, without a compiler, and run a devnet there
+install-test: ## Install by pip, uv and pipx without a compiler, and run a devnet from each
 	@bash .ci/install-test
 
 clean: ## Remove .venv and what the tools left

@@ -2,7 +2,8 @@
 # Build the Python that runs scripts, node/scripts/guest/python.wasm.xz, and print its digest, which
 # belongs into node/scripts/python.py. Then `python -m node.scripts.known` prints the answers that
 # belong into node/scripts/known.py. Two builds differ in Python's hash seed, so each is another
-# capability: build it only to change it. Needs xz, and binaryen 121 or later.
+# capability: build it only to change it. Bring THIRD-PARTY-NOTICES.txt up to date with it.
+# Needs xz, and binaryen 121 or later.
 set -eu
 cd "$(dirname "$0")"
 command -v wasm-merge >/dev/null || { echo "guest: install binaryen 121 or later" >&2; exit 2; }

@@ -39,3 +39,11 @@ compile requirements-fuzz "$@"
 compile requirements-examples "$@"
 compile build "$@"
 compile lock-tool "$@"
+compile installers "$@"
+
+# pipx refuses an environment that lacks any package which libp2p declares, and pip takes no source
+# folder beside hashes. So pipx gets the locked versions without hashes, and the unused packages too.
+sed 's/^\([a-z0-9-]*\)==0 ; python_version < "3"$/\1 ; python_version < "3.14"/' overrides.in \
+    >"$work/overrides.in"
+"$work/venv/bin/uv" pip compile --quiet --no-config --universal --python-version 3.11 --no-annotate \
+    --override "$work/overrides.in" --constraint requirements.lock "$@" requirements.in -o pipx.txt

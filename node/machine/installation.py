@@ -46,7 +46,14 @@ def describe_install() -> str:
     lock = find_shared(_LOCK)
     if lock.is_relative_to(_TREE / "requirements"):
         return "make setup"
-    return f"{sys.executable} -m pip install --no-deps -r {lock}"
+    return f"{_describe_installer()} --no-deps -r {lock}"
+
+
+def _describe_installer() -> str:
+    """The command that installs into this environment. Those that uv makes have no pip."""
+    if find_spec("pip") is None:
+        return f"uv pip install --python {sys.executable}"
+    return f"{sys.executable} -m pip install"
 
 
 def check_extra(module: str, name: str, package: str = "") -> None:
@@ -88,7 +95,7 @@ def _read_release(version: str | None) -> tuple[int, ...]:
 def describe_extra(name: str, package: str = "") -> str:
     """The commands, either of which installs or lifts the extra `name`. `package` is not used."""
     wanted = " ".join(f"'{each}'" for each in EXTRAS[name])
-    return f"make setup-{name}, or: {sys.executable} -m pip install {wanted}"
+    return f"make setup-{name}, or: {_describe_installer()} {wanted}"
 
 
 def make_command(module: str) -> list[str]:
