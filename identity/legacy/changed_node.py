@@ -20,6 +20,7 @@ from identity.legacy.adapters import (
     reorder_parameters,
     serve_former_names,
 )
+from identity.legacy.services import get_service
 
 serve_former_names(
     "node.agents.findings",
@@ -69,14 +70,15 @@ def _ignore(*_: object) -> None:
     """Stands for a callback that the former signature did not have."""
 
 
-def _get_part(name: str, place: Any) -> Any:
-    return getattr(place.node.staff[place.id], name)
-
-
-for _name in ("agent", "announcer", "anomalies", "bidder", "reporter", "run", "solver"):
-    former_method(f"node.place:Place.{_name}", f"Staff.{_name}", is_property=True)(
-        partial(_get_part, _name)
+for _name in ("agent", "announcer", "anomalies", "bidder", "reporter", "solver"):
+    former_method(f"node.place:Place.{_name}", "in Place.services", is_property=True)(
+        partial(get_service, name=_name)
     )
+
+
+@former_method("node.place:Place.run", "CommitteeServices.run")
+def _run(self: Any) -> Any:
+    return self.node.staff[self.id].run()
 
 
 @former_call("node.node:Node.__init__")
@@ -116,7 +118,7 @@ def _settle(today: Function, self: Any, executed: Any) -> None:
 
 @former_call("node.agents.agent:Agent.__init__")
 def _agent(today: Function, self: Any, place: Any) -> None:
-    today(self, place, place.node.offers, _ignore)
+    today(self, place, get_service(place, "offers"), _ignore)
 
 
 @former_call("node.agents.findings:Finder.__init__")
@@ -126,27 +128,22 @@ def _finder(today: Function, self: Any, place: Any, judges: Any, wake: Any) -> N
 
 @former_call("node.agents.card_writer:CardWriter.__init__")
 def _card_writer(today: Function, self: Any, node: Any) -> None:
-    today(self, node, node.offers.costs, node.executor.list_specs)
+    today(self, node, get_service(node, "offers").costs, node.executor.list_specs)
 
 
 @former_call("node.features.auctions.bidder:Bidder.__init__")
 def _bidder(today: Function, self: Any, place: Any, secret: bytes) -> None:
-    today(self, place, secret, place.node.bids)
+    today(self, place, secret, get_service(place, "bids"))
 
 
 @former_call("node.features.crossings.homing:Homing.__init__")
 def _homing(today: Function, self: Any, node: Any) -> None:
-    today(self, node, node.funder)
+    today(self, node, get_service(node, "funder"))
 
 
 @former_call("node.monitoring.metrics:Telemetry.__init__")
 def _telemetry(today: Function, self: Any, node: Any) -> None:
-    today(self, node, node.disk, node.actors)
-
-
-@former_call("node.monitoring.metrics:Telemetry.meter")
-def _meter(today: Function, self: Any, place: Any) -> Any:
-    return today(self, place, _get_part("anomalies", place))
+    today(self, node, get_service(node, "disk"))
 
 
 @former_call("node.links.host:GuardedSwarm.__init__")
@@ -219,13 +216,19 @@ class _Requests:
     def __init__(self, get: Any, post: Any, decode: Any, get_list: Any = None) -> None:
         self._get, self._post, self._decode, self._get_list = get, post, decode, get_list
 
+    def call(self, *args: Any, **params: Any) -> Any:
+        return load("node.client.http:HttpClient.call")(self, *args, **params)
+
+    def call_pages(self, *args: Any, **params: Any) -> Any:
+        return load("node.client.http:HttpClient.call_pages")(self, *args, **params)
+
     def ask(self, path: str, kind: type, /, **params: Any) -> Any:
         return self._decode(self._get(path, params or None), kind)
 
     def ask_bytes(self, path: str, /, **params: Any) -> Any:
         return self._get(path, params or None).content
 
-    def ask_list(self, path: str, kind: type, items: str, /, **params: Any) -> Any:
+    def ask_list(self, path: str, kind: type, items: str, _most: None, /, **params: Any) -> Any:
         return self._get_list(path, kind, items, *([params] if params else []))
 
     def change(self, _method: str, path: str, kind: type, /, body: Any = None, **query: Any) -> Any:

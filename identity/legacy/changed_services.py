@@ -8,6 +8,7 @@ from functools import partial
 from typing import Any
 
 from identity.legacy.adapters import Function, former_call, former_method, load, rename_attribute
+from identity.legacy.services import get_service
 
 NODE = "node.api.node_service:NodeService"
 COMMITTEE = "node.api.committee_service:CommitteeService"
@@ -28,20 +29,16 @@ VARIABLE_METHODS = {
 # --- methods that were renamed, or went to another service ----------------------------------------
 
 
-def _get_staff(place: Any) -> Any:
-    return place.node.staff[place.id]
-
-
-def _get_service(name: str, self: Any, committee: str) -> Any:
+def _get_committee_service(name: str, self: Any, committee: str) -> Any:
     return getattr(self.at(committee), name)
 
 
 def _find_variable_method(name: str, self: Any) -> Any:
-    return getattr(load(VARIABLES)(self._place, _get_staff(self._place).reporter), name)
+    return getattr(load(VARIABLES)(self._place, get_service(self._place, "reporter")), name)
 
 
 def _find_market_method(name: str, self: Any) -> Any:
-    return getattr(load(MARKET)(self._place, _get_staff(self._place).anomalies), name)
+    return getattr(load(MARKET)(self._place, get_service(self._place, "anomalies")), name)
 
 
 rename_attribute(f"{CROSSINGS}.crossing", "show")
@@ -65,7 +62,9 @@ for _name in ("anomalies", "halts", "price_history", "prices", "screens"):
         partial(_find_market_method, _name)
     )
 for _name in ("auctions", "crossings", "history", "market", "upgrades"):
-    former_method(f"{NODE}.{_name}_of", f"at(committee).{_name}")(partial(_get_service, _name))
+    former_method(f"{NODE}.{_name}_of", f"at(committee).{_name}")(
+        partial(_get_committee_service, _name)
+    )
 
 
 @former_method(f"{VIEWS}.__call__", "read_document")
@@ -138,17 +137,18 @@ def _tasks(today: Function, self: Any, state: str | None, limit: int, cursor: st
 def _committee(today: Function, self: Any, place: Any) -> None:
     node, make_proofs = place.node, load("node.services.proofs:ProofService")
     proofs = make_proofs(node.home.ledger_path, node.genesis, lambda _: self.news.settle())
-    today(self, place, _get_staff(place), node.funder, node.walker, proofs)
+    funder, walker = get_service(node, "funder"), get_service(node, "walker")
+    today(self, place, node.staff[place.id], funder, walker, proofs)
 
 
 @former_call("node.features.auctions.service:AuctionService.__init__")
 def _auctions(today: Function, self: Any, place: Any, of: Any) -> None:
-    today(self, place, _get_staff(place).bidder, of.news)
+    today(self, place, get_service(place, "bidder"), of.news)
 
 
 @former_call(f"{CROSSINGS}.__init__")
 def _crossings(today: Function, self: Any, place: Any) -> None:
-    today(self, place, place.node.funder)
+    today(self, place, get_service(place, "funder"))
 
 
 @former_call("node.features.evidence.service:EvidenceService.__init__")
@@ -163,7 +163,7 @@ def _history(today: Function, self: Any, place: Any, of: Any, proofs: Any) -> No
 
 @former_call(f"{MARKET}.__init__")
 def _market(today: Function, self: Any, place: Any) -> None:
-    today(self, place, _get_staff(place).anomalies)
+    today(self, place, get_service(place, "anomalies"))
 
 
 @former_call(f"{UPGRADES}.__init__")
@@ -173,4 +173,4 @@ def _upgrades(today: Function, self: Any, place: Any, order: Any) -> None:
 
 @former_call(f"{VARIABLES}.__init__", when=lambda given: callable(given["order"]))
 def _variables(today: Function, self: Any, place: Any, order: Any) -> None:
-    today(self, place, _get_staff(place).reporter)
+    today(self, place, get_service(place, "reporter"))

@@ -1,6 +1,7 @@
 """Former attributes of a node and of its committee services, now found in their `services`."""
 
 from importlib import import_module
+from typing import Any
 
 from identity.legacy import _warn
 
@@ -31,13 +32,19 @@ _CLASSES = {
 }
 
 
+def get_service(owner: Any, name: str) -> Any:
+    """The service that had this name, of a node or a place. Raises KeyError."""
+    module, _, service = _CLASSES[name].rpartition(".")
+    return owner.services[getattr(import_module(module), service)]
+
+
 def find_former_service(owner: object, name: str) -> object:
     """The `__getattr__` of a class with `services`. Type checkers must not see it."""
     kind = type(owner).__name__
     if name in _CLASSES and "services" in vars(owner):
-        module, _, service = _CLASSES[name].rpartition(".")
+        service = _CLASSES[name].rpartition(".")[2]
         try:
-            found = vars(owner)["services"][getattr(import_module(module), service)]
+            found = get_service(owner, name)
         except KeyError:
             pass
         else:

@@ -10,6 +10,7 @@ from functools import cache
 from inspect import Parameter
 from types import ModuleType
 
+from identity.legacy.services import find_former_service
 from tests.legacy import record
 
 EXTRAS = {"ortools", "matplotlib", "ray", "pysyncobj"}
@@ -85,6 +86,8 @@ def _compare_fields(owner: type, fields: list[str]) -> Iterator[str]:
 
 
 def _has_attribute(owner: type, name: str) -> bool:
+    if getattr(owner, "__getattr__", None) is find_former_service:
+        return True  # only an instance can tell: test_former_node.py asks a running node
     return any(
         name in inspect.get_annotations(each)
         or name in _list_assigned(each.__module__).get(each.__name__, ())

@@ -1,13 +1,14 @@
 """A program written for a0f79c0 can still build a node, run it and use its parts and services."""
 
+import re
 from contextlib import asynccontextmanager
+from itertools import takewhile
 from types import SimpleNamespace
 
 import httpx
 import msgspec
 import pytest
 import trio
-import trio_asyncio
 
 from crdt.facts import Rejected
 from crdt.tasks import TaskRow
@@ -23,6 +24,7 @@ from node.problem import Problem
 from protocols.economy.operations.operation import Bond, Transfer
 from protocols.genesis import Allotment, Genesis, Member
 from protocols.submitter import Submitter
+from tests.legacy import record
 from tests.legacy.former import old, take
 from tests.waiting import until
 
@@ -45,7 +47,7 @@ async def run_node(folder):
     accounts = (Allotment(compute_peer_id(OTHER), 100_000),)
     genesis = Genesis(name="old", created_ms=read_clock_ms(), members=(member,), accounts=accounts)
     network, config = genesis.compute_network_id(), load_config(home.config_path, {})
-    async with trio_asyncio.open_loop(), Ledger.open(home.ledger_path, network) as ledger:
+    async with Ledger.open(home.ledger_path, network) as ledger:
         vote_log = VoteLog(home.votes_path, network, KEY.public)
         try:
             node = old(lambda: Node(home, config, KEY, genesis, ledger, vote_log))
@@ -165,12 +167,13 @@ async def test_one_service_has_both_the_market_and_the_variables(tmp_path):
 async def test_the_parts_of_a_node_are_found_and_made_as_before(tmp_path):
     async with run_node(tmp_path) as node:
         place = node.main
-        for name in ("agent", "announcer", "anomalies", "bidder", "reporter", "solver", "run"):
-            assert old(lambda x=name: getattr(place, x)) == getattr(node.staff[place.id], name)
+        for name in ("agent", "announcer", "anomalies", "bidder", "reporter", "solver"):
+            part = old(lambda x=name: getattr(node.staff[place.id], x))
+            assert old(lambda x=name: getattr(place, x)) is part
         list_capabilities = take("node.agent:list_capabilities")
         assert old(lambda: list_capabilities(config=node.config)) == list_capabilities(node.config)
         telemetry = old(lambda: take("node.telemetry:Telemetry")(node))
-        old(lambda: telemetry.meter(place))
+        telemetry.meter(place)
         assert b'committee="main"' in telemetry.render()
         finder = old(lambda: take("node.agent_findings:Finder")(place, {}, lambda: None))
         parts = [
@@ -181,10 +184,36 @@ async def test_the_parts_of_a_node_are_found_and_made_as_before(tmp_path):
         ]
         async with trio.open_nursery() as nursery:
             finder.start(nursery, {})
+            nursery.start_soon(lambda: old(lambda: place.run()))
             for part in parts:
                 nursery.start_soon(part.run)
             await (await place.account.submit(Transfer(OTHER, 1))).wait()
             nursery.cancel_scope.cancel()
+
+
+@pytest.mark.filterwarnings("ignore::DeprecationWarning")
+async def test_a_running_node_has_each_recorded_member(tmp_path):
+    async with run_node(tmp_path) as node:
+        service = make_service(node)
+        instances = [
+            ("a0f79c0", "node.node:Node", node),
+            ("a0f79c0", "node.place:Place", node.main),
+            ("a0f79c0", "node.service:NodeService", service),
+            ("a0f79c0", "node.owner_service:Service", service),
+            ("a0f79c0", "node.node_service:PlaceService", service.at("main")),
+            ("a0f79c0", "node.place_views:PlaceViews", service.at("main")),
+            ("a0f79c0", "node.place_market:PlaceMarket", service.at("main").variables),
+            ("a0f79c0", "node.service_market:MarketService", service.at("main").market),
+            ("6d703e8", "node.node:Node", node),
+            ("6d703e8", "node.staff:Staff", node.staff[node.main_id]),
+        ]
+        for commit, target, instance in instances:
+            module, name = target.split(":")
+            entries = record.read(commit)[module]
+            members = takewhile(lambda each: each[0] == ".", entries[entries.index(name) + 1 :])
+            names = [re.match(r"\.(\w+)", each)[1] for each in members]
+            assert len(names) > 5
+            assert [each for each in names if not hasattr(instance, each)] == [], target
 
 
 async def test_an_accuser_passes_evidence_on_and_an_operation_is_settled(tmp_path):
