@@ -23,7 +23,7 @@ import sys, econode, trio
 with econode.connect(sys.argv[1]) as node:
     print(node.pulse.count())
 async def count():
-    async with econode.connect_async(sys.argv[1]) as node:
+    async with econode.connect(sys.argv[1]) as node:
         print(await node.pulse.count())
 trio.run(count)
 """
