@@ -1,7 +1,9 @@
 """The local API over real sockets: what it answers, whom it refuses, how it stops."""
 
+import ast
 import base64
 import hashlib
+import inspect
 import json
 import re
 import sys
@@ -339,7 +341,9 @@ SERVED = (
 
 @pytest.mark.parametrize("kind", SERVED, ids=lambda kind: kind.__name__)
 def test_every_method_for_the_owner_is_served(kind):
-    names = {name for name in vars(kind) if not name.startswith("_")}
+    (source,) = ast.parse(inspect.getsource(kind)).body  # without the former names of `legacy`
+    defined = (each.name for each in source.body if hasattr(each, "name"))
+    names = {name for name in defined if not name.startswith("_")}
     text = _read_sources()
     assert names
     assert {name for name in names if not re.search(rf"\.{name}\b", text)} == set()
