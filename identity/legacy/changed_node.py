@@ -142,8 +142,14 @@ def _homing(today: Function, self: Any, node: Any) -> None:
 
 
 @former_call("node.monitoring.metrics:Telemetry.__init__")
-def _telemetry(today: Function, self: Any, node: Any) -> None:
-    today(self, node, get_service(node, "disk"))
+def _telemetry(today: Function, self: Any, node: Any, disk: Any = None, actors: Any = None) -> None:
+    """Services give their own samples now, so `actors` and `anomalies` are not needed."""
+    today(self, node, disk or get_service(node, "disk"))
+
+
+@former_call("node.monitoring.metrics:Telemetry.meter")
+def _meter(today: Function, self: Any, place: Any, anomalies: Any) -> Any:
+    return today(self, place)
 
 
 @former_call("node.links.host:GuardedSwarm.__init__")

@@ -163,8 +163,7 @@ class PlaceMeter:
 class Telemetry:
     """The metrics of one node; `render` gives them as text. All in the node's own task."""
 
-    def __init__(self, node: NodeContext, disk: DiskWatch, actors: object = None) -> None:
-        """`actors` is accepted for former callers, and not used: services give their samples."""
+    def __init__(self, node: NodeContext, disk: DiskWatch) -> None:
         self._node, self._disk = node, disk
         self._by_name = {metric.name: metric for metric in list_metrics()}
         self._meters: dict[bytes, PlaceMeter] = {}
@@ -175,8 +174,8 @@ class Telemetry:
             COMMIT_LATENCY, COMMIT_LATENCY_HELP, buckets=LATENCY_BUCKETS_S, registry=self._registry
         )
 
-    def meter(self, place: Place, anomalies: object = None) -> PlaceMeter:
-        """The meter of a place, to be told what happens there. `anomalies` is not used."""
+    def meter(self, place: Place) -> PlaceMeter:
+        """The meter of a place, to be told what happens there."""
         return self._meters.setdefault(place.id, PlaceMeter())
 
     def observe_commit(self, submitted_at: float) -> None:
