@@ -21,7 +21,7 @@ from devnet.soak.town import Node, make_process, wait_ready
 from node import file_stats
 from node.client.client import NodeClient, connect
 from node.problem import Problem
-from node.routes import core as core_routes
+from node.routes import core as routes
 from node.schemas.service import TaskRequest
 
 NODES = 4
@@ -122,7 +122,7 @@ def _restart(node: Node) -> tuple[float, float]:
     start_s = time.monotonic()
     stop_all([node.process])
     node.process.start()
-    node.wait(lambda client: client.call(core_routes.READY).ready, "ready")
+    node.wait(lambda client: client.call(routes.READY).ready, "ready")
     end_s = time.monotonic()
     time.sleep(REST_S)
     return start_s, end_s

@@ -4,7 +4,6 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from crdt.facts.upgrades import SEMANTICS_MAX
 from node.commands.common import (
     MAIN,
     CommitteeOption,
@@ -20,6 +19,9 @@ from node.commands.common import (
 
 if TYPE_CHECKING:
     from node.schemas.upgrades import Upgrades, Version
+
+SEMANTICS_MAX = 65_535
+"""A copy of `crdt.facts.upgrades.SEMANTICS_MAX`, which is slow to import."""
 
 app = make_app("Versions of the rules: list, switch.")
 

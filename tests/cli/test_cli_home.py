@@ -10,7 +10,9 @@ import sys
 import pytest
 from people import ROOT, Person, make_environment, run, run_forked
 
+from crdt.facts.upgrades import SEMANTICS_MAX
 from identity import keys
+from node.commands import upgrade
 from node.home.folder import Home
 from node.problem import Problem
 
@@ -237,7 +239,8 @@ def test_help_imports_nothing_heavy():
     loaded = set(done.stderr.decode().split())
     heavy = {"libp2p", "trio", "fastapi", "hypercorn", "httpx", "nacl", "sqlite3", "rich"}
     assert "typer" in loaded
-    assert not loaded & heavy
+    assert not loaded & {*heavy, "crdt.facts", "protocols", "node.routes"}
+    assert upgrade.SEMANTICS_MAX == SEMANTICS_MAX  # copied to keep `crdt.facts` out
 
 
 def test_wrong_usage_ends_with_2():

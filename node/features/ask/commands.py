@@ -20,7 +20,6 @@ from node.commands.common import (
     show_bytes,
 )
 from node.commands.reading import read_id
-from node.features.ask import routes
 from node.features.tasks.commands.inputs import find_files, read_file
 from node.features.tasks.commands.outcomes import DONE, show_result
 from node.features.tasks.commands.prices import tell_prices
@@ -96,6 +95,7 @@ def ask(
     """
     from msgspec.structs import replace
 
+    from node.features.ask import routes
     from node.features.ask.schemas import AskOrder, AskPlanOrder
 
     if rules == (capability is not None):
@@ -163,6 +163,7 @@ def _attempt(
     client: "NodeClient", order: "AskOrder", committee: str | None, json: bool
 ) -> "tuple[Asked, Task]":
     """Have a task opened, tell how, and wait for its end or its delivery."""
+    from node.features.ask import routes
 
     try:
         asked = client.call(routes.SUBMIT, order, committee=committee)
