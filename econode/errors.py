@@ -52,7 +52,7 @@ class NoAnswer(Error):
     """
 
     def __init__(self, detail: str, where: str, key: str | None, is_late: bool = False) -> None:
-        remedy = f"repeat the call with key={key!r}: it takes effect once" if key else "try again"
+        remedy = f"repeat the call with key={key!r}: it is not done twice" if key else "try again"
         super().__init__("no-answer", detail, where, remedy)
         self.key = key
         self.is_late = is_late

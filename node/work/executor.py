@@ -441,7 +441,7 @@ def _explain_reply(status: bytes, text: str, limits: Limits) -> RunFailed:
 def _explain_end(ended: Ended, errors: str, limits: Limits) -> RunFailed:
     """Why a process ended without output. `errors` is the end of its standard error."""
     if ended.code == -worker.CPU_SIGNAL:
-        return _hit("timeout", "it used too much CPU time", "cpu_s", limits)
+        return _hit("timeout", "the program used too much CPU time", "cpu_s", limits)
     if ended.code == -signal.SIGXFSZ:
         return _hit("crashed", "it wrote too large a file", "file_bytes_max", limits)
     detail = ended.describe() + (f": {errors.strip()[-512:]}" if errors.strip() else "")

@@ -99,7 +99,7 @@ def test_only_the_owner_reaches_private_methods():
         ("float", "float('nan')", "x is the float nan, and would come back as the NoneType"),
         ("dict[str, int]", "collections.Counter('a')", "x is the Counter"),
         ("str", "datetime.date.min", "x is the date"),
-        ("Item", "Item(datetime.date.min); self.x.note = 1", "x.note is no field of Item"),
+        ("Item", "Item(datetime.date.min); self.x.note = 1", "x.note is not a field of Item"),
         ("datetime.datetime", "datetime.datetime.now(zoneinfo.ZoneInfo('UTC'))", "time zone"),
     ],
 )
@@ -146,7 +146,7 @@ def test_a_new_program_drops_nothing_unasked(field, state, place):
 def test_arguments_and_replies_lose_nothing():
     effect = run("async def m(self, item: Item): pass", '{"day": "2030-01-01", "dya": 1}')
     assert b"item: its type has no place for `dya`" in effect.value
-    assert b"no NaN" in run("async def m(self): return [float('nan')]").value
+    assert b"cannot represent NaN" in run("async def m(self): return [float('nan')]").value
 
 
 @pytest.mark.parametrize(

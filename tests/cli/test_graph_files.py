@@ -26,8 +26,8 @@ def job(tmp_path):
     [
         ("from =", "form =", "unknown key 'form'", 7, "did you mean 'from'?"),
         ('"count"', '"cuont"', "no step 'cuont'", 7, "did you mean 'count'?"),
-        ("texts/", "text/", "no file matches 'text/*.txt'", 3, "the pattern begins in"),
-        ("total.py", "sum.py", "cannot read", 6, "paths begin in the folder"),
+        ("texts/", "text/", "no file matches 'text/*.txt'", 3, "the pattern is relative to"),
+        ("total.py", "sum.py", "cannot read", 6, "paths are relative to the folder"),
         ('"upper"', "“upper”", "not valid TOML", 2, "plain blanks and quotation marks"),
     ],
 )

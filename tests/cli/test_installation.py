@@ -48,7 +48,7 @@ def test_our_modules_are_started_and_not_the_persons(folder):
 def test_a_program_beside_such_modules_has_the_client_and_is_told_what_it_lacks(folder):
     code = "import econode; econode.connect(); econode.check_proof(b'', 'genesis.json')"
     done = _run([sys.executable, "-c", code], folder)
-    assert "a module called identity hides the one of Econode" in done.stderr
+    assert "a module called identity hides Econode's own identity" in done.stderr
 
 
 def test_a_function_that_is_served_gets_the_persons_modules(folder, tmp_path):

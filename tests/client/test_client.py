@@ -129,7 +129,7 @@ def test_no_other_program_gets_the_token(run, tmp_path, health):
 @pytest.mark.parametrize(
     ("place", "told"),
     [
-        ({"home": "/nonexistent"}, "no node runs here"),
+        ({"home": "/nonexistent"}, "no node runs in this home"),
         ({"url": "127.0.0.1:4711", "token": "x"}, "http://HOST:PORT"),
     ],
 )

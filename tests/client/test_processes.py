@@ -47,7 +47,7 @@ def test_a_node_works_without_a_block(tmp_path):
         assert twin.ask("GET", "/v1/status") == {"position": 3}
         node.close()
         twin.close()
-    with pytest.raises(econode.NotRunning, match="no node runs here"):
+    with pytest.raises(econode.NotRunning, match="no node runs in this home"):
         econode.connect(tmp_path).get_cell("a")
 
 

@@ -254,7 +254,7 @@ def test_a_cell_of_another_use_is_left_alone(value):
         await node.set_cell("x", value)
         blocks = (node.lock("x").__aenter__(), node.once("x").__aenter__())
         for use in (node.count("x"), node.barrier("x", 2), node.leader("x"), *blocks):
-            with pytest.raises(econode.Error, match="take another name"):
+            with pytest.raises(econode.Error, match="use another name"):
                 await use
         assert (await node.get_cell("x"))["text"] == value
 

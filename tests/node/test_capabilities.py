@@ -109,7 +109,7 @@ async def test_a_hanging_call_is_killed_with_its_daemon(tmp_path: Path) -> None:
     notes = tmp_path / "pids"
     async with running(tmp_path / "scratch", bad, upper, limits=Limits(wall_s=1.0)) as executor:
         outcome = await executor.execute(bad.id, str(notes).encode())
-        assert outcome == Failed(Reason.TIMEOUT, "it ran too long (limit wall_s = 1)")
+        assert outcome == Failed(Reason.TIMEOUT, "the program ran too long (limit wall_s = 1)")
         assert len(pids(notes)) == 2
         assert all(gone(pid) for pid in pids(notes))
         assert await executor.execute(upper.id, b"next") == Completed(b"NEXT")
@@ -136,7 +136,9 @@ async def test_cpu_time_is_bounded_and_fresh_for_each_call(tmp_path: Path) -> No
     burns, upper = python("burns"), python("upper")
     async with running(tmp_path, burns, upper, limits=Limits(cpu_s=1)) as executor:
         outcome = await executor.execute(burns.id, b"")
-        assert outcome == Failed(Reason.TIMEOUT, "it used too much CPU time (limit cpu_s = 1)")
+        assert outcome == Failed(
+            Reason.TIMEOUT, "the program used too much CPU time (limit cpu_s = 1)"
+        )
         assert await executor.execute(upper.id, b"next") == Completed(b"NEXT")
 
 
@@ -255,7 +257,7 @@ async def test_calls_run_side_by_side_up_to_the_number_of_workers(tmp_path: Path
         (("sh", "-c", "kill -9 $$"), Failed(Reason.CRASHED, "killed by SIGKILL")),
         (
             ("yes",),
-            Failed(Reason.OUTPUT, "its result is too large (limit output_bytes_max = 1048576)"),
+            Failed(Reason.OUTPUT, "the result is too large (limit output_bytes_max = 1048576)"),
         ),
         (("no-such-program",), Failed(Reason.UNREACHABLE, "no program no-such-program")),
         (("sh", "-c", "sleep 1000 &"), Failed(Reason.CRASHED, "left a child process running")),
@@ -277,7 +279,7 @@ async def test_a_command_is_bound_in_time_cpu_and_memory(tmp_path: Path) -> None
     sleeps = command("sleep", "1000")
     async with running(tmp_path, sleeps, limits=limits) as executor:
         outcome = await executor.execute(sleeps.id, b"")
-        assert outcome == Failed(Reason.TIMEOUT, "it ran too long (limit wall_s = 1)")
+        assert outcome == Failed(Reason.TIMEOUT, "the program ran too long (limit wall_s = 1)")
     eats = command(sys.executable, "-c", "bytearray(1 << 30)")
     async with running(tmp_path, eats) as executor:
         outcome = await executor.execute(eats.id, b"")
@@ -286,7 +288,9 @@ async def test_a_command_is_bound_in_time_cpu_and_memory(tmp_path: Path) -> None
     burns = command(sys.executable, "-c", "while True: pass")
     async with running(tmp_path, burns, limits=Limits(cpu_s=1)) as executor:
         outcome = await executor.execute(burns.id, b"")
-        assert outcome == Failed(Reason.TIMEOUT, "it used too much CPU time (limit cpu_s = 1)")
+        assert outcome == Failed(
+            Reason.TIMEOUT, "the program used too much CPU time (limit cpu_s = 1)"
+        )
 
 
 async def test_large_input_and_output_flow_through_a_command(tmp_path: Path) -> None:

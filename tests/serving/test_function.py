@@ -78,7 +78,7 @@ def test_the_example_counts_words():
     ("target", "cause"),
     [
         ("{}:shuot", "did you mean shout"),
-        ("{}", "is not module:function"),
+        ("{}", "expected module:function"),
         ("no_such_module:f", "there is no Python module no_such_module in"),
         ("{}_broken:f", "needs the module no_such_thing"),
         ("json:__name__", "has no function __name__"),
@@ -93,7 +93,7 @@ def test_what_cannot_be_loaded_is_named(folder, target, cause):
 def test_a_worker_that_dies_or_hangs_is_replaced(folder):
     path, name = folder
     for function, reason, detail in (
-        ("die", "crashed", "its process ended with 3"),
+        ("die", "crashed", "the worker process ended with exit code 3"),
         ("hang", "timeout", "limit wall_s = 0.5"),
         ("fail", "crashed", rf"KeyError: 'a' \({name}.py:\d+\)"),
         ("leave", "crashed", "SystemExit"),

@@ -36,7 +36,7 @@ def test_one_text_is_passed_as_it_is_and_others_as_json():
 
 def test_a_server_that_ended_is_started_again():
     with open_tool("shout") as tool:
-        with pytest.raises(RunFailed, match="went away") as failed:
+        with pytest.raises(RunFailed, match="disconnected") as failed:
             tool.run(b"end")
         assert failed.value.is_passing
         assert tool.run(b"there?") == b"THERE?"

@@ -326,7 +326,7 @@ async def test_wrong_input_costs_nothing_and_is_explained(door, network, binding
         (ask("x", budget="much"), errors.InvalidParamsError, r"budget: .*valid integer"),
         (ask("x", bugdet=5), errors.InvalidParamsError, "bugdet"),
         (ask("x", seconds=-1), errors.InvalidParamsError, "seconds"),
-        (plain, errors.InvalidParamsError, "needs 'urn:econode.* starts it with --capability"),
+        (plain, errors.InvalidParamsError, "needs 'urn:econode.* a default with --capability"),
         (linked, errors.ContentTypeNotSupportedError, "not as url"),
         (talk, errors.TaskNotFoundError, "0000"),
     ]

@@ -85,7 +85,7 @@ def test_a_program_and_a_command_wait_while_others_hold_all_streams(node, monkey
 @pytest.mark.parametrize("wrong", [{"a": 1}, 5, [1, 2], None])
 def test_an_input_of_another_type_is_refused_in_words(node, wrong):
     with econode.connect(node.home.path) as client:
-        with pytest.raises(TypeError, match=f"bytes, a text .* not {type(wrong).__name__}"):
+        with pytest.raises(TypeError, match=f"expected bytes, str .* got {type(wrong).__name__}"):
             client.run("patient", wrong)
         with pytest.raises(TypeError, match="a list of inputs"):
             client.map("patient", "abc")
