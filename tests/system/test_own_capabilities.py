@@ -16,7 +16,8 @@ BUDGET = 100
 DURATION_MS = 60_000
 REASONS = {
     "crashes": "the executor's capability failed: crashed: killed by SIGABRT",
-    "hangs": "the executor's capability failed: timeout: the program ran too long (limit wall_s = 1)",
+    "hangs": "the executor's capability failed: timeout: the program ran too long "
+    "(limit wall_s = 1)",
     "floods": "the executor's capability failed: output: the result is too large: 8388608 bytes "
     "(limit output_bytes_max = 65536)",
     "eats_memory": "the executor's capability failed: memory: out of memory "
