@@ -290,6 +290,7 @@ class Gossip:
             raise ValueError(f"at most {TOPICS_MAX} topics of {TOPIC_CHARS_MAX} characters")
         self.pubsub.set_topic_validator(topic, _guard(validate), False)
         subscription = await self.pubsub.subscribe(topic)
+        await trio.lowlevel.checkpoint_if_cancelled()  # a stop may have closed the nursery by now
         self._nursery.start_soon(self._deliver, topic, subscription)
 
     async def _deliver(self, topic: str, subscription: Any) -> None:

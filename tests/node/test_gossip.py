@@ -160,3 +160,28 @@ async def test_a_peer_that_was_greeted_twice_leaves_nothing_behind(monkeypatch):
             assert (await collect(leaving, 1))[0].data == b"hello"
             assert sending
         await until(lambda: not sending)
+
+
+async def test_a_node_that_stops_while_it_subscribes_ends_without_an_error(monkeypatch):
+    transport, has_ended = make(1), trio.Event()
+
+    async def run(task_status):
+        try:
+            await transport.run(task_status=task_status)
+        finally:
+            has_ended.set()
+
+    async with trio.open_nursery() as nursery:
+        await nursery.start(run)
+        subscribe = transport._gossip.pubsub.subscribe
+
+        async def finish_last(topic):
+            subscription = await subscribe(topic)
+            nursery.cancel_scope.cancel()
+            with trio.CancelScope(shield=True):
+                await has_ended.wait()
+            return subscription
+
+        monkeypatch.setattr(transport._gossip.pubsub, "subscribe", finish_last)
+        await transport.subscribe("news")
+    assert nursery.cancel_scope.cancelled_caught
