@@ -1,21 +1,15 @@
 """A fake node behind the real API, on a free port, in the test's own trio loop."""
 
-import sys
-from pathlib import Path
-
 import httpx
 import pytest
 import trio
-
-sys.path.insert(0, str(Path(__file__).parent))
-
-from fake_node import FakeNode
 
 from identity import keys
 from node.api.server import Api, bind
 from node.client.client import NodeClient
 from node.home.folder import NodeInfo
 from protocols.genesis import Genesis, Member
+from tests.api.fake_node import FakeNode
 
 TOKEN = "t" * 43
 

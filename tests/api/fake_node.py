@@ -14,19 +14,6 @@ from pathlib import Path
 
 import msgspec
 import trio
-from fake_answers import FakeAnswers
-from fake_auctions import FakeAuctions
-from fake_cells import FakeCells
-from fake_crossings import FakeCrossings
-from fake_history import FakeHistory
-from fake_invitations import FakeInvitations
-from fake_market import FakeMarket
-from fake_offers import FakeOffers
-from fake_proofs import FakeProofs
-from fake_stores import FakeGrantStore, FakeHookStore
-from fake_upgrades import FakeUpgrades
-from fake_views import CAPABILITY, FakeViews, parse_peer
-from fake_votes import FakeVotes
 
 from crdt import facts
 from crdt.document import Document
@@ -46,6 +33,19 @@ from node.problem import Problem, not_found
 from node.schemas import service
 from protocols.committee import compute_faults, compute_quorum
 from protocols.genesis import Genesis
+from tests.api.fake_answers import FakeAnswers
+from tests.api.fake_proofs import FakeProofs
+from tests.api.fake_stores import FakeGrantStore, FakeHookStore
+from tests.api.fake_upgrades import FakeUpgrades
+from tests.api.fake_views import CAPABILITY, FakeViews, parse_peer
+from tests.api.fake_votes import FakeVotes
+from tests.features.auctions.fake import FakeAuctions
+from tests.features.cells.fake import FakeCells
+from tests.features.crossings.fake import FakeCrossings
+from tests.features.history.fake import FakeHistory
+from tests.features.invitations.fake import FakeInvitations
+from tests.features.market.fake import FakeMarket
+from tests.features.offers.fake import FakeOffers
 from tests.ledger.peer_logs import PeerLogs
 
 

@@ -16,7 +16,7 @@ class FakeGrantStore:
 
 
 class FakeHookStore:
-    """Keeps nothing: tests/node/test_hook_sending.py has the file."""
+    """Keeps nothing: tests/features/hooks/test_sending.py has the file."""
 
     def read(self) -> list[Target]:
         return []

@@ -2,7 +2,6 @@
 
 import httpx
 import pytest
-from streams import open_stream
 
 from identity import keys
 from node.api import server
@@ -12,6 +11,7 @@ from node.grants import book
 from node.routes.table import RIGHTS
 from node.schemas.answer import KEY_HEADER
 from node.schemas.tokens import RIGHTS as KINDS
+from tests.api.streams import open_stream
 from tests.waiting import until
 
 TOKEN = "t" * 43

@@ -3,7 +3,8 @@
 import shutil
 
 import pytest
-from people import FakeProcess, Person
+
+from tests.cli.people import FakeProcess, Person
 
 
 @pytest.fixture

@@ -16,11 +16,10 @@ import node.client.client
 import node.commands.home
 import node.home.config_file  # noqa: F401 - loaded once here, so that forks need not
 from node import cli
+from tests.api import fake_node
 
 ROOT = Path(__file__).resolve().parent.parent.parent
-sys.path.insert(0, str(ROOT / "tests" / "api"))
 
-import fake_node  # noqa: E402
 
 FINISHED_S_MAX = 60
 

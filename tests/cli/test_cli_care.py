@@ -8,7 +8,6 @@ from contextlib import closing
 
 import pytest
 import trio
-from people import Person
 
 from node.consensus.vote_log import VoteLog
 from node.home.config import Config
@@ -16,6 +15,7 @@ from node.home.config_file import load_settings
 from node.home.folder import Home
 from node.ledger import migrations
 from node.ledger.ledger import Ledger
+from tests.cli.people import Person
 
 PASSPHRASE = "open sesame, please"
 SECRETS = (

@@ -8,13 +8,13 @@ import subprocess
 import sys
 
 import pytest
-from people import ROOT, Person, make_environment, run, run_forked
 
 from crdt.facts.upgrades import SEMANTICS_MAX
 from identity import keys
 from node.commands import upgrade
 from node.home.folder import Home
 from node.problem import Problem
+from tests.cli.people import ROOT, Person, make_environment, run, run_forked
 
 OTHER = keys.compute_peer_id(keys.PrivateKey(bytes(31) + b"\1").public)
 

@@ -10,9 +10,9 @@ import subprocess
 import sys
 
 import pytest
-from people import ROOT, make_environment
 
 from identity import keys
+from tests.cli.people import ROOT, make_environment
 
 OTHER = keys.compute_peer_id(keys.PrivateKey(bytes(31) + b"\1").public)
 

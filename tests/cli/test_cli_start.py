@@ -6,8 +6,7 @@ import sqlite3
 import subprocess
 import sys
 
-from people import ROOT, Person, make_environment
-
+from tests.cli.people import ROOT, Person, make_environment
 from tests.waiting import wait_until
 
 

@@ -4,9 +4,9 @@ import shutil
 import subprocess
 
 import pytest
-from people import run_forked
 
 from node.commands.tree import _TITLES, app
+from tests.cli.people import run_forked
 
 ASK = {
     "bash": """

@@ -4,10 +4,10 @@ once the home is made."""
 import stat
 
 import pytest
-from people import Person
 
 from node.home.folder import Home
 from node.problem import Problem
+from tests.cli.people import Person
 
 ENDS = ("single-member", "start")
 STRANGER = {

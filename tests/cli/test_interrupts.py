@@ -4,7 +4,8 @@ import subprocess
 import sys
 
 import pytest
-from people import ROOT, make_environment
+
+from tests.cli.people import ROOT, make_environment
 
 PROGRAM = """
 import os, signal, sys, weakref

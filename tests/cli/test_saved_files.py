@@ -6,7 +6,6 @@ import stat
 from types import SimpleNamespace
 
 import pytest
-from people import Person, run_forked
 
 from identity.cbor import encode
 from node.audit.proof_files import check_result
@@ -14,6 +13,7 @@ from node.home.folder import Home
 from node.problem import Problem
 from node.text.files import decode_text, explain_binary
 from node.text.outputs import is_replaced, write_output
+from tests.cli.people import Person, run_forked
 
 FORMS = {
     "a mark": lambda text: b"\xef\xbb\xbf" + text.encode(),

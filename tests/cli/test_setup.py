@@ -7,7 +7,8 @@ import sys
 import time
 
 import pytest
-from people import ROOT
+
+from tests.cli.people import ROOT
 
 STAMPS = ("run", "project")
 

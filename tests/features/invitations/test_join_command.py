@@ -5,11 +5,11 @@ import sys
 import time
 
 import pytest
-from people import ROOT, make_environment
 
 from identity.keys import PrivateKey, compute_peer_id
 from protocols.genesis import Genesis, Member
 from protocols.invitation import Contact, Invitation, write_line
+from tests.cli.people import ROOT, make_environment
 
 FOUNDER = PrivateKey(b"f" * 32)
 GENESIS = Genesis("village", 1, (Member(compute_peer_id(FOUNDER.public), "", 5, 7),))

@@ -3,14 +3,13 @@
 from collections import Counter
 from collections.abc import Collection, Iterable
 
-from fake_auctions import FakeAuctions
-
 from node.features.auctions.schemas import AuctionState
 from node.features.history import schemas
 from node.pages import parse_place
 from node.problem import not_found
 from node.schemas.service import Task
 from node.schemas.task_options import TaskState
+from tests.features.auctions.fake import FakeAuctions
 
 
 class FakeHistory:

@@ -1,4 +1,4 @@
-"""The routes about hooks. The fake node sends nothing: tests/node/test_hook_sending.py does."""
+"""The routes about hooks. The fake node sends nothing: test_sending.py does."""
 
 import uuid
 
