@@ -253,7 +253,7 @@ async def test_tasks_are_listed_page_by_page(door, network, binding):
         assert (len(asked.tasks), asked.total_size, asked.next_page_token) == (0, 0, "")
         for wrong, error, text in (
             ({"page_size": 101}, errors.InvalidParamsError, "page size"),
-            ({"page_token": "nonsense"}, errors.InvalidParamsError, "cursor"),
+            ({"page_token": "nonsense"}, errors.InvalidParamsError, "expected a nextPageToken"),
         ):
             with pytest.raises(error, match=f"(?i){text}"):
                 await client.list_tasks(a2a.ListTasksRequest(**wrong))
