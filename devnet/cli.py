@@ -71,9 +71,9 @@ SeedOption = Annotated[
         metavar="S", help="Use the same keys, prices and files every time.", show_default=False
     ),
 ]
-ExitOption = Annotated[bool, typer.Option("--exit", help="End after the job even on a terminal.")]
+ExitOption = Annotated[bool, typer.Option("--exit", help="Exit after the job, even on a terminal.")]
 JsonOption = Annotated[
-    bool, typer.Option("--json", help="Print one JSON document on standard output, then end.")
+    bool, typer.Option("--json", help="Print one JSON document on standard output, then exit.")
 ]
 FolderOption = Annotated[
     Path | None,
@@ -93,26 +93,29 @@ ManifestOption = Annotated[
     typer.Option(
         "--manifest",
         metavar="FILE",
-        help="TOML: the network, and what goes wrong in it.",
+        help="A TOML file that describes the network and the faults to inject.",
         show_default=False,
     ),
 ]
 StormOption = Annotated[
     int | None,
-    typer.Option(metavar="S", help="Draw what goes wrong from this number.", show_default=False),
+    typer.Option(
+        metavar="S", help="Inject random faults, generated from this seed.", show_default=False
+    ),
 ]
 LiveOption = Annotated[
     bool,
     typer.Option(
-        "--live", help="Repeat the job, and let go wrong what you type, like: kill 3. Ctrl-D ends."
+        "--live",
+        help="Repeat the job, and inject the faults that you type, such as: kill 3. Ctrl-D exits.",
     ),
 ]
 RunOption = Annotated[
     str | None,
     typer.Option(
         metavar="COMMAND",
-        help="Run this in place of the job, and end with its exit code. ECONODE_HOME is the first "
-        "node's home; DEVNET_HOMES lists the others, with colons between.",
+        help="Run this command instead of the job, and exit with its exit code. ECONODE_HOME is"
+        " the first node's home; DEVNET_HOMES lists the others, separated by colons.",
     ),
 ]
 KeepOption = Annotated[bool, typer.Option("--keep", help="Keep the folder with the nodes' homes.")]
@@ -139,7 +142,7 @@ def devnet(
 
     The nodes compute statistics of files: agents bid for the tasks, others verify the results, and
     every task is settled. The exit code is 0 only if all tasks were settled with the right results,
-    every invariant held on every node's ledger, and exactly those were slashed that had to be.
+    every invariant held on every node's ledger, and exactly the guilty nodes were slashed.
 
     On a terminal the network stays up after the job until Ctrl-C.
 

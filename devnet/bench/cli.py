@@ -12,9 +12,7 @@ from node.commands.common import JsonOption, hint, make_app, show
 if TYPE_CHECKING:
     from devnet.bench.report import Report
 
-app = make_app(
-    "Measure this machine, and the node on it. docs/performance.md explains each figure."
-)
+app = make_app("Benchmark this machine and the node. docs/performance.md explains each figure.")
 app.command("jobs")(jobs)
 
 DirectoryOption = Annotated[
@@ -33,7 +31,7 @@ DirectoryOption = Annotated[
 @app.command("limits")
 def limits(
     seconds: Annotated[
-        float, typer.Option(min=0.1, max=600.0, help="Approximate time in all.")
+        float, typer.Option(min=0.1, max=600.0, help="Approximate total duration.")
     ] = 10.0,
     directory: DirectoryOption = None,
     json: JsonOption = False,
@@ -53,7 +51,8 @@ def limits(
 def consensus(
     nodes: Annotated[int, typer.Option(min=2, max=31, help="Members of the committee.")] = 4,
     seconds: Annotated[
-        float, typer.Option(min=0.5, max=3600.0, help="Of the first three phases, about.")
+        float,
+        typer.Option(min=0.5, max=3600.0, help="Approximate duration of the first three phases."),
     ] = 45.0,
     repetitions: Annotated[
         int, typer.Option(min=1, max=100, help="How often each phase is measured.")
@@ -114,18 +113,22 @@ def endurance(
 @app.command("floods")
 def floods(
     seconds: Annotated[
-        float, typer.Option(min=1.0, max=3600.0, help="Time of each measurement; two a misdeed.")
+        float,
+        typer.Option(
+            min=1.0, max=3600.0, help="Duration of each measurement; there are two per attack."
+        ),
     ] = 15.0,
     misdeed: Annotated[
-        list[str] | None, typer.Option(metavar="NAME", help="Only this one; repeatable. [all]")
+        list[str] | None,
+        typer.Option(metavar="NAME", help="Run only this attack; repeatable. [all]"),
     ] = None,
     directory: DirectoryOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Let peers misbehave towards one of four members: what honest users notice of it.
+    """Measure how peers that flood one of four members affect honest users.
 
-    The nodes, and the ten misbehaving peers for each honest client, run on this machine alone. The
-    exit code is 1 if a bound is missed.
+    The nodes, and ten misbehaving peers per honest client, all run on this machine. Exits with 1 if
+    a bound is missed.
 
     \b
     Example:
@@ -146,11 +149,13 @@ def floods(
 
 @app.command("year")
 def year(
-    tasks: Annotated[int, typer.Option(min=1, max=10_000_000, help="Tasks in all.")] = 100_000,
+    tasks: Annotated[
+        int, typer.Option(min=1, max=10_000_000, help="Total number of tasks.")
+    ] = 100_000,
     days: Annotated[int, typer.Option(min=1, max=3_650, help="Simulated days.")] = 365,
     jump: Annotated[int, typer.Option(min=1, max=365, help="Days per clock change.")] = 1,
     minutes: Annotated[
-        float, typer.Option(min=0.1, max=100_000, help="Longest real time.")
+        float, typer.Option(min=0.1, max=100_000, help="Limit on real time, in minutes.")
     ] = 1_440.0,
     directory: DirectoryOption = None,
     json: JsonOption = False,
@@ -215,9 +220,11 @@ def recovery(
 
 @app.command("data")
 def data(
-    authors: Annotated[int, typer.Option(min=1, max=10_000, help="Authors of logs.")] = 10_000,
+    authors: Annotated[
+        int, typer.Option(min=1, max=10_000, help="Number of log authors.")
+    ] = 10_000,
     entries: Annotated[
-        int, typer.Option(min=1, max=1_000, help="Entries of each log at first.")
+        int, typer.Option(min=1, max=1_000, help="Initial number of entries in each log.")
     ] = 10,
     json: JsonOption = False,
 ) -> None:
@@ -234,7 +241,9 @@ def data(
 
 @app.command("auctions")
 def auctions(
-    nodes: Annotated[int, typer.Option(min=4, max=31, help="Members; all but one bid.")] = 4,
+    nodes: Annotated[
+        int, typer.Option(min=4, max=31, help="Number of members; all but one bid.")
+    ] = 4,
     repetitions: Annotated[
         int, typer.Option(min=1, max=10_000, help="Number of auctions, one after the other.")
     ] = 30,
@@ -259,11 +268,15 @@ def auctions(
 
 @app.command("tasks")
 def tasks(
-    nodes: Annotated[int, typer.Option(min=4, max=31, help="Members; all work.")] = 4,
+    nodes: Annotated[
+        int, typer.Option(min=4, max=31, help="Number of members; all run tasks.")
+    ] = 4,
     count: Annotated[
-        int, typer.Option("--tasks", min=1, max=10_000, help="Tasks of one measurement.")
+        int, typer.Option("--tasks", min=1, max=10_000, help="Tasks per measurement.")
     ] = 200,
-    repetitions: Annotated[int, typer.Option(min=1, max=100, help="Measurements of each.")] = 5,
+    repetitions: Annotated[
+        int, typer.Option(min=1, max=100, help="How often each measurement is repeated.")
+    ] = 5,
     directory: DirectoryOption = None,
     json: JsonOption = False,
 ) -> None:
@@ -280,17 +293,22 @@ def tasks(
 
 @app.command("actors")
 def actors(
-    seconds: Annotated[float, typer.Option(min=0.05, max=10, help="Of one measurement.")] = 3,
-    repetitions: Annotated[int, typer.Option(min=1, max=100, help="Measurements of each.")] = 3,
+    seconds: Annotated[
+        float, typer.Option(min=0.05, max=10, help="Duration of one measurement.")
+    ] = 3,
+    repetitions: Annotated[
+        int, typer.Option(min=1, max=100, help="How often each measurement is repeated.")
+    ] = 3,
     sleeping: Annotated[
-        int, typer.Option(min=1, max=10_000_000, help="Actors that are made, and then sleep.")
+        int, typer.Option(min=1, max=10_000_000, help="Number of idle actors to create.")
     ] = 100_000,
     ray: Annotated[
         Path | None,
         typer.Option(
             metavar="PYTHON",
             exists=True,
-            help="One that has Ray: measure that, too, in a network namespace (Linux).",
+            help="A Python interpreter with Ray installed: also measure Ray, in a network"
+            " namespace (Linux).",
         ),
     ] = None,
     directory: DirectoryOption = None,
@@ -361,7 +379,7 @@ def scripts(
     ] = 5,
     json: JsonOption = False,
 ) -> None:
-    """Measure scripts and modules that come with tasks, beside native code.
+    """Measure sandboxed scripts and WASI modules against native code.
 
     \b
     Example:
@@ -376,12 +394,12 @@ def scripts(
 def graphs(
     width: Annotated[int, typer.Option(min=1, max=400, help="Tasks in each of two levels.")] = 49,
     wait: Annotated[int, typer.Option(min=1, max=50, help="Seconds that each task takes.")] = 10,
-    workers: Annotated[int, typer.Option(min=1, max=8, help="Runs of each agent at once.")] = 8,
+    workers: Annotated[int, typer.Option(min=1, max=8, help="Concurrent runs per agent.")] = 8,
     json: JsonOption = False,
 ) -> None:
-    """Measure a graph of tasks, beside the least time that it could take.
+    """Measure a graph of tasks against its theoretical minimum time.
 
-    Its tasks wait instead of computing, on four nodes of its own.
+    Starts four nodes; the tasks sleep instead of computing.
 
     \b
     Example:
@@ -449,16 +467,18 @@ def api(
 
 @app.command("compare", context_settings={"ignore_unknown_options": True})
 def compare(
-    commit: Annotated[str, typer.Argument(metavar="COMMIT", help="Of this clone.")],
+    commit: Annotated[str, typer.Argument(metavar="COMMIT", help="A commit of this repository.")],
     bench: Annotated[
-        list[str] | None, typer.Argument(metavar="[BENCH]...", help="With options. [consensus]")
+        list[str] | None,
+        typer.Argument(metavar="[BENCH]...", help="The benchmark and its options. [consensus]"),
     ] = None,
     rounds: Annotated[int, typer.Option(min=1, max=100, help="Runs of each side.")] = 5,
     json: JsonOption = False,
 ) -> None:
-    """Run a benchmark here and in another commit, in turn: ratios and their spread.
+    """Compare a benchmark between this tree and another commit, in alternating runs.
 
-    BENCH may also be `devnet`: its job, and the CPU of its nodes while they are idle.
+    Prints ratios and their spread. BENCH may also be `devnet`, which measures the devnet's job and
+    the CPU use of idle nodes.
 
     \b
     Example:
@@ -473,12 +493,14 @@ def compare(
 @app.command("peers")
 def peers(
     nodes: Annotated[int, typer.Option(min=3, max=31, help="Members on each side.")] = 4,
-    seconds: Annotated[float, typer.Option(min=0.1, max=600, help="Of one measurement.")] = 4,
+    seconds: Annotated[
+        float, typer.Option(min=0.1, max=600, help="Duration of one measurement.")
+    ] = 4,
     rounds: Annotated[int, typer.Option(min=1, max=100, help="Runs of each side.")] = 5,
     directory: DirectoryOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Measure transfers here and in PySyncObj, which survives crashes only, in turn.
+    """Compare transfers with PySyncObj, which tolerates only crashes, in alternating runs.
 
     \b
     Example:

@@ -25,9 +25,14 @@ HEADING = (
 
 FilesArgument = Annotated[list[Path] | None, typer.Argument(metavar="[FILE]...")]
 StormsOption = Annotated[
-    int, typer.Option(metavar="N", help="Run so many plans by chance instead, 7 to 10 nodes too.")
+    int,
+    typer.Option(
+        metavar="N", help="Run this many random fault plans instead, some with 7 to 10 nodes."
+    ),
 ]
-FirstOption = Annotated[int, typer.Option("--from", metavar="S", help="The first one's number.")]
+FirstOption = Annotated[
+    int, typer.Option("--from", metavar="S", help="The number of the first random plan.")
+]
 
 
 def main(files: FilesArgument = None, storms: StormsOption = 0, first: FirstOption = 0) -> None:

@@ -134,8 +134,8 @@ def compare(rules: Sequence[Rule], seeds: range, requests: int) -> list[Result]:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0] if __doc__ else "")
     parser.add_argument("--towns", type=int, default=TOWNS)
-    parser.add_argument("--requests", type=int, default=REQUESTS, help="in each town")
-    parser.add_argument("--seed", type=int, default=FIRST_SEED, help="of the first town")
+    parser.add_argument("--requests", type=int, default=REQUESTS, help="requests per town")
+    parser.add_argument("--seed", type=int, default=FIRST_SEED, help="seed of the first town")
     parser.add_argument("--rules", type=Path, help="an ask.toml instead of the built-in rules")
     parser.add_argument("--json", action="store_true")
     given = parser.parse_args()

@@ -87,7 +87,9 @@ def average(results: Sequence[Result]) -> Result:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0] if __doc__ else "")
     parser.add_argument("--trials", type=int, default=TRIALS)
-    parser.add_argument("--right", type=float, default=RIGHT, help="how often honest agents are")
+    parser.add_argument(
+        "--right", type=float, default=RIGHT, help="probability that an honest agent is right"
+    )
     parser.add_argument("--json", action="store_true")
     given = parser.parse_args()
     results = [

@@ -41,10 +41,11 @@ def run(
     ] = False,
     json: JsonOption = False,
 ) -> None:
-    """Run seeds: a safety phase with faults, a healed phase, every invariant after each step.
+    """Simulate one committee per seed: first with faults, then healed, checking every invariant
+    after each step.
 
-    Ends with 1 if a seed violates an invariant. The seed is shrunk, and the command that replays it
-    is printed.
+    Exits with 1 if a seed violates an invariant. The failing case is shrunk, and the command that
+    replays it is printed.
 
     \b
     Example:
@@ -138,8 +139,8 @@ def twins(
 ) -> None:
     """Run Twins scenarios: each Byzantine member is two processes with one key.
 
-    A scenario fixes the leader and the partition of each round. Then the network is healed and must
-    commit a batch. Ends with 1 if a scenario violates an invariant.
+    A scenario fixes the primary and the partition of each round. Then the network is healed and
+    must commit a batch. Exits with 1 if a scenario violates an invariant.
 
     \b
     Example:
@@ -178,9 +179,9 @@ def defects(
     jobs: JobsOption = 1,
     json: JsonOption = False,
 ) -> None:
-    """Put defects into the running core, one by one, and show which seed finds each.
+    """Inject known defects into the core, one at a time, and show which seed detects each.
 
-    Ends with 1 if one is not found.
+    Exits with 1 if a defect is not detected.
 
     \b
     Example:

@@ -23,7 +23,8 @@ app = make_app("")
 def soak(
     minutes: Annotated[float, typer.Option(min=0.5, max=100_000, help="How long to run.")] = 60.0,
     seed: Annotated[
-        int, typer.Option(min=0, help="Decides which node is killed when, and more.")
+        int,
+        typer.Option(min=0, help="Random seed; decides, for example, which node is killed when."),
     ] = 0,
     home: Annotated[
         Path | None,
@@ -36,8 +37,8 @@ def soak(
     Six nodes in two committees work, trade, pay and query each other. Meanwhile members join and
     leave, one node a minute is killed, and others are backed up and pruned. The exit code is 0 only
     if no node ended by itself, nothing stalled, no result was wrong, memory and files stayed
-    bounded, a new node could catch up, and every ledger is valid. Ctrl-C ends the run early; what
-    is checked at the end is checked then, too.
+    bounded, a new node could catch up, and every ledger is valid. Ctrl-C ends the run early; the
+    final checks still run.
 
     \b
     Example:

@@ -17,7 +17,7 @@ app = make_app("Test vectors of the protocol.")
 
 FolderArgument = Annotated[
     Path | None,
-    typer.Argument(metavar="[DIR]", help="A folder of vectors. [those of this program]"),
+    typer.Argument(metavar="[DIR]", help="A folder of test vectors. [the built-in ones]"),
 ]
 WRAP_COLUMNS = 96
 
@@ -30,9 +30,9 @@ def _find(folder: Path | None) -> Path:
 
 @app.command("verify")
 def verify(folder: FolderArgument = None, json: JsonOption = False) -> None:
-    """Judge every vector of a folder with the program's own checks.
+    """Run this program's checks on every test vector in a folder.
 
-    Ends with 1 if a verdict differs from the one in the vector.
+    Exits with 1 if a verdict differs from the expected one.
 
     \b
     Example:
@@ -57,7 +57,7 @@ def _render_report(report: "Report") -> Iterable[str]:
 
 @app.command("list")
 def list_(folder: FolderArgument = None, json: JsonOption = False) -> None:
-    """How many vectors there are of each kind with each flag.
+    """Count the test vectors by kind and flag.
 
     Kinds with equal rows share one line. `econode vectors explain ID` shows a vector, such as
     commit/wrong-epoch-1, and what its flags mean.
@@ -137,11 +137,11 @@ def _render_vector(
 def generate(
     folder: FolderArgument = None,
     check: Annotated[
-        bool, typer.Option("--check", help="Write nothing; end with 1 if a file is not current.")
+        bool, typer.Option("--check", help="Write nothing; exit with 1 if a file is out of date.")
     ] = False,
     json: JsonOption = False,
 ) -> None:
-    """Write the vectors that this program produces. They are the same each time.
+    """Generate the test vectors. The output is deterministic.
 
     \b
     Example:

@@ -18,31 +18,35 @@ if TYPE_CHECKING:
 
 
 def serve_a2a(
-    port: Annotated[int, typer.Option(min=0, max=65_535, help="0 takes a free one.")] = 8080,
+    port: Annotated[
+        int, typer.Option(min=0, max=65_535, help="Port to listen on; 0 picks a free one.")
+    ] = 8080,
     address: Annotated[
-        str, typer.Option(metavar="IP", help="Where it listens; 0.0.0.0 for everywhere.")
+        str, typer.Option(metavar="IP", help="IP address to listen on; 0.0.0.0 for all interfaces.")
     ] = "127.0.0.1",
     url: Annotated[
         str | None,
-        typer.Option(metavar="URL", help="Where others reach it, if a proxy stands before it."),
+        typer.Option(metavar="URL", help="Public URL of this server, if it is behind a proxy."),
     ] = None,
     capability: Annotated[
         str | None,
-        typer.Option(metavar="NAME", help="What messages get that do not say what to do."),
+        typer.Option(metavar="NAME", help="Default capability, for messages that name none."),
     ] = None,
     budget: Annotated[
         int | None,
         typer.Option(
-            min=1, max=AMOUNT_MAX, help="With --capability: credits it may cost. [what agents ask]"
+            min=1,
+            max=AMOUNT_MAX,
+            help="With --capability: the most credits to pay per message. [agents' current price]",
         ),
     ] = None,
     home: HomeOption = None,
 ) -> None:
-    """Let A2A agents hand work to the network.
+    """Let A2A agents submit tasks to the network.
 
-    Until Ctrl-C, it answers A2A 1.0 as JSON-RPC and as REST. Its skills are what agents offer now.
-    Callers need a token of this node, whose rights and spending limit hold.
-    Needs the extra `a2a`: make setup-a2a.
+    Serves A2A 1.0 over JSON-RPC and REST until Ctrl-C. Its skills are the capabilities that agents
+    currently offer. Callers need an API token of this node; the token's rights and spending limit
+    apply. Needs the extra `a2a`: make setup-a2a.
 
     \b
     Example:

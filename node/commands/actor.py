@@ -28,20 +28,32 @@ if TYPE_CHECKING:
 AMOUNT_MAX = (1 << 63) - 1
 NOBODY = "nobody"
 
-app = make_app("Programs that outlive their machine.")
+app = make_app("Deploy and call replicated, stateful actors.")
 
 ActorArgument = Annotated[
-    str, typer.Argument(metavar="ACTOR", help="NAME, NAME/KEY, NAME@OWNER.", parser=read_text)
+    str,
+    typer.Argument(
+        metavar="ACTOR", help="The actor: NAME, NAME/KEY or NAME@OWNER.", parser=read_text
+    ),
 ]
-NameArgument = Annotated[str, typer.Argument(metavar="NAME", help="The deployment.")]
-MethodArgument = Annotated[str, typer.Argument(metavar="METHOD", help="Its name.")]
+NameArgument = Annotated[str, typer.Argument(metavar="NAME", help="The deployment's name.")]
+MethodArgument = Annotated[str, typer.Argument(metavar="METHOD", help="The method's name.")]
 Words = Annotated[
     list[str] | None,
-    typer.Argument(metavar="[ARGUMENT]...", help="Text, numbers or JSON.", parser=read_text),
+    typer.Argument(
+        metavar="[ARGUMENT]...",
+        help="The method's arguments: text, numbers or JSON.",
+        parser=read_text,
+    ),
 ]
-TimeoutOption = Annotated[str, typer.Option(metavar="TIME", help="How long to try, up to 50s.")]
+TimeoutOption = Annotated[
+    str, typer.Option(metavar="TIME", help="How long to keep trying, up to 50s.")
+]
 KeyOption = Annotated[
-    str | None, typer.Option(metavar="WORD", help="With the same word it is not done twice.")
+    str | None,
+    typer.Option(
+        metavar="WORD", help="Idempotency key: a repeated call with this key runs only once."
+    ),
 ]
 OwnerArgument = Annotated[
     str, typer.Argument(metavar="PEERID", help="The actors' owner.", parser=read_peer)
@@ -58,22 +70,30 @@ def deploy(
     program: Annotated[
         str | None, typer.Argument(metavar="[PROGRAM]", help="FILE.py, FILE.py:Class or a URL.")
     ] = None,
-    hosts: Annotated[list[str] | None, _peers("--host", "Once for each host. [self]")] = None,
-    callers: Annotated[list[str] | None, _peers("--caller", "Or anyone, or nobody.")] = None,
-    readers: Annotated[list[str] | None, _peers("--reader", "Sees state and log.")] = None,
+    hosts: Annotated[list[str] | None, _peers("--host", "A host; repeatable. [self]")] = None,
+    callers: Annotated[
+        list[str] | None, _peers("--caller", "An account that may call; or `anyone`, or `nobody`.")
+    ] = None,
+    readers: Annotated[
+        list[str] | None, _peers("--reader", "An account that may read state and logs.")
+    ] = None,
     price: Annotated[
-        int | None, typer.Option(min=0, max=AMOUNT_MAX, help="Credits that a call costs others.")
+        int | None,
+        typer.Option(
+            min=0, max=AMOUNT_MAX, help="Price of one call for other accounts, in credits."
+        ),
     ] = None,
     groups: Annotated[
-        int | None, typer.Option(min=1, max=64, help="Parts that can run on different hosts. [1]")
+        int | None,
+        typer.Option(min=1, max=64, help="Number of shards; each can run on a different host. [1]"),
     ] = None,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Deploy actors, or change them.
+    """Deploy actors, or update a deployment.
 
-    What you leave out stays as it is, and so does the actors' state. With three hosts they survive
-    the loss of one.
+    Options that you omit keep their values, and the actors keep their state. With three hosts, the
+    actors survive the loss of one.
 
     \b
     Example:
@@ -131,7 +151,7 @@ def _render(found: "ActorDeployment") -> list[str]:
 
 @app.command("list")
 def list_actors(
-    owner: Annotated[str | None, _peers("--owner", "Those of another node.")] = None,
+    owner: Annotated[str | None, _peers("--owner", "List the deployments of another node.")] = None,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
@@ -173,9 +193,9 @@ def call(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Run a method and print its reply.
+    """Call an actor's method and print the reply.
 
-    Put -- before arguments that begin with a minus and are no numbers.
+    Put -- before arguments that begin with a minus sign and are not numbers.
 
     \b
     Example:
@@ -198,7 +218,7 @@ def send(
 ) -> None:
     """Put a message into an actor's mailbox.
 
-    It runs later, once. If it fails, the actor's log says so.
+    The method runs later, exactly once. A failure appears in the actor's log.
 
     \b
     Example:
@@ -254,7 +274,7 @@ def show_actor(actor: ActorArgument, home: HomeOption = None, json: JsonOption =
 
 @app.command("logs")
 def logs(actor: ActorArgument, home: HomeOption = None, json: JsonOption = False) -> None:
-    """Show what an actor printed, and failures.
+    """Show an actor's output and failures.
 
     \b
     Example:
@@ -273,14 +293,17 @@ def move(
     actor: ActorArgument,
     to: Annotated[
         str | None,
-        typer.Argument(metavar="[PEERID]", help="A host. [the next]", parser=read_peer_part),
+        typer.Argument(
+            metavar="[PEERID]", help="The host to move to. [the next host]", parser=read_peer_part
+        ),
     ] = None,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Have another host run an actor.
+    """Move an actor to another host.
 
-    Its group moves with it, and no call is lost. It stays there while that host lives.
+    The other actors of its group move too, and no call is lost. They stay there as long as that
+    host is up.
 
     \b
     Example:
@@ -295,7 +318,7 @@ def move(
 def stop(
     name: NameArgument,
     delete: Annotated[
-        bool, typer.Option("--delete", help="Delete the state of all its actors, for good.")
+        bool, typer.Option("--delete", help="Also delete the state of all its actors, permanently.")
     ] = False,
     home: HomeOption = None,
     json: JsonOption = False,
@@ -313,10 +336,10 @@ def stop(
 
 @app.command("allow")
 def allow(owner: OwnerArgument, home: HomeOption = None, json: JsonOption = False) -> None:
-    """Host the actors of another node.
+    """Host another node's actors on this machine.
 
-    That node, and the other hosts that it names, can then run any code here, as the user of this
-    node. Allow only those whom you would give a login.
+    That node, and the other hosts that it names, can then run any code on this machine, as the user
+    that runs this node. Allow only people to whom you would give a login.
 
     \b
     Example:
@@ -329,7 +352,7 @@ def allow(owner: OwnerArgument, home: HomeOption = None, json: JsonOption = Fals
 
 @app.command("deny")
 def deny(owner: OwnerArgument, home: HomeOption = None, json: JsonOption = False) -> None:
-    """Host another node's actors no longer.
+    """Stop hosting another node's actors.
 
     \b
     Example:
@@ -347,9 +370,10 @@ def pay(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Pay in advance for calls of an actor.
+    """Prepay calls to an actor.
 
-    Its owner has the credits at once. Each of your calls uses up its price.
+    The actor's owner receives the credits at once. Each of your calls deducts its price from the
+    prepaid amount.
 
     \b
     Example:

@@ -27,10 +27,10 @@ CAPABILITY_CHARS = 24
 def anomalies(
     committee: CommitteeOption = MAIN, home: HomeOption = None, json: JsonOption = False
 ) -> None:
-    """Show who behaves unlike the rest.
+    """Show unusual behaviour in the network.
 
-    Each finding compares a subject with its own past or with the others, and is a reason to look,
-    never a verdict: nothing changes by it.
+    Each finding compares a subject with its own history or with its peers. A finding is a hint to
+    investigate, not proof, and has no effect on anybody.
 
     \b
     Example:

@@ -17,7 +17,7 @@ from node.commands.common import (
 from node.commands.ledger import app
 from node.commands.reading import read_peer
 
-FileArgument = Annotated[Path, typer.Argument(metavar="FILE", help="The file of logs.")]
+FileArgument = Annotated[Path, typer.Argument(metavar="FILE", help="The export file.")]
 
 
 @app.command("export")
@@ -28,20 +28,22 @@ def export(
         typer.Option(
             "--committee",
             metavar="NAME",
-            help="This committee alone, and those it was formed below.",
+            help="Export only this committee and its ancestors.",
         ),
     ] = None,
     author: Annotated[
         str | None,
-        typer.Option("--author", metavar="PEER", help="This peer's log alone.", parser=read_peer),
+        typer.Option(
+            "--author", metavar="PEER", help="Export only this peer's log.", parser=read_peer
+        ),
     ] = None,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Write the logs of this ledger into one file, with all that proves them.
+    """Export the ledger's logs and their proofs to one file.
 
-    Committees' batches, facts and certificates, peers' entries and fork proofs. The node may be
-    running.
+    The file contains the committees' batches, facts and certificates, and the peers' entries and
+    fork proofs. The node may be running.
 
     \b
     Example:
@@ -69,10 +71,10 @@ def export(
 
 @app.command("import")
 def import_(file: FileArgument, home: HomeOption = None, json: JsonOption = False) -> None:
-    """Add the logs in a file to this ledger, once all of it is proven.
+    """Verify an exported file and add its logs to this ledger.
 
     Every signature, certificate and balance is checked against this home's genesis before anything
-    is taken. What is held already stays; importing twice adds nothing. The node must not be
+    is imported. Existing entries are kept; importing twice adds nothing. The node must not be
     running.
 
     \b

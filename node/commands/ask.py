@@ -40,29 +40,39 @@ if TYPE_CHECKING:
     from node.client.client import NodeClient
 
 CapabilityArgument = Annotated[
-    str | None, typer.Argument(metavar="CAPABILITY", help="What is to be done.")
+    str | None, typer.Argument(metavar="CAPABILITY", help="The capability to run.")
 ]
-TextArgument = Annotated[str | None, typer.Argument(metavar="TEXT", help="The input.")]
+TextArgument = Annotated[str | None, typer.Argument(metavar="TEXT", help="The input, as text.")]
 InputOption = Annotated[
     Path | None,
-    typer.Option("--input", metavar="FILE", help="A file instead of TEXT; - for standard input."),
+    typer.Option(
+        "--input",
+        metavar="FILE",
+        help="Read the input from this file instead; - for standard input.",
+    ),
 ]
 TotalOption = Annotated[
     int | None,
     typer.Option(
-        min=1, max=AMOUNT_MAX, help="Credits it may cost in all, checks included. [what agents ask]"
+        min=1,
+        max=AMOUNT_MAX,
+        help="The most credits to pay in total, including verification. [agents' current price]",
     ),
 ]
 StakesOption = Annotated[
     Literal["low", "normal", "high"],
-    typer.Option(metavar="LEVEL", help="The harm of a wrong result: low, normal or high."),
+    typer.Option(metavar="LEVEL", help="How costly a wrong result would be: low, normal or high."),
 ]
 OnlyOption = Annotated[
     str | None,
-    typer.Option(metavar="NAME", help="Only in this committee. [any of this node]", parser=read_id),
+    typer.Option(
+        metavar="NAME", help="Use only this committee. [any committee of this node]", parser=read_id
+    ),
 ]
-PlanOption = Annotated[bool, typer.Option("--plan", help="Only tell the choice; pay nothing.")]
-RulesOption = Annotated[bool, typer.Option("--rules", help="Only print the table of rules.")]
+PlanOption = Annotated[
+    bool, typer.Option("--plan", help="Show how the task would run, without submitting or paying.")
+]
+RulesOption = Annotated[bool, typer.Option("--rules", help="Print the table of rules and exit.")]
 
 
 def ask(
@@ -81,11 +91,11 @@ def ask(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Have work done; the node chooses how.
+    """Run a task with automatic settings.
 
-    A table of rules chooses how the result is checked, by how many agents, the auction and the
-    committee. One line on standard error tells the choice; the result goes to standard output.
-    ask.toml in the node's home replaces the table.
+    A table of rules selects the verification method, the number of agents, the auction and the
+    committee. The selection is printed on standard error, the result on standard output. To use
+    your own rules, put them in ask.toml in the node's home.
 
     \b
     Example:

@@ -49,14 +49,14 @@ app.command("certificate")(auction_files.certificate)
 AuctionArgument = Annotated[
     str,
     typer.Argument(
-        metavar="ID", help="An auction's id, or its first digits (at least 4).", parser=read_id
+        metavar="ID", help="An auction's id, or a prefix of at least 4 digits.", parser=read_id
     ),
 ]
 WinnerOption = Annotated[
     str | None,
     typer.Option(
         metavar="PEERID",
-        help="The winner that is meant, if there are several.",
+        help="Which winner, if there are several.",
         parser=read_peer,
     ),
 ]
@@ -74,36 +74,39 @@ LotOption = Annotated[
     list[str],
     typer.Option(
         metavar="NAME[:LIMIT]",
-        help="What is for sale, or wanted; several in a combinatorial or call auction. LIMIT: the "
-        "least price it is sold for [0], or the most that is paid for it.",
+        help="An item to sell or buy; repeatable in a combinatorial or call auction. LIMIT is the"
+        " reserve price when selling [0], or the highest price when buying.",
     ),
 ]
 CapOption = Annotated[
-    int, _credits("Selling: the most a bid may name. A sealed bid locks this much.")
+    int, _credits("When selling: the highest allowed bid. A sealed bid locks this amount.")
 ]
-UnitsOption = Annotated[int, typer.Option(min=1, max=256, help="multi_unit: how many.")]
+UnitsOption = Annotated[int, typer.Option(min=1, max=256, help="multi_unit: the number of units.")]
 PayAsBidOption = Annotated[
     bool, typer.Option("--pay-as-bid", help="combinatorial: winners pay what they bid.")
 ]
-IncrementOption = Annotated[
-    int, _credits("english: by how much a bid beats the one before. [1]", 1)
-]
-StartOption = Annotated[int, _credits("dutch: the first price. [selling: the cap; buying: 1]")]
-StepOption = Annotated[int, _credits("dutch: by how much the price moves. [1]", 1)]
+IncrementOption = Annotated[int, _credits("english: the minimum step between bids. [1]", 1)]
+StartOption = Annotated[int, _credits("dutch: the starting price. [selling: the cap; buying: 1]")]
+StepOption = Annotated[int, _credits("dutch: the size of each price step. [1]", 1)]
 BidderOption = Annotated[
     list[str] | None,
     typer.Option(
         metavar="PEERID",
-        help="Only these may bid; bidding ends once all of them have.",
+        help="Allow only these bidders; bidding ends once all have bid.",
         parser=read_peer,
     ),
 ]
 DeliverOption = Annotated[
     str | None,
-    _duration("How long the seller has to deliver; left out, the price is paid at the result."),
+    _duration(
+        "Time for the seller to deliver; if omitted, the price is paid when the auction ends."
+    ),
 ]
 AcceptOption = Annotated[
-    str, _duration("With --deliver-in: how long the payer has to judge; silence pays.")
+    str,
+    _duration(
+        "With --deliver-in: time for the buyer to object; after that the full price is paid."
+    ),
 ]
 
 
@@ -111,19 +114,25 @@ AcceptOption = Annotated[
 def open_auction(
     kind: Annotated[str, typer.Argument(metavar="KIND", help=f"One of {', '.join(KINDS)}.")],
     lot: LotOption,
-    sell: Annotated[bool, typer.Option("--sell", help="This node's account sells.")] = False,
-    buy: Annotated[bool, typer.Option("--buy", help="This node's account buys.")] = False,
+    sell: Annotated[
+        bool, typer.Option("--sell", help="Sell the lots from this node's account.")
+    ] = False,
+    buy: Annotated[
+        bool, typer.Option("--buy", help="Buy the lots for this node's account.")
+    ] = False,
     cap: CapOption = 0,
-    bid_for: Annotated[str, _duration("How long bids are taken.")] = "60s",
-    reveal_for: Annotated[str, _duration("How long sealed bids can be opened.")] = "10s",
+    bid_for: Annotated[str, _duration("How long bidding stays open.")] = "60s",
+    reveal_for: Annotated[str, _duration("Time for revealing sealed bids.")] = "10s",
     units: UnitsOption = 1,
     pay_as_bid: PayAsBidOption = False,
     increment: IncrementOption = 1,
-    extend: Annotated[str, _duration("english: a late bid leaves this much time.")] = "10s",
-    extend_max: Annotated[str, _duration("english: all extensions together.")] = "5m",
+    extend: Annotated[
+        str, _duration("english: a late bid extends the auction to leave this much time.")
+    ] = "10s",
+    extend_max: Annotated[str, _duration("english: the limit on all extensions together.")] = "5m",
     start: StartOption = 0,
     step: StepOption = 1,
-    step_time: Annotated[str, _duration("dutch: how often the price moves.")] = "1s",
+    step_time: Annotated[str, _duration("dutch: the time between price steps.")] = "1s",
     bidder: BidderOption = None,
     deliver_in: DeliverOption = None,
     accept_in: AcceptOption = "60s",
@@ -192,19 +201,23 @@ def bid(
     auction: AuctionArgument,
     price: Annotated[
         int | None,
-        _credits("For the one lot; in a dutch auction: accept if it is that good or better.", 1),
+        _credits(
+            "Your price for a single lot; in a dutch auction, the worst price that you accept.", 1
+        ),
     ] = None,
     bundle: Annotated[
         list[str] | None,
         typer.Option(
-            metavar="LOT[,LOT]:PRICE", help="For these lots together; of several one is won."
+            metavar="LOT[,LOT]:PRICE",
+            help="Bid on these lots together; at most one of your bundles wins.",
         ),
     ] = None,
     pass_: Annotated[
         bool,
         typer.Option(
             "--pass",
-            help="If the auction names you as a bidder: do not bid, so that nobody waits for you.",
+            help="Decline to bid in an auction that lists you as a bidder, so that nobody waits"
+            " for you.",
         ),
     ] = False,
     committee: CommitteeOption = MAIN,
@@ -213,9 +226,9 @@ def bid(
 ) -> None:
     """Bid in an auction.
 
-    A sealed bid is final. It is kept in this node's home, and the node opens it when it is time;
-    keep the node running until then, or start it again: a bid that is not opened loses what it
-    locked.
+    A sealed bid is final. The node stores it in its home and reveals it when bidding closes. Keep
+    the node running until then, or restart it in time: an unrevealed bid forfeits the credits that
+    it locked.
 
     \b
     Example:
@@ -312,7 +325,7 @@ def cancel(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Take back an auction that nobody has bid in.
+    """Cancel an auction that has no bids.
 
     \b
     Example:
@@ -328,15 +341,17 @@ def deliver(
     auction: AuctionArgument,
     file: Annotated[
         Path | None,
-        typer.Option(metavar="FILE", help="What was sold; the payer's node fetches it."),
+        typer.Option(metavar="FILE", help="The file to deliver; the buyer's node downloads it."),
     ] = None,
-    note: Annotated[str, typer.Option(metavar="TEXT", help="How it was delivered.")] = "",
+    note: Annotated[
+        str, typer.Option(metavar="TEXT", help="A note on how the item was delivered.")
+    ] = "",
     winner: WinnerOption = None,
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Report that what was sold was delivered: as a file, or as a note says.
+    """Report the delivery of a sold item, with a file or a note.
 
     \b
     Example:
@@ -362,9 +377,9 @@ def result(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Fetch the file that was delivered.
+    """Download the delivered file.
 
-    The bytes as they are; with --json and without --output the document holds them as base64.
+    Prints the raw bytes. With --json and without --output, the JSON contains them as base64.
 
     \b
     Example:
@@ -381,7 +396,10 @@ def accept(
     paid_ppm: Annotated[
         int,
         typer.Option(
-            "--paid-ppm", min=1, max=PPM, help="Millionths of the price to pay; the rest burns."
+            "--paid-ppm",
+            min=1,
+            max=PPM,
+            help="Share of the price to pay, in millionths; the rest is burned.",
         ),
     ] = PPM,
     winner: WinnerOption = None,
@@ -389,7 +407,9 @@ def accept(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Accept a delivery, whole or in part. Silence until the deadline pays in full.
+    """Accept a delivery, fully or in part.
+
+    If you do not answer by the deadline, the full price is paid.
 
     \b
     Example:

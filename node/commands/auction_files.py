@@ -21,19 +21,19 @@ def certificate(
         str,
         typer.Argument(
             metavar="ID",
-            help="An auction's or a task's id, or its first digits.",
+            help="An auction's or a task's id, or a prefix of it.",
             parser=read_id,
         ),
     ],
-    out: Annotated[Path, typer.Option("--out", metavar="FILE", help="Where to write it.")] = Path(
+    out: Annotated[Path, typer.Option("--out", metavar="FILE", help="The file to write.")] = Path(
         "auction.econode"
     ),
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Write the result of an auction, or of a task's last round, into a file that proves it.
+    """Write a certificate that proves the result of an auction, or of a task's last auction round.
 
-    It reads this home's ledger file; the node need not run.
+    Reads this home's ledger file; the node need not be running.
 
     \b
     Example:
@@ -60,10 +60,14 @@ def certificate(
 
 
 def verify(
-    file: Annotated[Path, typer.Argument(metavar="FILE", help="What `certificate` wrote.")],
+    file: Annotated[
+        Path, typer.Argument(metavar="FILE", help="A file written by `auction certificate`.")
+    ],
     genesis: Annotated[
         Path | None,
-        typer.Option("--genesis", metavar="FILE", help="Trust this genesis. [home's, if any]"),
+        typer.Option(
+            "--genesis", metavar="FILE", help="Trust this genesis. [the home's genesis, if any]"
+        ),
     ] = None,
     anchor: Annotated[
         Path | None,
@@ -72,11 +76,11 @@ def verify(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Check the result of an auction again, offline: who won and what is paid.
+    """Verify an auction certificate offline: the winners and the payments.
 
-    It checks the signatures of the committee's members, and computes winners and payments from the
-    bids. Without a genesis, an anchor or a home it trusts the network that the file names: compare
-    its id. Ends with 1 if any byte was changed.
+    Checks the signatures of the committee's members, and recomputes winners and payments from the
+    bids. Without a genesis, an anchor or a home, it trusts the network named in the file: compare
+    that network id yourself. Exits with 1 if any byte was changed.
 
     \b
     Example:

@@ -33,21 +33,21 @@ def watch(
         str,
         typer.Argument(
             metavar="ID",
-            help="An auction's id, or its first digits (at least 4).",
+            help="An auction's id, or a prefix of at least 4 digits.",
             parser=read_id,
         ),
     ],
     result: Annotated[
-        bool, typer.Option("--result", help="End at the result, without waiting for deliveries.")
+        bool, typer.Option("--result", help="Stop at the result, without waiting for deliveries.")
     ] = False,
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Follow an auction until it has ended: every bid as it is ordered, the price, the result.
+    """Follow an auction live until it ends: bids, price and result.
 
-    With --json one document a line: first the auction, then each fact about it, then the auction
-    again. Ends with 1 if nothing was sold.
+    With --json, prints one document per line: the auction, each fact about it, then the auction
+    again. Exits with 1 if nothing was sold.
 
     \b
     Example:

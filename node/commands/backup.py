@@ -31,7 +31,7 @@ _AGE_MS_MAX = 10 * 366 * 24 * _HOUR_MS
 def backup(
     target: Annotated[
         Path,
-        typer.Argument(metavar="FILE|DIR", help="A new file, or a folder to name one in."),
+        typer.Argument(metavar="FILE|DIR", help="A new file, or a folder in which to create one."),
     ],
     with_key: Annotated[
         bool,
@@ -41,16 +41,20 @@ def backup(
         ),
     ] = False,
     blobs: Annotated[
-        bool, typer.Option("--blobs", help="Include inputs and results; peers hold most of them.")
+        bool,
+        typer.Option(
+            "--blobs", help="Include task inputs and results; peers have copies of most of them."
+        ),
     ] = False,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Write what a home holds into one file.
+    """Back up the node's home to one file.
 
-    Ledger, votes, configuration, genesis, tokens, hooks, invitations and actors. The node may be
-    running: each database is copied as it is at one moment. The file is read again before this
-    ends. It names what it leaves out: your own files and, unless asked for, key and blobs.
+    Includes the ledger, votes, configuration, genesis, tokens, hooks, invitations and actors. The
+    node may be running: each database is copied as a consistent snapshot. The backup is verified
+    after writing. The command lists what it omits: your own files and, unless requested, the key
+    and blobs.
 
     \b
     Example:
@@ -85,42 +89,47 @@ def backup(
 
 @app.command("restore")
 def restore(
-    source: Annotated[Path, typer.Argument(metavar="FILE", help="What `backup` wrote.")],
+    source: Annotated[
+        Path, typer.Argument(metavar="FILE", help="A file written by `ledger backup`.")
+    ],
     key: Annotated[
         Path | None,
-        typer.Option("--key", metavar="FILE", help="The key file, where the backup has none."),
+        typer.Option(
+            "--key", metavar="FILE", help="The key file, if the backup does not contain it."
+        ),
     ] = None,
     votes_are_current: Annotated[
         bool,
         typer.Option(
             "--votes-are-current",
-            help="Nothing was signed with this key since the backup: it was stopped before, and "
-            "never started again. If that is wrong, it votes twice and loses its bond.",
+            help="Confirm that this key has signed nothing since the backup: the node was stopped"
+            " before it and never restarted. If that is wrong, the node votes twice and loses its"
+            " bond.",
         ),
     ] = False,
     with_tokens: Annotated[
         bool,
         typer.Option(
             "--with-tokens",
-            help="Put back tokens and hooks as they were, even those revoked or removed since. "
-            "--votes-are-current includes it.",
+            help="Restore tokens and hooks, even those revoked or removed since the backup."
+            " Implied by --votes-are-current.",
         ),
     ] = False,
     with_actors: Annotated[
         bool,
         typer.Option(
             "--with-actors",
-            help="Put back the actors that had no other host, as they were. Not if they got other "
-            "hosts since. --votes-are-current puts back all.",
+            help="Restore the actors that had no other host. Do not use this if they have gained"
+            " hosts since. --votes-are-current restores all actors.",
         ),
     ] = False,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Make a new home from a backup.
+    """Restore a backup into a new home.
 
-    The node fetches from its peers what was ordered since. As a member it observes first, until
-    the others have gone beyond whatever it may have signed after the backup: never start the old
+    The node then fetches newer log entries from its peers. A member only observes at first, until
+    the committee has passed anything that it may have signed after the backup. Never start the old
     home again.
 
     \b
@@ -171,11 +180,13 @@ def _show_restored(
 def prune(
     keep: Annotated[
         str | None,
-        typer.Option("--keep", metavar="TIME", help="Keep this much: 12h, 30d, 52w."),
+        typer.Option("--keep", metavar="TIME", help="How much history to keep: 12h, 30d, 52w."),
     ] = None,
     before: Annotated[
         int | None,
-        typer.Option("--before", min=1, metavar="POSITION", help="Delete what is before it."),
+        typer.Option(
+            "--before", min=1, metavar="POSITION", help="Delete history before this log position."
+        ),
     ] = None,
     committee: Annotated[
         str, typer.Option("--committee", metavar="NAME", help="The committee, by name or id.")
@@ -188,17 +199,17 @@ def prune(
         bool,
         typer.Option(
             "--give-up-proofs",
-            help="Not needed any more: what proves the members always stays.",
+            help="Deprecated, has no effect: proofs of membership are always kept.",
         ),
     ] = False,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Delete old batches and facts of a committee, up to a certified state.
+    """Delete a committee's old batches and facts, up to a certified state.
 
-    What is left is proven from that state on: `ledger verify` says from where. Votes, balances,
-    open tasks, peers' logs and evidence stay. The node must not be running; a running one prunes
-    by itself with [ledger] retention_hours.
+    The remaining log is verifiable from that state on; `ledger verify` shows where it starts.
+    Votes, balances, open tasks, peers' logs and evidence are kept. The node must not be running; a
+    running node prunes itself according to [ledger] retention_hours.
 
     \b
     Example:

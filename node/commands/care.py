@@ -16,15 +16,15 @@ from node.commands.common import (
 )
 from node.commands.copying import complete_commands
 
-debug_app = make_app("Collect what others need to help you.")
+debug_app = make_app("Collect diagnostics for a support request.")
 
 
 def doctor(home: HomeOption = None, json: JsonOption = False) -> None:
-    """Find what is wrong, and say what to do.
+    """Diagnose problems and suggest fixes.
 
-    Permissions, configuration, genesis, versions, disk, databases, ports, the address that
-    others dial, clock, peers. Changes nothing. Ends with 1 if something fails; warnings are no
-    failure. The node may be running, which allows more checks.
+    Checks permissions, configuration, genesis, versions, disk, databases, ports, the announced
+    address, the clock and peers. Changes nothing. Exits with 1 if a check fails, but not for
+    warnings. More checks are possible while the node is running.
 
     \b
     Example:
@@ -50,15 +50,15 @@ def doctor(home: HomeOption = None, json: JsonOption = False) -> None:
 
 @debug_app.command("dump")
 def dump(
-    target: Annotated[Path, typer.Argument(metavar="FILE", help="A new file: .tar.gz.")],
+    target: Annotated[Path, typer.Argument(metavar="FILE", help="The .tar.gz file to create.")],
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Write a support bundle, with no secret in it.
+    """Write a support bundle with secrets removed.
 
-    Versions, configuration, doctor's findings, status, peers, the newest log lines, counts of
-    rows. Key, token, pass phrase, arguments of commands and passwords of URLs are removed. The
-    node may be running.
+    Includes versions, configuration, doctor's findings, status, peers, recent log lines and row
+    counts. The key, token, pass phrase, command arguments and URL passwords are removed. The node
+    may be running.
 
     \b
     Example:

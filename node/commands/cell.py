@@ -32,18 +32,26 @@ if TYPE_CHECKING:
 
 REVISION_MAX = (1 << 63) - 1
 
-app = make_app("Small values that all agree on, by name.")
+app = make_app("A replicated store of small named values.")
 
 CellArgument = Annotated[
     str,
-    typer.Argument(metavar="NAME", help="Of this node, or PEERID/NAME of another.", parser=str),
+    typer.Argument(
+        metavar="NAME",
+        help="The cell: NAME for this node's, or PEERID/NAME for another account's.",
+        parser=str,
+    ),
 ]
 ExpectOption = Annotated[
     int | None,
-    typer.Option(min=0, max=REVISION_MAX, help="Only if it has this revision; 0: none yet."),
+    typer.Option(
+        min=0,
+        max=REVISION_MAX,
+        help="Only if the cell has this revision; 0 means that it must not exist yet.",
+    ),
 ]
 WriterArgument = Annotated[
-    str, typer.Argument(metavar="PEERID", help="The account.", parser=read_peer)
+    str, typer.Argument(metavar="PEERID", help="The writer's account.", parser=read_peer)
 ]
 
 
@@ -71,16 +79,18 @@ def set_cell(
         str, typer.Argument(metavar="VALUE", help="Text, at most 4096 bytes.", parser=str)
     ],
     expect: ExpectOption = None,
-    lasts: Annotated[str | None, typer.Option(metavar="TIME", help="It ends then. [never]")] = None,
+    lasts: Annotated[
+        str | None, typer.Option(metavar="TIME", help="Expire the value after this time. [never]")
+    ] = None,
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Write a value.
+    """Write a cell's value.
 
-    Every node of the committee holds it then. Credits are locked for it, one for each byte and 256,
-    until it is written over, deleted or over. With --expect nobody's change is lost: it fails if
-    another one came first.
+    The value is replicated to every node of the committee. It locks a deposit of 256 credits plus
+    one per byte, until it is overwritten, is deleted or expires. With --expect the write is a
+    compare-and-set: it fails if somebody else wrote first.
 
     \b
     Example:
@@ -102,7 +112,7 @@ def get_cell(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show a value.
+    """Show a cell's value.
 
     \b
     Example:
@@ -125,7 +135,7 @@ def delete_cell(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Delete a value. The credits that were locked for it are free again.
+    """Delete a cell and release its deposit.
 
     \b
     Example:
@@ -142,13 +152,17 @@ def delete_cell(
 def list_cells(
     owner: Annotated[
         str | None,
-        typer.Option(metavar="PEERID", help="Whose. [this node's]", parser=read_peer),
+        typer.Option(
+            metavar="PEERID",
+            help="The account whose cells to list. [this node's]",
+            parser=read_peer,
+        ),
     ] = None,
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """List the cells of an account, and who may write them beside it.
+    """List an account's cells, and the other accounts that may write them.
 
     \b
     Example:
@@ -173,7 +187,7 @@ def watch_cell(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show a value, and again whenever it changes, until Ctrl-C.
+    """Show a cell's value and every change to it, until Ctrl-C.
 
     \b
     Example:
@@ -197,7 +211,7 @@ def allow_writer(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Let another account write them, too: your other machine's, say.
+    """Give another account, such as your second machine's, write access to your cells.
 
     \b
     Example:
@@ -214,7 +228,7 @@ def deny_writer(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Let an account write them no longer.
+    """Revoke an account's write access to your cells.
 
     \b
     Example:

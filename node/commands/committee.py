@@ -27,7 +27,7 @@ BOND_DEFAULT = 1_000
 FREE_DEFAULT = 1_000
 CREDITS_MAX = (1 << 63) - 1
 
-app = make_app("Committees, each with a log of its own.")
+app = make_app("Form and inspect committees.")
 
 NameArgument = Annotated[
     str, typer.Argument(metavar="NAME", help="A committee's name or id.", parser=read_id)
@@ -36,33 +36,40 @@ NameArgument = Annotated[
 
 @app.command("form")
 def form(
-    name: Annotated[str, typer.Argument(help="What people call it: a-z 0-9 _ -.")],
+    name: Annotated[str, typer.Argument(help="The committee's name: a-z 0-9 _ -.")],
     members: Annotated[
         list[str],
         typer.Option(
             "--member",
             metavar="PEERID",
-            help="A member, four or more; repeatable.",
+            help="A member; repeat for at least four.",
             parser=read_peer,
         ),
     ],
     bond: Annotated[
-        int, typer.Option(min=0, max=CREDITS_MAX, help="Each member's bond there, in credits.")
+        int,
+        typer.Option(
+            min=0, max=CREDITS_MAX, help="Each member's bond in the new committee, in credits."
+        ),
     ] = BOND_DEFAULT,
     free: Annotated[
-        int, typer.Option(min=0, max=CREDITS_MAX, help="Each member's free credits there.")
+        int,
+        typer.Option(
+            min=0, max=CREDITS_MAX, help="Each member's free credits in the new committee."
+        ),
     ] = FREE_DEFAULT,
     duration: Annotated[
-        str, typer.Option(metavar="TIME", help="Time to consent: 60s, 5m, 1h.")
+        str, typer.Option(metavar="TIME", help="Time for the members to consent: 60s, 5m, 1h.")
     ] = "1h",
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Propose a committee in the log of a standing one.
+    """Propose a new committee.
 
-    It begins once each member has consented, this node too if it is one of them; --committee
-    names the standing one. Each brings its bond and free credits from its account there.
+    The proposal is made in an existing committee, selected by --committee. The new committee starts
+    once all its members have consented, including this node if it is one. Each member's bond and
+    free credits come from its account in the existing committee.
 
     \b
     Example:
@@ -83,9 +90,10 @@ def consent(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Consent to a proposed committee that names this node.
+    """Consent to join a proposed committee.
 
-    Its bond and free credits leave this account; look at the terms first: committee show NAME.
+    The bond and free credits are moved out of this account, so check the terms first: committee
+    show NAME.
 
     \b
     Example:
@@ -149,14 +157,15 @@ def reopen(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Reopen the stale border between NAME and --committee.
+    """Reopen the stale bridge between NAME and --committee.
 
-    Nobody renewed it for too long, so certificates alone no longer tell who the other committee's
-    members are. This node states who they are, as its own copy of their log shows. Once a quorum of
-    members has stated the same, credits cross again, and what was sent before arrives.
+    A bridge goes stale if it is not renewed for too long: certificates alone can then no longer
+    prove who the other committee's members are. This command attests to those members, from this
+    node's copy of their log. Once a quorum has attested to the same members, transfers resume and
+    pending ones arrive.
 
-    After a long absence, first make sure by another way (econode member list on a machine you
-    trust) that these members are the right ones.
+    After a long absence, first confirm the members independently (econode member list on a machine
+    you trust).
 
     \b
     Example:

@@ -48,14 +48,14 @@ CommitteeOption = Annotated[
 OutputOption = Annotated[
     Path | None,
     typer.Option(
-        "--output", "--out", metavar="FILE", help="Write it there, not to standard output."
+        "--output", "--out", metavar="FILE", help="Write to this file instead of standard output."
     ),
 ]
 PAGE_DEFAULT = 100
-LimitOption = Annotated[int, typer.Option(min=1, max=500, help="How many to show at most.")]
+LimitOption = Annotated[int, typer.Option(min=1, max=500, help="Maximum number of rows to show.")]
 """Of pages of tasks and auctions: `node.answers.service.TASKS_PER_PAGE_MAX`."""
 CursorOption = Annotated[
-    str | None, typer.Option(metavar="ID", help="Continue where an earlier page ended.")
+    str | None, typer.Option(metavar="ID", help="Continue from the cursor of the previous page.")
 ]
 MAIN = "main"
 """`protocols.genesis.MAIN_COMMITTEE`, which takes long to import."""

@@ -102,18 +102,18 @@ complete -c econode -f -a '(__econode_complete)'
 
 def completion(
     install: Annotated[
-        bool, typer.Option("--install", help="Write it where new shells find it.")
+        bool, typer.Option("--install", help="Install the script so that new shells load it.")
     ] = False,
     shell: Annotated[
         str | None,
-        typer.Option(metavar="NAME", help="bash, zsh or fish; yours, if it is one of them."),
+        typer.Option(metavar="NAME", help="bash, zsh or fish. [your shell]"),
     ] = None,
     json: JsonOption = False,
 ) -> None:
-    """Complete commands in your shell.
+    """Set up tab completion for your shell.
 
-    Prints the script for bash, zsh or fish, or installs it for this user with --install. Bash loads
-    it by the package bash-completion; where that is missing, `source` it in ~/.bashrc.
+    Prints the script for bash, zsh or fish, or installs it for this user with --install. Bash needs
+    the package bash-completion to load it; without that package, `source` the script in ~/.bashrc.
 
     \b
     Example:

@@ -24,7 +24,11 @@ if TYPE_CHECKING:
 app = make_app("Check and show the configuration.")
 SetOption = Annotated[
     list[str] | None,
-    typer.Option("--set", metavar="SECTION.KEY=VALUE", help="As with `start`; may be repeated."),
+    typer.Option(
+        "--set",
+        metavar="SECTION.KEY=VALUE",
+        help="Override a key, as `start --set` does; repeatable.",
+    ),
 ]
 _VALUE_CHARS_MAX = 60
 _REASON_COLUMNS_MAX = 96
@@ -32,10 +36,10 @@ _REASON_COLUMNS_MAX = 96
 
 @app.command("check")
 def check(settings: SetOption = None, home: HomeOption = None, json: JsonOption = False) -> None:
-    """Read config.toml, the environment and flags as `start` would.
+    """Validate config.toml, the environment and flags as `start` would.
 
-    Ends with 1 if something is wrong, and names its file and line, variable or flag; for an unknown
-    key also the nearest known one.
+    On an error, exits with 1 and names the file and line, the variable or the flag. For an unknown
+    key, suggests the closest known one.
 
     \b
     Example:
@@ -69,14 +73,17 @@ def check(settings: SetOption = None, home: HomeOption = None, json: JsonOption 
 @app.command("offer")
 def offer(
     names: Annotated[
-        list[str], typer.Argument(metavar="NAME...", help="Such as file-stats or python.")
+        list[str],
+        typer.Argument(
+            metavar="NAME...", help="Built-in capabilities, such as file-stats or python."
+        ),
     ],
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Add capabilities that come with the program to config.toml.
+    """Add built-in capabilities to config.toml.
 
-    From its next start on the node sells such work, at a newcomer's price.
+    After its next start, the node offers them at the default price for new nodes.
 
     \b
     Example:
@@ -100,7 +107,9 @@ def offer(
 def show_config(
     names: Annotated[
         list[str] | None,
-        typer.Argument(metavar="[NAME]...", help="A section, or SECTION.KEY: with its reason."),
+        typer.Argument(
+            metavar="[NAME]...", help="A section or SECTION.KEY to show, with its description."
+        ),
     ] = None,
     changed: Annotated[
         bool, typer.Option("--changed", help="Show only what differs from the default.")
@@ -109,10 +118,10 @@ def show_config(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show every value in force and where it comes from.
+    """Show each effective setting and its source.
 
-    A flag wins over the environment (ECONODE_SECTION_KEY), which wins over config.toml, which
-    wins over the default.
+    Flags override the environment (ECONODE_SECTION_KEY), which overrides config.toml, which
+    overrides the defaults.
 
     \b
     Example:

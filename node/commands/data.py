@@ -31,18 +31,18 @@ if TYPE_CHECKING:
 SHOWN_CHARS_MAX = 120
 PEER_CHARS = 16
 
-app = make_app("Application data, in the logs of peers. Everybody can read them.")
+app = make_app("Publish and read public key-value data.")
 
 NamespaceArgument = Annotated[
     str,
-    typer.Argument(
-        metavar="NAMESPACE", help="The application's name for its data; 1 to 64 characters."
-    ),
+    typer.Argument(metavar="NAMESPACE", help="The application's namespace; 1 to 64 characters."),
 ]
-KeyArgument = Annotated[str, typer.Argument(metavar="KEY", help="1 to 64 characters.")]
+KeyArgument = Annotated[str, typer.Argument(metavar="KEY", help="The key; 1 to 64 characters.")]
 PeerOption = Annotated[
     str | None,
-    typer.Option("--peer", metavar="PEERID", help="Only this peer's.", parser=read_peer),
+    typer.Option(
+        "--peer", metavar="PEERID", help="Show only this peer's values.", parser=read_peer
+    ),
 ]
 
 
@@ -61,10 +61,10 @@ def set_value(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Set a value of this node's own.
+    """Publish a value under this node's name.
 
-    Returns once the value is in this node's log; other peers get it soon after. Each change adds an
-    entry to that log, so do not use it for what changes every second.
+    Returns once the value is in this node's log; other peers receive it soon after. Each change
+    adds an entry to that log, so do not use this for values that change every second.
 
     \b
     Example:
@@ -86,9 +86,9 @@ def remove(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Remove a value of this node's own.
+    """Remove a value that this node published.
 
-    Its former values can be read in the log until the older part of that is deleted.
+    Earlier values stay readable in the log until that part of the log is deleted.
 
     \b
     Example:
@@ -106,14 +106,14 @@ def get(
     peer: PeerOption = None,
     out: Annotated[
         Path | None,
-        typer.Option("--out", metavar="FILE", help="Write the bytes there; needs --peer."),
+        typer.Option("--out", metavar="FILE", help="Write the value to this file; needs --peer."),
     ] = None,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show what peers have set under a key, as far as this node has heard of it.
+    """Show the values that peers have published under a key, as known to this node.
 
-    Bytes that are no text, and control characters, are shown escaped.
+    Binary data and control characters are escaped.
 
     \b
     Example:
@@ -146,10 +146,11 @@ def list_keys(
     namespace: NamespaceArgument,
     peer: PeerOption = None,
     limit: Annotated[
-        int, typer.Option(min=1, max=KEYS_PER_PAGE_MAX, help="How many to show at most.")
+        int, typer.Option(min=1, max=KEYS_PER_PAGE_MAX, help="Maximum number of rows to show.")
     ] = 100,
     cursor: Annotated[
-        str | None, typer.Option(metavar="CURSOR", help="Continue where an earlier page ended.")
+        str | None,
+        typer.Option(metavar="CURSOR", help="Continue from the cursor of the previous page."),
     ] = None,
     home: HomeOption = None,
     json: JsonOption = False,
@@ -175,15 +176,15 @@ def watch(
     key: KeyArgument,
     peer: PeerOption = None,
     count: Annotated[
-        int | None, typer.Option(min=1, help="End after N lines.", show_default=False)
+        int | None, typer.Option(min=1, help="Exit after N lines.", show_default=False)
     ] = None,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show a key's values, and each change from then on, until Ctrl-C.
+    """Show a key's values and every change to them, until Ctrl-C.
 
-    With --json one document a line, the value null where it was removed. If changes come faster
-    than they are read, only the last one is shown.
+    With --json, prints one document per line; a removed value is null. If changes arrive faster
+    than they are read, only the latest is shown.
 
     \b
     Example:

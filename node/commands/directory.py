@@ -22,31 +22,35 @@ from node.commands.reading import read_peer_part, resolve_peer
 
 VALUE_MAX = (1 << 63) - 1
 
-app = make_app("Agents that offer work, by their cards.")
+app = make_app("Find agents and the capabilities they offer.")
 
 
 @app.command("find")
 def find(
     capability: Annotated[
         str | None,
-        typer.Option(metavar="NAME", help="A capability that they offer, by name or id."),
+        typer.Option(metavar="NAME", help="Only agents that offer this capability, by name or id."),
     ] = None,
-    min_score: Annotated[int, typer.Option(min=0, max=1_000_000, help="Least score, in ppm.")] = 0,
+    min_score: Annotated[
+        int, typer.Option(min=0, max=1_000_000, help="Minimum reputation score, in ppm.")
+    ] = 0,
     min_stake: Annotated[
-        int, typer.Option(min=0, max=VALUE_MAX, help="Least bond that stands, in credits.")
+        int, typer.Option(min=0, max=VALUE_MAX, help="Minimum active bond, in credits.")
     ] = 0,
     max_price: Annotated[
-        int | None, typer.Option(min=0, max=VALUE_MAX, help="Highest price hint, in credits.")
+        int | None, typer.Option(min=0, max=VALUE_MAX, help="Maximum advertised price, in credits.")
     ] = None,
-    limit: Annotated[int, typer.Option(min=1, max=CARDS_PER_PAGE_MAX, help="At most.")] = 100,
+    limit: Annotated[
+        int, typer.Option(min=1, max=CARDS_PER_PAGE_MAX, help="Maximum number of agents to show.")
+    ] = 100,
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Find agents, the best score first.
+    """Find agents, highest score first.
 
-    Cards that have expired, of banned agents, or whose author forked its log, are left out.
-    Scores and bonds are the committee's; prices and addresses are what agents say.
+    Omits agents whose card has expired, who are banned, or who forked their log. Scores and bonds
+    come from the committee; prices and addresses are self-reported.
 
     \b
     Example:
@@ -76,13 +80,14 @@ def find(
 @app.command("show")
 def show_card(
     agent: Annotated[
-        str, typer.Argument(metavar="PEERID", help="Whose card.", parser=read_peer_part)
+        str, typer.Argument(metavar="PEERID", help="The agent's PeerId.", parser=read_peer_part)
     ],
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show an agent's newest card, good or not.
+    """Show an agent's latest card (its published offers and addresses), even if it is no longer
+    valid.
 
     \b
     Example:

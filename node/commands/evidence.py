@@ -26,13 +26,13 @@ if TYPE_CHECKING:
 LIMIT_MAX = 1_000
 _ID_DIGITS = 16
 
-app = make_app("Proof of offences: see, file, submit.")
+app = make_app("List, verify and submit proof of offences.")
 
 
 @app.command("list")
 def list_evidence(
     limit: Annotated[
-        int, typer.Option(min=1, max=LIMIT_MAX, help="How many to show at most.")
+        int, typer.Option(min=1, max=LIMIT_MAX, help="Maximum number of rows to show.")
     ] = 50,
     home: HomeOption = None,
     json: JsonOption = False,
@@ -61,7 +61,7 @@ def list_evidence(
 
 
 IdArgument = Annotated[
-    str, typer.Argument(metavar="ID", help="First hex digits of an id.", parser=read_id)
+    str, typer.Argument(metavar="ID", help="An offence's id, or a prefix of it.", parser=read_id)
 ]
 
 
@@ -69,12 +69,13 @@ IdArgument = Annotated[
 def show_evidence(
     id_: IdArgument,
     out: Annotated[
-        Path | None, typer.Option("--out", metavar="FILE", help="Write the evidence there, too.")
+        Path | None,
+        typer.Option("--out", metavar="FILE", help="Also write the evidence to this file."),
     ] = None,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show one offence, what became of it, and write its evidence as a file.
+    """Show an offence and its outcome, and optionally save its evidence to a file.
 
     \b
     Example:
@@ -101,16 +102,19 @@ def submit(
     committee: Annotated[
         str | None,
         typer.Option(
-            "--committee", metavar="NAME", help="The committee that is to punish, if several can."
+            "--committee",
+            metavar="NAME",
+            help="The committee that should apply the penalty, if several can.",
         ),
     ] = None,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Submit evidence: it is checked, sent to other nodes, and ordered.
+    """Submit evidence of an offence to the network.
 
-    Whoever voted twice loses its bond, whoever forked its log is frozen, and borders to a committee
-    that certified two heads are closed. What proves nothing new is refused before it costs a fee.
+    A member that voted twice loses its bond, a peer that forked its log is frozen, and bridges to a
+    committee that certified two conflicting logs are closed. Evidence that proves nothing new is
+    refused before any fee is paid.
 
     \b
     Example:
@@ -128,7 +132,8 @@ def submit(
 def verify(
     file: FileArgument,
     genesis: Annotated[
-        Path | None, typer.Option("--genesis", metavar="FILE", help="Trust this genesis. [home's]")
+        Path | None,
+        typer.Option("--genesis", metavar="FILE", help="Trust this genesis. [the home's genesis]"),
     ] = None,
     anchor: Annotated[
         Path | None,
@@ -137,11 +142,11 @@ def verify(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Check a file of evidence offline; needs no node and no ledger.
+    """Verify an evidence file offline, without a node or a ledger.
 
-    A genesis knows the first members of its founding committee. Evidence of later epochs, or of
-    other committees, needs an anchor of that epoch: econode ledger verify --light FILE
-    --save-anchor ANCHOR.
+    A genesis lists only the first members of the founding committee. Evidence from later epochs or
+    other committees needs an anchor of that epoch: econode ledger verify --light FILE --save-anchor
+    ANCHOR.
 
     \b
     Example:

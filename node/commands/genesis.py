@@ -26,32 +26,39 @@ if TYPE_CHECKING:
 BOND_DEFAULT, FREE_DEFAULT = FOUNDER_BOND, FOUNDER_FREE
 CREDITS_MAX = (1 << 63) - 1
 
-app = make_app("Found a network: members and credits.")
+app = make_app("Create a network's genesis file.")
 
 BondOption = Annotated[
-    int, typer.Option(min=0, max=CREDITS_MAX, help="Bonded credits; they burn for proven lies.")
+    int,
+    typer.Option(
+        min=0,
+        max=CREDITS_MAX,
+        help="Bonded credits, which are burned if the member is caught cheating.",
+    ),
 ]
 FreeOption = Annotated[int, typer.Option(min=0, max=CREDITS_MAX, help="Credits free to spend.")]
 AddressOption = Annotated[
     str | None,
-    typer.Option(metavar="MULTIADDR", help="Where others dial the member."),
+    typer.Option(metavar="MULTIADDR", help="The address at which peers reach the member."),
 ]
 
 
 @app.command("new")
 def new(
-    name: Annotated[str, typer.Argument(help="What people call the network.")],
+    name: Annotated[str, typer.Argument(help="The network's name.")],
     bond: BondOption = BOND_DEFAULT,
     free: FreeOption = FREE_DEFAULT,
     address: AddressOption = None,
     add_account: Annotated[
         list[str] | None,
-        typer.Option(metavar="PEERID=CREDITS", help="An account that is no member; repeatable."),
+        typer.Option(
+            metavar="PEERID=CREDITS", help="Fund an account that is not a member; repeatable."
+        ),
     ] = None,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Make genesis.json; this node is the first member.
+    """Create genesis.json, with this node as the first member.
 
     \b
     Example:
@@ -80,7 +87,10 @@ def new(
 @app.command("add")
 def add(
     peer: Annotated[
-        str, typer.Argument(metavar="PEERID[@MULTIADDR]", help="What `econode id` prints there.")
+        str,
+        typer.Argument(
+            metavar="PEERID[@MULTIADDR]", help="The output of `econode id` on the member's machine."
+        ),
     ],
     address: AddressOption = None,
     bond: BondOption = BOND_DEFAULT,
@@ -90,7 +100,7 @@ def add(
 ) -> None:
     """Add a founding member, before the first start.
 
-    Send the file to all members afterwards: a change makes it another network.
+    Send the file to all members afterwards: any change gives the network a different id.
 
     \b
     Example:
@@ -121,9 +131,9 @@ def show_genesis(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Check a genesis and show what it says.
+    """Validate a genesis file and show its contents.
 
-    Network id, members, and f: how many faulty members it survives.
+    Shows the network id, the members, and f: the number of faulty members tolerated.
 
     \b
     Example:

@@ -46,11 +46,11 @@ WITH_GRAPH = ("graph", "wait", "out", "force", "committee", "home", "json")
 GraphArgument = Annotated[
     str,
     typer.Argument(
-        metavar="ID", help="A graph's id, or its first digits (at least 4).", parser=read_id
+        metavar="ID", help="A graph's id, or a prefix of at least 4 digits.", parser=read_id
     ),
 ]
 
-app = make_app("Jobs of several tasks.")
+app = make_app("Inspect and cancel graphs of tasks.")
 
 
 # --- econode task submit --graph ---------------------------------------------------------------
@@ -158,7 +158,9 @@ def _place(path: Path, text: str, where: str) -> str:
 
 @app.command("list")
 def list_graphs(
-    limit: Annotated[int, typer.Option(min=1, max=100, help="How many to show at most.")] = 100,
+    limit: Annotated[
+        int, typer.Option(min=1, max=100, help="Maximum number of rows to show.")
+    ] = 100,
     cursor: CursorOption = None,
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
@@ -188,15 +190,15 @@ def list_graphs(
 @app.command("show")
 def show_graph(
     graph: GraphArgument,
-    wait: Annotated[bool, typer.Option("--wait", help="Wait until it has ended.")] = False,
+    wait: Annotated[bool, typer.Option("--wait", help="Wait until the graph has ended.")] = False,
     tasks: Annotated[bool, typer.Option("--tasks", help="Show each task.")] = False,
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show a graph as a tree, each step below one that it takes from.
+    """Show a graph as a tree, each step below a step that it depends on.
 
-    With --wait it ends with 1 if the graph failed.
+    With --wait, exits with 1 if the graph failed.
 
     \b
     Example:
@@ -217,14 +219,15 @@ def result(
     graph: GraphArgument,
     step: Annotated[
         str | None,
-        typer.Option(metavar="NAME", help="A step. [the last one]", show_default=False),
+        typer.Option(metavar="NAME", help="The step's name. [the last step]", show_default=False),
     ] = None,
     output: OutputOption = None,
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Fetch what a step gave: of several tasks one after the other, of a script what it printed.
+    """Fetch a step's result. The results of several tasks are concatenated; a script's result is
+    its standard output.
 
     \b
     Example:
@@ -239,16 +242,17 @@ def result(
 @app.command("receipt")
 def receipt(
     graph: GraphArgument,
-    out: Annotated[Path, typer.Option("--out", metavar="FILE", help="Where to write it.")] = Path(
+    out: Annotated[Path, typer.Option("--out", metavar="FILE", help="The file to write.")] = Path(
         "graph.json"
     ),
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Write a file that proves which tasks made the results, from what, and for how much.
+    """Write a receipt that proves which tasks produced the results, from which inputs, at what
+    cost.
 
-    It holds what passed between the steps.
+    The receipt includes the data passed between the steps.
 
     \b
     Example:
@@ -271,9 +275,9 @@ def cancel(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Begin no more tasks of a graph, and take back those under way.
+    """Cancel a graph: start no more tasks, and cancel the running ones.
 
-    What that costs depends on how far each is, as with `econode task cancel`.
+    The cost depends on each task's progress, as with `econode task cancel`.
 
     \b
     Example:

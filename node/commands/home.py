@@ -33,22 +33,23 @@ def init(
     listen: ListenOption = None,
     genesis: Annotated[
         Path | None,
-        typer.Option(metavar="FILE", help="The genesis.json of the network to belong to."),
+        typer.Option(metavar="FILE", help="The genesis.json of the network to join."),
     ] = None,
     seal: Annotated[
         bool,
         typer.Option(
-            "--seal", help="Seal the key with a pass phrase (ECONODE_PASSPHRASE or asked)."
+            "--seal",
+            help="Encrypt the key with a pass phrase (from ECONODE_PASSPHRASE, or prompted).",
         ),
     ] = False,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Make a home, or give one its genesis.
+    """Create a node's home directory.
 
-    A home holds the key, the configuration and the API token. A config.toml that is there
-    already is kept. Interrupted at any moment, it can be run again and finishes. --genesis
-    also works on a home that has not started yet.
+    The home contains the key, the configuration and the API token. An existing config.toml is kept.
+    If interrupted, the command can safely be run again. --genesis also adds a genesis to an
+    existing home whose node has never started.
 
     \b
     Example:
@@ -177,9 +178,9 @@ def describe_home(home: "Home") -> dict[str, Any]:
 
 
 def show_id(home: HomeOption = None, json: JsonOption = False) -> None:
-    """Print this node's identity line.
+    """Print this node's PeerId and address.
 
-    It is PEERID@MULTIADDR, what others give to `genesis add`.
+    The format is PEERID@MULTIADDR, as `genesis add` expects it.
 
     \b
     Example:
@@ -198,25 +199,27 @@ def show_id(home: HomeOption = None, json: JsonOption = False) -> None:
 def start(
     listen: Annotated[
         list[str] | None,
-        typer.Option(metavar="MULTIADDR", help="Address to listen on, instead of the file's."),
+        typer.Option(metavar="MULTIADDR", help="Address to listen on; overrides config.toml."),
     ] = None,
     api_port: Annotated[
-        int | None, typer.Option(metavar="PORT", help="Port of the local API; 0: a free one.")
+        int | None, typer.Option(metavar="PORT", help="Port of the local API; 0 picks a free one.")
     ] = None,
     allow_single: Annotated[
         bool,
-        typer.Option("--allow-single", help="Run a committee of one, which survives no fault."),
+        typer.Option(
+            "--allow-single", help="Allow a committee of one member, which tolerates no fault."
+        ),
     ] = False,
     log_level: Annotated[
         str | None, typer.Option(metavar="LEVEL", help="debug, info, warning or error.")
     ] = None,
     log_format: Annotated[
-        str | None, typer.Option(metavar="FORMAT", help="text, or json: an object a line.")
+        str | None, typer.Option(metavar="FORMAT", help="text, or json for one object per line.")
     ] = None,
     settings: Annotated[
         list[str] | None,
         typer.Option(
-            "--set", metavar="SECTION.KEY=VALUE", help="Any key of config.toml; may be repeated."
+            "--set", metavar="SECTION.KEY=VALUE", help="Override a key of config.toml; repeatable."
         ),
     ] = None,
     home: HomeOption = None,
@@ -224,8 +227,8 @@ def start(
 ) -> None:
     """Run the node until Ctrl-C or SIGTERM.
 
-    With --json it prints one document when it ends; logs are on standard error. A home that is none
-    yet is made, if the environment says of what (docs/deploy.md).
+    Logs go to standard error. With --json, prints one document on exit. A missing home is created
+    if environment variables describe it (docs/deploy.md).
 
     \b
     Example:

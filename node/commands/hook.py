@@ -19,7 +19,7 @@ from node.commands.common import (
 )
 from node.machine.local_time import tell_day
 
-app = make_app("Send events to URLs of yours (webhooks).")
+app = make_app("Send events to your URLs (webhooks).")
 
 
 class Topic(StrEnum):
@@ -38,7 +38,7 @@ def add_hook(
         typer.Option(
             "--topic",
             metavar="TOPIC",
-            help="tasks, auctions or entries (the whole log); repeat it for more than one.",
+            help="tasks, auctions or entries (the whole log); repeatable.",
         ),
     ],
     name: Annotated[
@@ -46,7 +46,7 @@ def add_hook(
         typer.Option(
             "--name",
             metavar="NAME",
-            help="What you call it: letters, digits, . _ and -. [the URL's host]",
+            help="The hook's name: letters, digits, . _ and -. [the URL's host]",
             show_default=False,
         ),
     ] = None,
@@ -56,7 +56,7 @@ def add_hook(
 ) -> None:
     """Send each new event to a URL, as a signed POST.
 
-    It is repeated until the answer is 2xx. The secret that signs it is printed once.
+    Delivery is retried until the response is 2xx. The signing secret is printed only once.
 
     \b
     Example:
@@ -72,7 +72,7 @@ def add_hook(
 
 @app.command("list")
 def list_hooks(home: HomeOption = None, json: JsonOption = False) -> None:
-    """Show where events go, and how far each hook is in the log.
+    """List webhooks, with the log position that each has reached.
 
     \b
     Example:
@@ -94,11 +94,13 @@ def list_hooks(home: HomeOption = None, json: JsonOption = False) -> None:
 
 @app.command("remove")
 def remove_hook(
-    name: Annotated[str, typer.Argument(metavar="NAME", help="As `econode hook list` has it.")],
+    name: Annotated[
+        str, typer.Argument(metavar="NAME", help="The hook's name, from `econode hook list`.")
+    ],
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Send no more events there.
+    """Remove a webhook.
 
     \b
     Example:

@@ -25,14 +25,16 @@ if TYPE_CHECKING:
 
 CREDITS_MAX = (1 << 63) - 1
 SPENDABLE = 500
-IdArgument = Annotated[str, typer.Argument(metavar="ID", help="As `econode invite list` has it.")]
+IdArgument = Annotated[
+    str, typer.Argument(metavar="ID", help="The invitation's id, from `econode invite list`.")
+]
 
 app = make_app("""Invite somebody to the network.
 
 Prints one line that `econode join` takes on the other machine.
 
-Your node pays the credits at once. Those that nobody has taken come back when the line expires, or
-when you remove it, but for a fee.
+Your node pays the credits at once. Unclaimed credits are returned, minus a fee, when the invitation
+expires or you remove it.
 
 \b
 Example:
@@ -49,8 +51,8 @@ def invite(
             "--credits",
             min=1,
             max=CREDITS_MAX,
-            help="What the newcomer gets. [what an agent must bond to sell work, and a "
-            "hundredth of a founder's first credits: 26000 in a new network]",
+            help="Credits for the newcomer. [the minimum bond of an agent plus 1% of a founder's"
+            " initial credits: 26000 in a new network]",
         ),
     ] = None,
     expires: Annotated[
@@ -58,7 +60,7 @@ def invite(
         typer.Option(
             "--expires",
             metavar="TIME",
-            help="When you get back what nobody has taken: 12h, at most 30d.",
+            help="When the invitation expires and unclaimed credits return: 12h, at most 30d.",
         ),
     ] = "7d",
     home: HomeOption = None,
@@ -91,7 +93,7 @@ def choose_credits(genesis: "Genesis") -> int:
 
 @app.command("list")
 def list_invitations(home: HomeOption = None, json: JsonOption = False) -> None:
-    """Show your invitations, and what became of their credits.
+    """List your invitations, and whether their credits were claimed.
 
     \b
     Example:
@@ -116,7 +118,7 @@ def show_line(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Print the line of an invitation again.
+    """Print an invitation's line again.
 
     \b
     Example:
@@ -133,7 +135,7 @@ def remove_invitation(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """End an invitation, and take back now what is left of its credits.
+    """Revoke an invitation and reclaim its remaining credits.
 
     \b
     Example:

@@ -32,8 +32,8 @@ LineArgument = Annotated[
     str | None,
     typer.Argument(
         metavar="LINE",
-        help="What `econode invite` printed; - reads it from standard input, where other users of"
-        " this machine do not see it. [list the networks on the local network]",
+        help="The line that `econode invite` printed; - reads it from standard input, which hides"
+        " it from other users of this machine. [list the networks on the local network]",
         show_default=False,
     ),
 ]
@@ -41,8 +41,8 @@ OfferOption = Annotated[
     list[str] | None,
     typer.Option(
         metavar="NAME",
-        help="Sell work by a capability that comes with the program, such as file-stats; may be"
-        " repeated. The invitation pays the bond.",
+        help="Offer a built-in capability, such as file-stats; repeatable. The invitation pays the"
+        " bond.",
     ),
 ]
 MemberOption = Annotated[
@@ -50,7 +50,7 @@ MemberOption = Annotated[
     typer.Option("--member", help="Become a member of the committee, if the credits suffice."),
 ]
 NoStartOption = Annotated[
-    bool, typer.Option("--no-start", help="Leave the start to `econode start`.")
+    bool, typer.Option("--no-start", help="Do not start the node; use `econode start` later.")
 ]
 
 
@@ -63,13 +63,12 @@ def join(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Join a network by an invitation.
+    """Join a network with an invitation.
 
-    Makes a home, gets the network's genesis from its nodes, takes the credits that the invitation
-    holds, and runs the node as `econode start` does. Interrupted at any moment, it can be given
-    again.
+    Creates a home, downloads the network's genesis, claims the invitation's credits, and runs the
+    node as `econode start` does. If interrupted, the command can safely be run again.
 
-    Without a line it lists the networks that nodes on the local network belong to.
+    Without an invitation, lists the networks found on the local network.
 
     \b
     Example:

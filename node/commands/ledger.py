@@ -43,16 +43,16 @@ app = make_app("Read and check this node's ledger.")
 @app.command("log")
 def log(
     start: Annotated[
-        int, typer.Option("--from", min=0, max=POSITION_MAX, help="First position.")
+        int, typer.Option("--from", min=0, max=POSITION_MAX, help="The first log position to show.")
     ] = 0,
     limit: Annotated[
-        int, typer.Option(min=1, max=ENTRIES_MAX, help="How many to show at most.")
+        int, typer.Option(min=1, max=ENTRIES_MAX, help="Maximum number of entries to show.")
     ] = 50,
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show what a committee ordered.
+    """Show the entries of a committee's log.
 
     \b
     Example:
@@ -110,7 +110,7 @@ def _shorten_value(value: Any) -> str:
 def prove(
     task: Annotated[
         str | None,
-        typer.Argument(metavar="[TASK]", help="First hex digits of a task's id.", parser=read_id),
+        typer.Argument(metavar="[TASK]", help="A task's id, or a prefix of it.", parser=read_id),
     ] = None,
     position: Annotated[
         int | None,
@@ -118,15 +118,15 @@ def prove(
             "--position", min=1, max=POSITION_MAX, help="Prove all facts at this position instead."
         ),
     ] = None,
-    out: Annotated[Path, typer.Option("--out", metavar="FILE", help="Where to write it.")] = Path(
+    out: Annotated[Path, typer.Option("--out", metavar="FILE", help="The file to write.")] = Path(
         "proof.econode"
     ),
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Write a light proof: anybody can check it with the genesis alone.
+    """Write a light proof, which anybody can verify with only the genesis.
 
-    It proves how a task ended, or the facts of one position.
+    It proves a task's outcome, or the facts at one log position.
 
     \b
     Example:
@@ -179,7 +179,9 @@ LightOption = Annotated[
 GenesisOption = Annotated[
     Path | None,
     typer.Option(
-        "--genesis", metavar="FILE", help="With a file or --light: trust this genesis. [home's]"
+        "--genesis",
+        metavar="FILE",
+        help="With a file or --light: trust this genesis. [the home's genesis]",
     ),
 ]
 AnchorOption = Annotated[
@@ -188,7 +190,9 @@ AnchorOption = Annotated[
 ]
 SaveOption = Annotated[
     Path | None,
-    typer.Option("--save-anchor", metavar="FILE", help="With --light: what to trust next time."),
+    typer.Option(
+        "--save-anchor", metavar="FILE", help="With --light: save an anchor to trust next time."
+    ),
 ]
 
 
@@ -207,10 +211,10 @@ def verify(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Check the whole ledger file anew, an exported file of logs, or a light proof.
+    """Verify the whole ledger, an exported file of logs, or a light proof.
 
-    Every hash, signature, certificate and balance.
-    Ends with 1 and names what is wrong if anything was changed. The node may be running.
+    Checks every hash, signature, certificate and balance. If anything was altered, reports it and
+    exits with 1. The node may be running.
 
     \b
     Example:

@@ -26,13 +26,17 @@ LOST = 75
 """The exit code of a command that was ended since its lease was: as for `try again later`."""
 
 CommandArgument = Annotated[
-    list[str], typer.Argument(metavar="COMMAND", help="With its arguments, behind --.")
+    list[str], typer.Argument(metavar="COMMAND", help="The command and its arguments, after `--`.")
 ]
 LastsOption = Annotated[
-    str, typer.Option(metavar="TIME", help="How long others wait if this machine dies.")
+    str,
+    typer.Option(
+        metavar="TIME", help="Lease time: how long the lock stays held if this machine dies."
+    ),
 ]
 WaitOption = Annotated[
-    str | None, typer.Option(metavar="TIME", help="How long to wait for it. [until it is free]")
+    str | None,
+    typer.Option(metavar="TIME", help="How long to wait for the lock. [until it is free]"),
 ]
 
 
@@ -46,10 +50,11 @@ def lock(
 ) -> None:
     """Run a command on one machine at a time.
 
-    Others that name the same lock wait. The exit code is the command's. It is ended, with all that
-    it started, before somebody else can hold the lock, and if this program is killed. A machine
-    that sleeps meanwhile notices late: so ECONODE_FENCE holds a number that grows with each holder,
-    and what the command writes to can refuse a lower one than it has seen.
+    Other callers of the same lock wait. Exits with the command's exit code. The command and its
+    child processes are stopped before anybody else can get the lock, and also if this program is
+    killed. A suspended machine may notice too late that it lost the lock, so ECONODE_FENCE contains
+    a fencing token, which grows with each holder: your storage can reject writes with a lower token
+    than it has seen.
 
     \b
     Example:

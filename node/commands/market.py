@@ -26,9 +26,11 @@ LIMIT_MAX = 1_000
 POSITIONS_MAX = 20_000
 PEER_CHARS = 16
 
-app = make_app("Prices, halts, and screens for foul play.")
+app = make_app("Show prices, halts and signs of collusion.")
 
-LimitOption = Annotated[int, typer.Option(min=1, max=LIMIT_MAX, help="How many to show at most.")]
+LimitOption = Annotated[
+    int, typer.Option(min=1, max=LIMIT_MAX, help="Maximum number of rows to show.")
+]
 
 
 @app.command("prices")
@@ -44,10 +46,10 @@ def prices(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show what agents ask, and what tasks were awarded for lately.
+    """Show agents' asking prices and the prices of recent tasks.
 
-    Asks are for a small input; `econode task plan --input FILE` tells those for a file. With a
-    CAPABILITY it shows the history of its posted price, an index of demand that binds nobody.
+    Asking prices are for a small input; `econode task plan --input FILE` shows them for a given
+    file. With a CAPABILITY, shows the history of its posted price, a non-binding index of demand.
 
     \b
     Example:
@@ -124,15 +126,15 @@ def screens(
         ),
     ] = 2_000,
     everything: Annotated[
-        bool, typer.Option("--all", help="Also show what is not suspicious.")
+        bool, typer.Option("--all", help="Also show results that are not suspicious.")
     ] = False,
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Screen the log for cover bids, rotation, shills and wash trading.
+    """Screen the log for cover bids, bid rotation, shills and wash trading.
 
-    What it says is a reason to look, never a verdict: no payment changes by it.
+    A finding is a hint to investigate, not proof, and changes no payment.
 
     \b
     Example:

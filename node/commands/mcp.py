@@ -16,15 +16,15 @@ from node.machine.installation import check_extra, make_command
 
 def serve_mcp(
     print_config: Annotated[
-        bool, typer.Option("--print-config", help="Print what your MCP client must be told.")
+        bool, typer.Option("--print-config", help="Print the configuration for your MCP client.")
     ] = False,
     home: HomeOption = None,
 ) -> None:
     """Offer this node's tools to an MCP client.
 
-    The client starts this command itself and talks to it on standard input and output. Its agent
-    can then find others, have work done by them, and pay for it with this node's credits.
-    Needs the extra `mcp`: make setup-mcp.
+    The MCP client starts this command and talks to it over standard input and output. The client's
+    agent can then find other agents, submit tasks, and pay with this node's credits. Needs the
+    extra `mcp`: make setup-mcp.
 
     \b
     Example:

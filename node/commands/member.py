@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 BOND_MAX = (1 << 63) - 1
 
-app = make_app("The members: join, leave, vote.")
+app = make_app("Join, leave and vote on the committee.")
 
 MemberArgument = Annotated[
     str, typer.Argument(metavar="PEERID", help="The member.", parser=read_peer)
@@ -38,7 +38,7 @@ def list_members(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show the members, and the epoch that they belong to.
+    """List the committee's members in the current epoch.
 
     \b
     Example:
@@ -79,14 +79,14 @@ def join(
             min=0,
             max=BOND_MAX,
             metavar="N",
-            help="Free credits to bond. [what is missing to the least bond]",
+            help="Free credits to bond. [enough to reach the minimum bond]",
         ),
     ] = None,
     replaces: Annotated[
         str | None,
         typer.Option(
             metavar="PEERID",
-            help="Take the place and the credits of this member, whose key is lost.",
+            help="Take over the seat and credits of this member, whose key is lost.",
             parser=read_peer,
         ),
     ] = None,
@@ -94,10 +94,10 @@ def join(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Make this node a member.
+    """Make this node a member of the committee.
 
-    It must have credits and run, from then on without a break: a committee of n members survives
-    the absence of f = (n - 1) // 3. Returns when the change is ordered.
+    The node needs credits and must then stay online: a committee of n members tolerates only f = (n
+    - 1) // 3 absent ones. Returns once the change is committed.
 
     \b
     Example:
@@ -120,7 +120,7 @@ def leave(
     """End this node's membership.
 
     It continues as an observer; its bond stays bonded. Members of a committee of four cannot leave.
-    Returns when the change is ordered.
+    Returns when the change is committed.
 
     \b
     Example:
@@ -138,11 +138,11 @@ def remove(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Vote out a member that is gone for good.
+    """Vote to remove a member that is permanently gone.
 
-    Each other member votes by its own node. With the votes of a quorum it is a member no longer; it
-    keeps its credits, and may join again. A committee of four goes on with three, and should have a
-    newcomer join: until then it survives no member that lies.
+    Each member votes from its own node. Once a quorum has voted, the member is removed; it keeps
+    its credits and may join again. A committee of four continues with three members, and tolerates
+    no dishonest member until a new one joins.
 
     \b
     Example:
@@ -155,16 +155,19 @@ def remove(
 def replace(
     member: MemberArgument,
     successor: Annotated[
-        str, typer.Argument(metavar="NEW", help="Its owner's new PeerId.", parser=read_peer)
+        str,
+        typer.Argument(
+            metavar="NEW", help="The new PeerId of the member's owner.", parser=read_peer
+        ),
     ],
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Vote that a new key takes the place of a member whose key is lost or stolen.
+    """Vote to replace a member's lost or stolen key with a new one.
 
-    Make sure by another way that the same owner has both. Once a quorum has voted, the new node
-    runs `econode member join --replaces PEERID`, and gets the credits of the old key as well.
+    First confirm independently that both keys have the same owner. Once a quorum has voted, the new
+    node runs `econode member join --replaces PEERID` and also receives the old key's credits.
 
     \b
     Example:
@@ -180,7 +183,7 @@ def keep(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Take this node's vote about a member back.
+    """Withdraw this node's vote to remove or replace a member.
 
     \b
     Example:

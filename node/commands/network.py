@@ -24,7 +24,7 @@ def status(
 ) -> None:
     """Show the state of the running node.
 
-    Its committee, how far its log is, its links and memory.
+    Includes its committee, log position, connections and memory use.
 
     \b
     Example:
@@ -92,15 +92,15 @@ def peers(home: HomeOption = None, json: JsonOption = False) -> None:
 
 def dashboard(
     browse: Annotated[
-        bool, typer.Option("--open", help="Open it in this machine's browser too.")
+        bool, typer.Option("--open", help="Also open it in this machine's browser.")
     ] = False,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Print the address of the dashboard.
+    """Print the URL of the dashboard.
 
-    It holds the API token: whoever has it spends this node's credits. The part behind # stays in
-    the browser.
+    The URL contains the API token: anyone who has it can spend this node's credits. The part after
+    # stays in the browser.
 
     \b
     Example:

@@ -27,30 +27,30 @@ if TYPE_CHECKING:
 Asked = Subject
 DETAIL_CHARS_MAX = 160
 
-app = make_app("Proofs of what is certified: get, verify.")
+app = make_app("Get and verify proofs of certified data.")
 
 
 @app.command("get")
 def get(
-    about: Annotated[Asked, typer.Argument(help="What is proven.", show_default=False)],
+    about: Annotated[Asked, typer.Argument(help="The kind of thing to prove.", show_default=False)],
     name: Annotated[
         str,
         typer.Argument(
             metavar="[ID]",
-            help="First digits of an id, the name of a variable, capability or cell, a PeerId. "
-            "For members: nothing.",
+            help="An id prefix, a PeerId, or the name of a variable, capability or cell. Omit it"
+            " for members.",
         ),
     ] = "",
-    out: Annotated[Path, typer.Option("--out", metavar="FILE", help="Where to write it.")] = Path(
+    out: Annotated[Path, typer.Option("--out", metavar="FILE", help="The file to write.")] = Path(
         "proof.json"
     ),
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Fetch what a quorum has certified about something, with the proof.
+    """Fetch certified data together with its proof.
 
-    The running node gives it: it is the API's answer to `?proof=1`. An account and a reputation are
-    proven as of the newest certified state, the others by the last facts about them.
+    Needs the running node; the output is the API's response to `?proof=1`. Accounts and reputations
+    are proven as of the latest certified state, everything else by the latest facts about it.
 
     \b
     Example:
@@ -81,10 +81,15 @@ def _read_name(about: Asked, text: str) -> str:
 
 @app.command("verify")
 def verify(
-    file: Annotated[Path, typer.Argument(metavar="FILE", help="An answer with its proof.")],
+    file: Annotated[
+        Path,
+        typer.Argument(metavar="FILE", help="A file written by `proof get` or `graph receipt`."),
+    ],
     genesis: Annotated[
         Path | None,
-        typer.Option("--genesis", metavar="FILE", help="The network's genesis. [home's]"),
+        typer.Option(
+            "--genesis", metavar="FILE", help="The network's genesis. [the home's genesis]"
+        ),
     ] = None,
     anchor: Annotated[
         Path | None,
@@ -92,16 +97,18 @@ def verify(
     ] = None,
     result: Annotated[
         Path | None,
-        typer.Option("--result", metavar="FILE", help="Also check that this is the result."),
+        typer.Option(
+            "--result", metavar="FILE", help="Also check that this file is the proven result."
+        ),
     ] = None,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Check an answer that came with its proof, or a graph's receipt. Needs no node and no ledger.
+    """Verify a proof or a graph's receipt offline, without a node or a ledger.
 
-    Ends with 1 where anything in it, down to a byte, does not follow from the signatures of a
-    quorum. An anchor (`econode ledger verify --light FILE --save-anchor`) is needed once the
-    genesis is older than the network's `unbonding_ms`.
+    Exits with 1 if any byte of it is not backed by a quorum's signatures. An anchor (`econode
+    ledger verify --light FILE --save-anchor`) is needed once the genesis is older than the
+    network's `unbonding_ms`.
 
     \b
     Example:

@@ -30,17 +30,22 @@ def elect(
     command: CommandArgument,
     value: Annotated[
         str | None,
-        typer.Option("--as", metavar="TEXT", help="What others see of the leader. [host, process]"),
+        typer.Option(
+            "--as",
+            metavar="TEXT",
+            help="The text that identifies the leader to others. [host and process id]",
+        ),
     ] = None,
     lasts: LastsOption = "30s",
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
 ) -> None:
-    """Run a service while others stand by.
+    """Run a service on one elected machine.
 
-    As `econode lock`, but a leader that is cut off stands by again after its command was ended.
-    `econode cell get NAME` tells who leads; the revision is that leader's ECONODE_FENCE. A command
-    that ends by itself leaves the election, and gives the exit code.
+    Works like `econode lock`, but a leader that loses its connection stops its command and becomes
+    a standby again. `econode cell get NAME` shows the leader; the revision is that leader's
+    ECONODE_FENCE. If the command exits by itself, this program leaves the election and exits with
+    the same code.
 
     \b
     Example:
@@ -70,11 +75,11 @@ def once(
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
 ) -> None:
-    """Run a command unless it was done.
+    """Run a job once across all machines.
 
-    It runs as under `econode lock`. Exit code 0 marks the job as done, until its cell is deleted:
-    all who wait, or come later, end with 0 and run nothing. If it fails or its machine dies, the
-    next one begins anew, with a higher ECONODE_FENCE.
+    The command runs as under `econode lock`. Exit code 0 marks the job as done, until its cell is
+    deleted: waiting and later callers then exit with 0 and run nothing. If the command fails or its
+    machine dies, the next caller starts it again, with a higher ECONODE_FENCE.
 
     \b
     Example:
@@ -94,22 +99,27 @@ def once(
 
 def barrier(
     name: CellArgument,
-    parties: Annotated[int, typer.Argument(metavar="PARTIES", help="How many must come.")],
+    parties: Annotated[
+        int, typer.Argument(metavar="PARTIES", help="The number of parties to wait for.")
+    ],
     party: Annotated[
         str | None,
-        typer.Option("--as", metavar="TEXT", help="Who this is: it counts once in a round."),
+        typer.Option(
+            "--as", metavar="TEXT", help="This party's name; a name counts once per round."
+        ),
     ] = None,
     wait: Annotated[
-        str | None, typer.Option(metavar="TIME", help="Leave it then, and fail. [never]")
+        str | None,
+        typer.Option(metavar="TIME", help="Leave the barrier and fail after this time. [never]"),
     ] = None,
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Wait until so many have come.
+    """Wait until N parties reach a barrier.
 
-    It prints the round's fence: the same for all of them, and higher in the next round. A party
-    that is killed with kill -9 still counts; with --as it is not counted again when it comes back.
+    Prints the round's fencing token, which is equal for all parties and higher in the next round. A
+    party killed with kill -9 still counts; with --as it is not counted twice when it returns.
 
     \b
     Example:
@@ -125,16 +135,16 @@ def barrier(
 
 def count(
     name: CellArgument,
-    by: Annotated[int, typer.Option(min=0, max=REVISION_MAX, help="How much.")] = 1,
-    down: Annotated[bool, typer.Option("--down", help="Subtract it.")] = False,
+    by: Annotated[int, typer.Option(min=0, max=REVISION_MAX, help="The amount to add.")] = 1,
+    down: Annotated[bool, typer.Option("--down", help="Subtract the amount instead.")] = False,
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Add to a number that machines share.
+    """Increment a counter shared by machines.
 
-    It begins at 0. Of all who count up at the same time each gets another number. --json tells its
-    fence, too.
+    The counter starts at 0. Concurrent callers each get a different number. --json also shows the
+    fencing token.
 
     \b
     Example:

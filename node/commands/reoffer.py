@@ -11,7 +11,10 @@ def reoffer(
     name: Annotated[str, typer.Argument(metavar="NAME", help="The capability's name.")],
     risk_bond: Annotated[
         bool,
-        typer.Option("--risk-bond", help="Do it: the next outvoted result costs bond and seat."),
+        typer.Option(
+            "--risk-bond",
+            help="Accept the risk: another outvoted result costs the bond and the seat.",
+        ),
     ] = False,
     home: HomeOption = None,
     json: JsonOption = False,
@@ -21,8 +24,8 @@ def reoffer(
     A capability whose result was outvoted stays withdrawn for 30 days. If you offer it before then
     and it is outvoted again, the account loses its whole bond and its seat, and is banned.
 
-    Correct it first. The node repeats the task of the strike, and refuses if the result still
-    differs. A served program must be running.
+    Fix the capability first. The node reruns the task that caused the strike, and refuses if the
+    result still differs. A served program must be running.
 
     \b
     Example:

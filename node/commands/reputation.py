@@ -24,7 +24,7 @@ TOP_MAX = 10_000
 PEER_CHARS = 16
 PPM = 1_000_000
 
-app = make_app("Scores that agents earned.")
+app = make_app("Show agents' reputation scores.")
 
 
 @app.command("show")
@@ -32,16 +32,19 @@ def show_reputation(
     agent: Annotated[
         str | None,
         typer.Argument(
-            metavar="[PEERID]", help="Only this one.", show_default=False, parser=read_peer_part
+            metavar="[PEERID]",
+            help="Show only this agent.",
+            show_default=False,
+            parser=read_peer_part,
         ),
     ] = None,
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show scores, in parts per million.
+    """Show reputation scores, in parts per million.
 
-    They are those of the last ordered snapshot.
+    The scores come from the latest committed snapshot.
 
     \b
     Example:
@@ -54,7 +57,9 @@ def show_reputation(
 
 @app.command("top")
 def top(
-    limit: Annotated[int, typer.Option(min=1, max=TOP_MAX, help="How many to show at most.")] = 10,
+    limit: Annotated[
+        int, typer.Option(min=1, max=TOP_MAX, help="Maximum number of agents to show.")
+    ] = 10,
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
     json: JsonOption = False,
@@ -83,7 +88,10 @@ def _render_scores(found: Reputation) -> list[str]:
 @app.command("explain")
 def explain(
     agent: Annotated[
-        str, typer.Argument(metavar="PEERID", help="Whose score.", parser=read_peer_part)
+        str,
+        typer.Argument(
+            metavar="PEERID", help="The agent whose score to explain.", parser=read_peer_part
+        ),
     ],
     snapshots: Annotated[
         int,
@@ -95,10 +103,10 @@ def explain(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show every receipt behind a score, with the arithmetic.
+    """Show how a score was computed, receipt by receipt.
 
-    G and B are an agent's good and bad mass. Each receipt is a fact of the committee's log
-    at the position shown.
+    G and B are the accumulated weights of an agent's good and bad results. Each receipt is a fact
+    in the committee's log, at the position shown.
 
     \b
     Example:

@@ -33,14 +33,17 @@ InputOption = Annotated[
     typer.Option(
         "--input",
         metavar="FILE",
-        help="Its standard input; - for that of this command. [nothing]",
+        help="The program's standard input; - forwards this command's. [empty]",
         show_default=False,
     ),
 ]
 OutOption = Annotated[
     Path | None,
     typer.Option(
-        "--out", metavar="DIR", help="Save the files that it writes here.", show_default=False
+        "--out",
+        metavar="DIR",
+        help="Save the program's output files in this folder.",
+        show_default=False,
     ),
 ]
 ForceOption = Annotated[bool, typer.Option("--force", help="Replace files in the folder of --out.")]
@@ -49,8 +52,8 @@ FuelOption = Annotated[
     typer.Option(
         min=1,
         metavar="STEPS",
-        help="Steps that it may take; more than are included cost more. [15_000_000_000 for a "
-        "script, 3_000_000_000 for a module]",
+        help="Limit on execution steps; raising it costs more. [15_000_000_000 for a script,"
+        " 3_000_000_000 for a module]",
     ),
 ]
 BudgetOption = Annotated[
@@ -58,7 +61,7 @@ BudgetOption = Annotated[
     typer.Option(
         min=1,
         max=AMOUNT_MAX,
-        help="Credits it may cost at most. [what agents ask for its size and its fuel]",
+        help="The most credits to pay. [agents' current price for this size and fuel]",
     ),
 ]
 
@@ -69,12 +72,16 @@ def run(
     ],
     arguments: Annotated[
         list[str] | None,
-        typer.Argument(metavar="ARGUMENT", help="Its arguments; write -- before options."),
+        typer.Argument(
+            metavar="ARGUMENT", help="The program's arguments; put -- before any options."
+        ),
     ] = None,
     data: InputOption = None,
     files: Annotated[
         list[Path] | None,
-        typer.Option("--file", metavar="FILE", help="A file that it can open by name; repeatable."),
+        typer.Option(
+            "--file", metavar="FILE", help="A file that the program can open by name; repeatable."
+        ),
     ] = None,
     out: OutOption = None,
     force: ForceOption = False,
@@ -85,10 +92,11 @@ def run(
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
 ) -> None:
-    """Have others run Python or WebAssembly.
+    """Run Python or WebAssembly on the network.
 
-    It gets its input, arguments and files, and no network; a script has Python's standard library.
-    What it prints comes out here, and its exit code is this command's.
+    The program runs in a sandbox with its input, arguments and files, and no network access; a
+    script can use Python's standard library. This command prints the program's output and exits
+    with its exit code.
 
     \b
     Example:

@@ -16,39 +16,56 @@ SAMPLE = b"to be or not to be\n"
 
 FunctionArgument = Annotated[
     str | None,
-    typer.Argument(metavar="[MODULE:FUNCTION]", help="Of the current folder, or installed."),
+    typer.Argument(
+        metavar="[MODULE:FUNCTION]",
+        help="A Python function, from the current folder or an installed package.",
+    ),
 ]
 CommandOption = Annotated[
     str | None,
-    typer.Option(metavar="TEXT", help="A command: input on standard input, result on output."),
+    typer.Option(
+        metavar="TEXT",
+        help="Serve a command that reads standard input and writes its result to standard output.",
+    ),
 ]
 HttpOption = Annotated[
-    str | None, typer.Option(metavar="URL", help="A service of yours that takes a POST.")
+    str | None,
+    typer.Option(
+        metavar="URL", help="Serve your HTTP service, which receives each input as a POST."
+    ),
 ]
 McpOption = Annotated[
     str | None,
     typer.Option(
         metavar="SERVER",
-        help="Command or URL of an MCP server. Its tool gets the input as it is if it takes one "
-        "text, else as a JSON object.",
+        help="Command or URL of an MCP server. A tool with a single text parameter gets the input"
+        " as it is; for other tools the input is a JSON object.",
     ),
 ]
 ToolOption = Annotated[
-    str | None, typer.Option(metavar="NAME", help="For --mcp: which tool. [its only one]")
+    str | None,
+    typer.Option(metavar="NAME", help="With --mcp: the tool to serve. [the server's only tool]"),
 ]
 NameOption = Annotated[
-    str | None, typer.Option(metavar="NAME", help="What requesters call it. [the function's]")
+    str | None, typer.Option(metavar="NAME", help="The capability's name. [the function's name]")
 ]
 VersionOption = Annotated[
-    str, typer.Option(metavar="TEXT", help="Raise it when the same input gives other bytes.")
+    str,
+    typer.Option(
+        metavar="TEXT",
+        help="The capability's version; raise it when the output for an input changes.",
+    ),
 ]
 SpecificationOption = Annotated[
     str | None,
-    typer.Option(metavar="TEXT", help="What it promises. [first line of the function's help]"),
+    typer.Option(
+        metavar="TEXT",
+        help="A description of the capability. [first line of the function's docstring]",
+    ),
 ]
 PriceOption = Annotated[
     int | None,
-    typer.Option(min=0, max=AMOUNT_MAX, help="Credits for each task. [as config.toml says]"),
+    typer.Option(min=0, max=AMOUNT_MAX, help="Price per task, in credits. [from config.toml]"),
 ]
 CheckedOption = Annotated[
     str | None,
@@ -58,23 +75,29 @@ AnswersOption = Annotated[
     str,
     typer.Option(
         metavar="FORM",
-        help="For votes: what it answers, a line for each question: yes,no or number:0.5 or text.",
+        help="For votes: the form of the answers, one line per question: yes,no or number:0.5 or"
+        " text.",
         show_default=False,
     ),
 ]
 JudgeOption = Annotated[
     str | None,
-    typer.Option(metavar="TARGET", help="For judged: what scores results of others, given alike."),
+    typer.Option(
+        metavar="TARGET",
+        help="For judged: the scorer of other agents' results, in the same form as the served"
+        " program.",
+    ),
 ]
 SampleOption = Annotated[
-    Path | None, typer.Option(metavar="FILE", help="An input to try it with first.")
+    Path | None, typer.Option(metavar="FILE", help="An input for a test run before offering.")
 ]
-JobsOption = Annotated[int, typer.Option(min=1, max=256, help="Tasks at the same time.")]
+JobsOption = Annotated[int, typer.Option(min=1, max=256, help="Number of tasks to run at once.")]
 LimitOption = Annotated[
     list[str] | None,
     typer.Option(
         metavar="KEY=VALUE",
-        help="A key of [limits] in config.toml, for this alone: wall_s=2h, memory_bytes=8GiB.",
+        help="Override a key of [limits] in config.toml for this capability: wall_s=2h,"
+        " memory_bytes=8GiB.",
     ),
 ]
 
@@ -100,12 +123,13 @@ def serve(
 ) -> None:
     """Offer a function of yours to the network.
 
-    It is offered until Ctrl-C, and each task is shown. The function gets the bytes of an input, or
-    text if its argument is marked `str`, and returns bytes or text. It is tried first: what cannot
-    run is not offered. The node must be running.
+    Serves tasks until Ctrl-C, and prints each one. The function receives the input as bytes, or as
+    text if its parameter is annotated `str`, and returns bytes or text. It is tested first, and not
+    offered if it cannot run. The node must be running.
 
-    Results are exact if other agents offer the same so: they run it again. Else they are accepted:
-    whoever asked says what they are worth. --verification chooses. With --answers agents vote.
+    If other agents offer the same capability as exact, they verify results by running it again.
+    Otherwise the method is accepted: the requester decides how much of the price to pay.
+    --verification selects the method; with --answers, agents vote.
 
     \b
     Example:

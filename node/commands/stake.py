@@ -34,13 +34,16 @@ FACTS_MAX = 100
 POLL_S = 0.2
 """Time between two questions how far a transfer is."""
 
-stake_app = make_app("Credits: who has how many, pay, bond.")
+stake_app = make_app("Show balances, pay and bond credits.")
 AmountArgument = Annotated[int, typer.Argument(min=1, max=AMOUNT_MAX, help="Credits.")]
 
 PeerArgument = Annotated[
     str | None,
     typer.Argument(
-        metavar="[PEERID]", help="Only this one.", show_default=False, parser=read_peer_part
+        metavar="[PEERID]",
+        help="Show only this account.",
+        show_default=False,
+        parser=read_peer_part,
     ),
 ]
 
@@ -50,23 +53,28 @@ def show_stake(
     account: PeerArgument = None,
     certificates: Annotated[
         bool,
-        typer.Option("--certificates", help="With PEERID: its newest facts, each with its proof."),
+        typer.Option(
+            "--certificates",
+            help="With PEERID: also show the account's latest facts, each with its proof.",
+        ),
     ] = False,
     limit: Annotated[
-        int, typer.Option(min=1, max=FACTS_MAX, help="How many facts to show at most.")
+        int, typer.Option(min=1, max=FACTS_MAX, help="Maximum number of facts to show.")
     ] = 20,
     cursor: Annotated[
         str | None,
-        typer.Option(metavar="CURSOR", help="Continue where an earlier page of facts ended."),
+        typer.Option(
+            metavar="CURSOR", help="Continue from the cursor of the previous page of facts."
+        ),
     ] = None,
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show the credits of all accounts or of one.
+    """Show the balances of all accounts, or of one.
 
-    With --certificates also the facts that name the account. --json has them whole:
-    fact, Merkle path, headers and the quorum's certificate.
+    --certificates adds the facts that involve the account. --json includes their full proofs: fact,
+    Merkle path, headers and the quorum's certificate.
 
     \b
     Example:
@@ -153,15 +161,16 @@ def transfer(
         str | None,
         typer.Option(
             metavar="NAME",
-            help="The committee of that account, if it is another one: one that formed this "
-            "committee, or that this one formed.",
+            help="The recipient's committee, if different: the parent or a child of this"
+            " committee.",
             show_default=False,
         ),
     ] = None,
     timeout: Annotated[
         str,
         typer.Option(
-            metavar="TIME", help="How long to wait until credits have arrived there: 60s, 5m."
+            metavar="TIME",
+            help="How long to wait for the credits to arrive in the other committee: 60s, 5m.",
         ),
     ] = "60s",
     home: HomeOption = None,
@@ -191,13 +200,13 @@ def transfer(
 def pay_all(
     payments: Annotated[
         list[str],
-        typer.Argument(metavar="PEERID=AMOUNT", help="Each account, and what it gets.", parser=str),
+        typer.Argument(metavar="PEERID=AMOUNT", help="Each account and its amount.", parser=str),
     ],
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Pay several accounts at once, or none of them.
+    """Pay several accounts atomically: all or none.
 
     \b
     Example:
@@ -268,10 +277,10 @@ def bond(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Bond free credits: security for this node's honesty.
+    """Bond free credits as a security deposit.
 
-    A larger bond opens auctions (bond_min) and membership (member_bond_min). It burns
-    when a lie is proven.
+    A bond is required to bid for tasks (bond_min) and to be a member (member_bond_min). It is
+    burned if the node is caught cheating.
 
     \b
     Example:
@@ -290,10 +299,10 @@ def unbond(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Take a part of the bond back.
+    """Withdraw part of the bond.
 
-    It is free after the network's unbonding_ms. Until then it burns if a lie is proven, but no
-    longer counts where a bond is required.
+    The credits become free after the network's unbonding_ms. Until then they can still be burned
+    for cheating, but no longer count towards a required bond.
 
     \b
     Example:

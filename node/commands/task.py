@@ -134,11 +134,11 @@ def submit(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Submit files as tasks, one each, or a graph of tasks.
+    """Submit one task per file, or a graph of tasks.
 
-    With --wait it ends when all results are there, with 1 if a task failed, and shows that of a
-    single one. With --funded-by, too, it waits until the rest of the credits is back.
-    Without it, the same command collects an interrupted batch and pays for no task twice.
+    With --wait, waits for all results, prints the result of a single task, and exits with 1 if a
+    task failed. With --funded-by as well, also waits for the unspent credits to return. Without
+    --funded-by, repeating an interrupted command resumes its batch and pays for no task twice.
 
     \b
     Example:
@@ -344,7 +344,8 @@ def list_tasks(
 ) -> None:
     """List tasks, the newest first.
 
-    The price is what the executor asked; `paid` is what the task cost in all, with its verifiers.
+    The price is what the executor asked; `paid` is what the task cost in total, including
+    verification.
 
     \b
     Example:
@@ -380,10 +381,10 @@ def show_task(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show what is known of a task.
+    """Show a task's state and details.
 
-    For a task that is paid from another committee this includes the payment. Until the task is
-    opened, give the id of the payment.
+    For a task funded from another committee, this includes the payment. Until such a task is
+    opened, use the payment's id.
 
     \b
     Example:
@@ -429,7 +430,7 @@ def result(
 ) -> None:
     """Fetch the result of a task.
 
-    The bytes as they are; with --json and without --output the document holds them as base64.
+    Prints the raw bytes. With --json and without --output, the JSON contains them as base64.
 
     \b
     Example:

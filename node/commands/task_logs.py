@@ -32,7 +32,7 @@ _OVER = ("delivered", "settled", "failed", "cancelled")
 def logs(
     task: TaskArgument,
     follow: Annotated[
-        bool, typer.Option("--follow", "-f", help="Go on until the task has ended.")
+        bool, typer.Option("--follow", "-f", help="Keep printing until the task has ended.")
     ] = False,
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
@@ -40,8 +40,8 @@ def logs(
 ) -> None:
     """Show the standard error and progress of a task's run.
 
-    The executor sends them to the requester alone, and nobody checks them. It keeps the last 64 KiB
-    of its recent runs until it is restarted.
+    The executor sends this output only to the requester, and it is not verified. The executor keeps
+    the last 64 KiB of each recent run until it restarts.
 
     \b
     Example:

@@ -37,12 +37,12 @@ COUNT_MAX = 100_000
 
 def plan(
     capability: Annotated[str, typer.Option(metavar="NAME", help="The capability to run.")],
-    count: Annotated[int, typer.Option(min=1, max=COUNT_MAX, help="How many tasks.")] = 1,
+    count: Annotated[int, typer.Option(min=1, max=COUNT_MAX, help="The number of tasks.")] = 1,
     budget: BudgetOption = None,
     deadline: DeadlineOption = None,
     file: Annotated[
         Path | None,
-        typer.Option("--input", metavar="FILE", help="An input whose size the prices are for."),
+        typer.Option("--input", metavar="FILE", help="Compute prices for the size of this input."),
     ] = None,
     votes: VotesOption = None,
     voters: VotersOption = None,
@@ -51,9 +51,9 @@ def plan(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show what `task submit` would auction, why, and what it would cost. Nothing is submitted.
+    """Preview the auction and cost of `task submit`, without submitting anything.
 
-    Ends with 1 if it would be refused now.
+    Exits with 1 if the task would be refused now.
 
     \b
     Example:

@@ -35,7 +35,7 @@ HOW_CHECKED = {
 TaskArgument = Annotated[
     str,
     typer.Argument(
-        metavar="ID", help="A task's id, or its first digits (at least 4).", parser=read_id
+        metavar="ID", help="A task's id, or a prefix of at least 4 digits.", parser=read_id
     ),
 ]
 CapabilityOption = Annotated[
@@ -46,7 +46,7 @@ GraphOption = Annotated[
     Path | None,
     typer.Option(
         metavar="FILE",
-        help="Several tasks that use each other's results, as a TOML file says.",
+        help="A TOML file that describes tasks which use each other's results.",
         show_default=False,
     ),
 ]
@@ -56,18 +56,24 @@ InputsOption = Annotated[
 ]
 FolderOption = Annotated[
     Path | None,
-    typer.Option("--dir", metavar="DIR", help="All files below a folder, one task each."),
+    typer.Option(
+        "--dir",
+        metavar="DIR",
+        help="Submit one task for each file in this folder and its subfolders.",
+    ),
 ]
 BudgetOption = Annotated[
     int | None,
     typer.Option(
-        min=1, max=AMOUNT_MAX, help="The highest price of a task, in credits. [what agents ask]"
+        min=1,
+        max=AMOUNT_MAX,
+        help="The highest price of a task, in credits. [agents' current price]",
     ),
 ]
 CheckFeeOption = Annotated[
     int | None,
     typer.Option(
-        min=0, max=AMOUNT_MAX, help="Credits for each verifier or judge. [what they ask for a run]"
+        min=0, max=AMOUNT_MAX, help="Credits for each verifier or judge. [their price for one run]"
     ),
 ]
 DeadlineOption = Annotated[
@@ -78,7 +84,7 @@ DeadlineOption = Annotated[
         "version 5 of the rules]",
     ),
 ]
-WaitOption = Annotated[bool, typer.Option("--wait", help="Wait until every result is there.")]
+WaitOption = Annotated[bool, typer.Option("--wait", help="Wait for all results.")]
 OutOption = Annotated[
     Path | None,
     typer.Option(
@@ -88,9 +94,7 @@ OutOption = Annotated[
         show_default=False,
     ),
 ]
-ForceOption = Annotated[
-    bool, typer.Option("--force", help="With --out: replace files that are there.")
-]
+ForceOption = Annotated[bool, typer.Option("--force", help="With --out: overwrite existing files.")]
 SkipOption = Annotated[
     int, typer.Option(min=0, help="Skip the first N files, which were submitted before.")
 ]
@@ -98,7 +102,7 @@ FundedByOption = Annotated[
     str | None,
     typer.Option(
         metavar="NAME",
-        help="The neighbouring committee whose credits pay; what is not spent is sent back.",
+        help="Pay from this neighbouring committee; unspent credits are sent back.",
         show_default=False,
     ),
 ]
@@ -106,7 +110,8 @@ VerificationOption = Annotated[
     str | None,
     typer.Option(
         metavar="HOW",
-        help="exact, judged, accepted or votes, where agents offer the capability in several ways.",
+        help="exact, judged, accepted or votes, if agents offer the capability with several"
+        " methods.",
         show_default=False,
     ),
 ]
@@ -116,11 +121,17 @@ OrJudgedOption = Annotated[
 ]
 SealedOption = Annotated[
     bool,
-    typer.Option("--sealed", help="Only agents that work on it can read it, and its result."),
+    typer.Option(
+        "--sealed",
+        help="Encrypt the input and result, so that only the agents working on the task can read"
+        " them.",
+    ),
 ]
 LeaseOption = Annotated[
     str | None,
-    typer.Option(metavar="TIME", help="Time for the executor: 30s, 1h.", show_default=False),
+    typer.Option(
+        metavar="TIME", help="Time allowed for the executor's run: 30s, 1h.", show_default=False
+    ),
 ]
 GraceOption = Annotated[
     str | None,
@@ -134,7 +145,7 @@ HeartbeatOption = Annotated[
     str | None,
     typer.Option(
         metavar="TIME",
-        help="The executor must say at least this often that it is alive.",
+        help="Require a heartbeat from the executor at least this often.",
         show_default=False,
     ),
 ]
@@ -143,7 +154,7 @@ AnswerOption = Annotated[
     typer.Option(
         "--answer-within",
         metavar="TIME",
-        help="Time for `task accept`; then the task pays in full.",
+        help="Time allowed for `task accept`; after that the full price is paid.",
         show_default=False,
     ),
 ]
@@ -155,13 +166,13 @@ AuditOption = Annotated[
     typer.Option(
         min=1,
         max=PPM,
-        help="How often an exact result is verified, in millionths; agents' bonds must be larger "
-        "the rarer it is.",
+        help="Share of exact results to verify, in millionths; a lower share requires larger bonds"
+        " from agents.",
     ),
 ]
 MechanismOption = Annotated[
     str | None,
-    typer.Option(metavar="RULE", help="vickrey (second price) or first_price. [the node chooses]"),
+    typer.Option(metavar="RULE", help="vickrey (second price) or first_price. [automatic]"),
 ]
 PoolOption = Annotated[
     int,
@@ -169,14 +180,15 @@ PoolOption = Annotated[
         "--bonus-pool",
         min=0,
         max=AMOUNT_MAX,
-        help="Credits that the excellent executions among these tasks share.",
+        help="Bonus credits, shared among those of these tasks that are graded excellent.",
     ),
 ]
 VotesOption = Annotated[
     str | None,
     typer.Option(
         metavar="N[-MAX]",
-        help="Agents that vote on the answers; 5-9: five, and up to nine while they are unsure.",
+        help="Number of agents that vote on the answers; 5-9 starts with five and adds up to nine"
+        " while the vote is unclear.",
         show_default=False,
     ),
 ]
@@ -186,17 +198,19 @@ VotersOption = Annotated[
         "--voter",
         metavar="PEER",
         parser=read_peer,
-        help="Invite this agent to vote, instead of drawn ones; give it 3 to 15 times.",
+        help="Invite this agent to vote, instead of randomly drawn agents; repeat 3 to 15 times.",
         show_default=False,
     ),
 ]
 QuestionsOption = Annotated[
     int,
-    typer.Option(min=1, max=256, help="Questions in each input; agents vote on each of them."),
+    typer.Option(min=1, max=256, help="Number of questions in each input; agents vote on each."),
 ]
 PaidOption = Annotated[
     int,
-    typer.Option(min=1, max=PPM, help="Millionths of the price that you pay; the rest burns."),
+    typer.Option(
+        min=1, max=PPM, help="Share of the price to pay, in millionths; the rest is burned."
+    ),
 ]
 
 
@@ -258,8 +272,8 @@ def accept(
 ) -> None:
     """Accept a delivered result, and pay for it.
 
-    The part that you hold back burns: nobody gets it. Without an answer in time the task is paid in
-    full.
+    Any part that you withhold is burned: nobody gets it. If you do not answer in time, the full
+    price is paid.
 
     \b
     Example:
@@ -274,7 +288,7 @@ def reject(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Reject a delivered result: the whole price burns.
+    """Reject a delivered result; the whole price is burned.
 
     \b
     Example:
@@ -295,10 +309,10 @@ def cancel(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Take a task back.
+    """Cancel a task.
 
-    Before it is awarded all credits are returned. While it is being worked on the executor is paid
-    for its time. Once its result is sealed it is too late.
+    Before the task is awarded, all credits are refunded. While it runs, the executor is paid for
+    the time spent. Once the executor has committed to a result, the task cannot be cancelled.
 
     \b
     Example:

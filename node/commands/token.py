@@ -22,9 +22,9 @@ from node.text.shell import find_name
 if TYPE_CHECKING:
     from node.answers.tokens import Token
 
-app = make_app("Tokens of the API for programs and people.")
+app = make_app("Create and revoke API tokens.")
 NameArgument = Annotated[
-    str, typer.Argument(metavar="NAME", help="Its name: letters, digits, . _ and -.")
+    str, typer.Argument(metavar="NAME", help="The token's name: letters, digits, . _ and -.")
 ]
 May = Literal["read", "trade", "operate"]
 PERIODS = ("hour", "day", "week")
@@ -35,14 +35,13 @@ EXPIRES_MS_MAX = 3_650 * DAY_MS
 @app.command("new")
 def make_token(
     name: NameArgument,
-    may: Annotated[May, typer.Option("--may", help="What it may do.")] = "read",
+    may: Annotated[May, typer.Option("--may", help="The token's access level.")] = "read",
     spend: Annotated[
         str | None,
         typer.Option(
             "--spend",
             metavar="AMOUNT",
-            help="The most that it may spend: 500/hour, 500/day, 500/week, or 500 in all. "
-            "[all that the node has]",
+            help="Spending limit: 500/hour, 500/day, 500/week, or 500 in total. [no limit]",
             show_default=False,
         ),
     ] = None,
@@ -51,17 +50,18 @@ def make_token(
         typer.Option(
             "--expires",
             metavar="TIME",
-            help="How long it holds: 12h, 30d. [until it is revoked]",
+            help="How long the token is valid: 12h, 30d. [until it is revoked]",
             show_default=False,
         ),
     ] = None,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Make a token and print it, once: it is not kept.
+    """Create an API token and print it once; it cannot be shown again.
 
-    read: see all but secrets. trade: also submit tasks, auctions, bids, payments and data.
-    operate: also bonds, membership and committees. Only you make tokens and stop the node.
+    read: view everything except secrets. trade: also submit tasks, auctions, bids, payments and
+    data. operate: also manage bonds, membership and committees. Only the owner's token can create
+    tokens and stop the node.
 
     \b
     Example:
@@ -80,7 +80,7 @@ def make_token(
 
 @app.command("list")
 def list_tokens(home: HomeOption = None, json: JsonOption = False) -> None:
-    """Show all tokens but the owner's, with what each has spent.
+    """List all tokens except the owner's, with the amount each has spent.
 
     \b
     Example:
@@ -102,7 +102,7 @@ def list_tokens(home: HomeOption = None, json: JsonOption = False) -> None:
 
 @app.command("revoke")
 def revoke(name: NameArgument, home: HomeOption = None, json: JsonOption = False) -> None:
-    """End a token at once. What was begun with it goes on.
+    """Revoke a token immediately. Work already started with it continues.
 
     \b
     Example:

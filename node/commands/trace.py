@@ -33,7 +33,7 @@ def trace(
         str,
         typer.Argument(
             metavar="ID",
-            help="A task's id, or its first digits (at least 4).",
+            help="A task's id, or a prefix of at least 4 digits.",
             parser=read_id,
         ),
     ],
@@ -42,16 +42,16 @@ def trace(
         typer.Option(metavar="DIR", help="The home of another node to compare; may be repeated."),
     ] = None,
     logs: Annotated[
-        bool, typer.Option("--logs", help="Also show what the logs in these homes say about it.")
+        bool, typer.Option("--logs", help="Also show the log lines about the task in these homes.")
     ] = False,
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show a task's history in ledgers.
+    """Show a task's history across ledgers.
 
-    Every fact about it with the agreed time since the first, and which of the ledgers hold it.
-    The nodes may be running. Ends with 1 if two of them tell different stories.
+    Lists every fact about the task, the agreed time since the first one, and which ledgers contain
+    it. The nodes may be running. Exits with 1 if two ledgers disagree.
 
     \b
     Example:

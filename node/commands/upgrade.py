@@ -21,14 +21,14 @@ from node.commands.common import (
 if TYPE_CHECKING:
     from node.answers.upgrades import Upgrades, Version
 
-app = make_app("Versions of the rules: list, switch.")
+app = make_app("Upgrade the version of the network's rules.")
 
 
 @app.command("status")
 def status(
     committee: CommitteeOption = MAIN, home: HomeOption = None, json: JsonOption = False
 ) -> None:
-    """Show which version is in force, and which ones the members' programs execute.
+    """Show the active version of the rules, and the versions that each member supports.
 
     \b
     Example:
@@ -78,11 +78,11 @@ def consent(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Have this node, a member, consent to the switch to a newer version.
+    """Vote, as a member, to switch to a newer version of the rules.
 
-    The first consent proposes it. With the consents of a quorum the epoch ends, and what follows is
-    executed by the new version; there is no way back. A member whose program does not execute it
-    takes no part from there on, until it runs one that does.
+    The first consent proposes the switch. Once a quorum has consented, the epoch ends and the new
+    version takes effect; this cannot be undone. A member whose software does not support the
+    version stops taking part until it is upgraded.
 
     \b
     Example:

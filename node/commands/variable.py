@@ -27,10 +27,10 @@ if TYPE_CHECKING:
 CREDITS_MAX = (1 << 63) - 1
 PPM = 1_000_000
 
-app = make_app("Quantities that agents tune, by auction.")
+app = make_app("Auction the right to set shared variables.")
 
 NameArgument = Annotated[
-    str, typer.Argument(metavar="NAME", help="A variable's name, or first digits of its id.")
+    str, typer.Argument(metavar="NAME", help="A variable's name, or a prefix of its id.")
 ]
 
 
@@ -46,19 +46,25 @@ LowOption = Annotated[int, _number("The least number.")]
 HighOption = Annotated[int, _number("The greatest number.")]
 StepOption = Annotated[int, _number("Distance from one allowed number to the next.", 1)]
 PoolOption = Annotated[int, _number("Credits for rewards.")]
-RoundsOption = Annotated[int, _number("Terms, each with an auction of its own.", 1, 1_000)]
-ReserveOption = Annotated[int, _number("Least price of the right.", 1)]
-CapOption = Annotated[int, _number("The most that a bid may name, and its deposit.", 1)]
-DepositOption = Annotated[int, _number("What a holder deposits, and may lose.")]
-ChangesOption = Annotated[int, _number("How often it may be set in a term.", 1, 64)]
+RoundsOption = Annotated[int, _number("Number of terms; each has its own auction.", 1, 1_000)]
+ReserveOption = Annotated[int, _number("Reserve price of the right to set the variable.", 1)]
+CapOption = Annotated[int, _number("The highest allowed bid, which is also a bid's deposit.", 1)]
+DepositOption = Annotated[int, _number("The holder's deposit, which it may lose.")]
+ChangesOption = Annotated[int, _number("How often the variable may be set in one term.", 1, 64)]
 RewardOption = Annotated[int, _number("Share of the pool a term can earn, in ppm.", 0, PPM)]
 ObjectiveOption = Annotated[
     int, _number("Reported objective, in ppm, below which the term has failed.", 0, PPM)
 ]
-MissedOption = Annotated[int, _number("Share of the deposit that burns then, in ppm.", 0, PPM)]
-UnsetOption = Annotated[int, _number("Share that burns if it was never set, in ppm.", 0, PPM)]
-FeeOption = Annotated[int, _number("For each member whose report is near the median.")]
-ToleranceOption = Annotated[int, _number("How far from the median is still near, in ppm.", 0, PPM)]
+MissedOption = Annotated[
+    int, _number("Share of the deposit burned for a failed term, in ppm.", 0, PPM)
+]
+UnsetOption = Annotated[
+    int, _number("Share of the deposit burned if the variable was never set, in ppm.", 0, PPM)
+]
+FeeOption = Annotated[int, _number("Credits for each member whose report is near the median.")]
+ToleranceOption = Annotated[
+    int, _number("Largest distance from the median that counts as near, in ppm.", 0, PPM)
+]
 TextOption = Annotated[str, typer.Option(metavar="TEXT", help="Description for bidders.")]
 ChoiceOption = Annotated[
     list[str] | None,
@@ -70,17 +76,19 @@ ChoiceOption = Annotated[
 
 @app.command("open")
 def open_variable(
-    name: Annotated[str, typer.Argument(help="What people call it.")],
-    initial: Annotated[str, typer.Option(metavar="VALUE", help="Its first value.")],
+    name: Annotated[str, typer.Argument(help="The variable's name.")],
+    initial: Annotated[str, typer.Option(metavar="VALUE", help="The initial value.")],
     choice: ChoiceOption = None,
     low: LowOption = 0,
     high: HighOption = 0,
     step: StepOption = 1,
     pool: PoolOption = 0,
     rounds: RoundsOption = 1,
-    term: Annotated[str, _duration("How long a holder may set it.")] = "1h",
-    bid_for: Annotated[str, _duration("How long bids for the right are taken.")] = "60s",
-    reveal_for: Annotated[str, _duration("How long sealed bids can be opened.")] = "10s",
+    term: Annotated[
+        str, _duration("Length of a term, during which the holder may set the variable.")
+    ] = "1h",
+    bid_for: Annotated[str, _duration("How long bidding stays open.")] = "60s",
+    reveal_for: Annotated[str, _duration("Time for revealing sealed bids.")] = "10s",
     reserve: ReserveOption = 1,
     cap: CapOption = 1_000,
     deposit: DepositOption = 0,
@@ -96,9 +104,9 @@ def open_variable(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Open a variable, and the auction of the right to set it in its first term.
+    """Create a variable, and auction the right to set it for its first term.
 
-    The pool leaves this account; what is left of it is returned after the last term.
+    The reward pool is taken from this account; the remainder is returned after the last term.
 
     \b
     Example:
@@ -156,7 +164,7 @@ def show_variable(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show a variable, its terms, and who holds it.
+    """Show a variable, its terms, and who holds the right to set it.
 
     \b
     Example:
@@ -175,7 +183,7 @@ def set_variable(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Set a variable whose present term this node's account has won.
+    """Set a variable; this account must have won its current term.
 
     \b
     Example:
@@ -197,10 +205,10 @@ def report(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Report, as a member, on the term of a variable that has just ended.
+    """Report, as a member, how well a variable's last term met its objective.
 
-    The report is sealed, kept in this node's home, and opened by the node once all members have
-    spoken or the time is over; keep it running until then, or start it again.
+    The node commits to the report, stores it in its home, and reveals it once all members have
+    reported or the time is up. Keep the node running until then, or restart it in time.
 
     \b
     Example:
@@ -221,7 +229,7 @@ def history(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show what happened to a variable: who held it, what was set, what was reported.
+    """Show a variable's history: holders, values and reports.
 
     \b
     Example:

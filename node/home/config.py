@@ -45,7 +45,7 @@ NEW_HOME = {("ledger", "retention_hours"): 7 * 24, ("storage", "blob_retention_h
 
 
 class Network(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Where this node listens and whom it dials."""
+    """Listening addresses and peer addresses."""
 
     listen: Annotated[
         tuple[MultiaddrText, ...],
@@ -60,9 +60,9 @@ class Network(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
         tuple[MultiaddrText, ...],
         Meta(
             max_length=ADDRESSES_MAX,
-            description="Addresses that others dial, shown by `econode id`. Empty: the listening"
-            " addresses, with 0.0.0.0 replaced by this machine's own; set it if a router forwards"
-            " a port to this node.",
+            description="Addresses at which peers reach this node, shown by `econode id`. Empty:"
+            " the listening addresses, with 0.0.0.0 replaced by this machine's address. Set it if"
+            " a router forwards a port to this node.",
         ),
     ] = ()
     peers: Annotated[
@@ -76,46 +76,56 @@ class Network(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
     multicast: Annotated[
         bool,
         Meta(
-            description="Tell neighbours where this node is, and find members there that have moved"
-            " (multicast DNS). Only on networks with private addresses, such as 192.168.0.0/16: a"
-            " server with a public address stays silent. Whoever is on such a network learns the"
-            " name of yours.",
+            description="Announce this node on the local network, and find members there whose"
+            " address has changed (multicast DNS). Works only on private addresses, such as"
+            " 192.168.0.0/16: a server with a public address stays silent. Anyone on the local"
+            " network can see your network's name.",
         ),
     ] = True
 
 
 class RelaySection(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Connecting members that cannot dial each other, through this node."""
+    """Relaying between members that cannot connect to each other directly."""
 
     enabled: Annotated[
         bool,
         Meta(
-            description="Pass on what such members send each other, encrypted, so that they count"
-            " in their committee as any other. Needs a node that others can dial."
+            description="Forward encrypted traffic between such members, so that they can take"
+            " full part in their committee. This node must be reachable by the others."
         ),
     ] = True
     peers_max: Annotated[
         int,
-        Meta(ge=1, le=256, description="Members that are reached through this node at a time."),
+        Meta(
+            ge=1,
+            le=256,
+            description="Maximum number of members reachable through this node at once.",
+        ),
     ] = 32
     peer_circuits_max: Annotated[
         int,
         Meta(
             ge=1,
             le=48,
-            description="Connections through this node that one of them has. Those of accounts that"
-            " are no members end first.",
+            description="Maximum number of relayed connections per member. Connections of"
+            " non-members are closed first.",
         ),
     ] = 16
     peer_bytes_per_s: Annotated[
         int,
         Meta(
-            ge=_MIB, le=1 << 32, description="What is passed on from each peer; more has to wait."
+            ge=_MIB,
+            le=1 << 32,
+            description="Bytes per second forwarded from each peer; excess traffic is delayed.",
         ),
     ] = 4 * _MIB
     circuit_hours: Annotated[
         int,
-        Meta(ge=1, le=720, description="A connection ends after that time, and may be made again."),
+        Meta(
+            ge=1,
+            le=720,
+            description="A relayed connection is closed after this time, and may be reopened.",
+        ),
     ] = 24
 
 
@@ -126,32 +136,33 @@ class ApiSection(Section, frozen=True, kw_only=True, forbid_unknown_fields=True)
         str,
         Meta(
             max_length=45,
-            description="The IP address that the API and the dashboard listen on. Whoever reaches"
-            " them and has the token spends this node's credits, so that any but loopback needs"
-            " `remote` as well; a tunnel to loopback is safer.",
+            description="The IP address that the API and the dashboard listen on. Anyone who can"
+            " reach it and has the token can spend this node's credits, so a non-loopback address"
+            " also needs `remote`. A tunnel to loopback is safer.",
         ),
     ] = "127.0.0.1"
     remote: Annotated[
         bool,
         Meta(
-            description="Let `address` be reachable from other machines. Token and answers travel"
-            " in the clear: only inside a container, or behind a proxy of yours with TLS.",
+            description="Allow `address` to be reachable from other machines. The token and"
+            " responses are not encrypted: use this only inside a container or behind your own TLS"
+            " proxy.",
         ),
     ] = False
     hosts: Annotated[
         tuple[HostName, ...],
         Meta(
             max_length=ADDRESSES_MAX,
-            description="Names in a browser's address bar that `remote` takes besides IP addresses"
-            " and localhost, such as that of a proxy. Any other name is refused: a web page could"
-            " have made it point here (DNS rebinding).",
+            description="Host names that the API accepts with `remote`, besides IP addresses and"
+            " localhost, such as a proxy's name. Other names are refused, to prevent DNS"
+            " rebinding.",
         ),
     ] = ()
     port: Annotated[
         PortNumber,
         Meta(
-            description="0 takes a free port, the last one if it can, and writes it to node.json,"
-            " where the commands find it, so that many nodes fit on one machine."
+            description="The API's port. 0 picks a free port, preferring the last one used, and"
+            " records it in node.json for the commands, so that many nodes fit on one machine."
         ),
     ] = 0
     watch_address: Annotated[
@@ -165,8 +176,9 @@ class ApiSection(Section, frozen=True, kw_only=True, forbid_unknown_fields=True)
     watch_port: Annotated[
         PortNumber,
         Meta(
-            description="A port of its own for GET /health, /ready and /metrics, which needs no"
-            " token: whoever reaches it sees balances and peers, and can change nothing. 0: none."
+            description="A separate port for GET /health, /ready and /metrics, which needs no"
+            " token: anyone who can reach it sees balances and peers, but can change nothing. 0"
+            " disables it."
         ),
     ] = 0
     requests_per_s: Annotated[
@@ -174,8 +186,9 @@ class ApiSection(Section, frozen=True, kw_only=True, forbid_unknown_fields=True)
         Meta(
             ge=1,
             le=100_000,
-            description="More requests a second are refused with 429, after a burst of twice as"
-            " many: a program gone wild must not starve the committee's work in the same process.",
+            description="Rate limit in requests per second, with bursts of twice as many; excess"
+            " requests get 429. It keeps a runaway client from starving consensus, which runs in"
+            " the same process.",
         ),
     ] = 1_000
     requests_under_way_max: Annotated[
@@ -183,7 +196,8 @@ class ApiSection(Section, frozen=True, kw_only=True, forbid_unknown_fields=True)
         Meta(
             ge=1,
             le=10_000,
-            description="Requests at once, event streams among them; more are refused with 429.",
+            description="Maximum number of concurrent requests, including event streams; excess"
+            " requests get 429.",
         ),
     ] = 256
 
@@ -198,36 +212,36 @@ class Agent(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
     strategy: Annotated[
         StrategyName,
         Meta(
-            description="How to bid where no entry below says otherwise. cost_plus asks for the"
-            " cost and the margin. truthful asks for the cost where the payment rule rewards no"
-            " lie, and shades where the winner is paid what it said. underbid asks for 1 credit,"
-            " whatever it costs, and buys nothing."
+            description="The default bidding strategy. cost_plus bids the cost plus the margin."
+            " truthful bids the cost in auctions where that is optimal, and shades its bid in"
+            " pay-as-bid auctions. underbid always bids 1 credit, and buys nothing."
         ),
     ] = "cost_plus"
     price_base: Annotated[
-        Credits, Meta(description="What one task costs this node, whatever its size, in credits.")
+        Credits, Meta(description="This node's base cost per task, in credits.")
     ] = 10
     price_per_kib: Annotated[
-        Credits, Meta(description="What each further KiB of input costs, in credits.")
+        Credits, Meta(description="Cost of each additional KiB of input, in credits.")
     ] = 0
     price_per_mib: Annotated[
-        Credits, Meta(description="What each whole MiB of input costs, in credits.")
+        Credits, Meta(description="Cost of each whole MiB of input, in credits.")
     ] = 1
     margin_ppm: Annotated[
         int,
         Meta(
             ge=0,
             le=10_000_000,
-            description="Millionths of the cost that cost_plus adds to it, or keeps of a value. A"
-            " margin loses tasks whose price would have paid for the work.",
+            description="The margin of cost_plus, in millionths: added to the cost when selling,"
+            " subtracted from the value when buying. A margin loses some tasks whose price would"
+            " have covered the cost.",
         ),
     ] = 0
     passes: Annotated[
         bool,
         Meta(
-            description="Pass at once in auctions that name this node as a bidder and that no"
-            " [[want]] or [[sell]] is about, so that nobody waits for it. You cannot bid there by"
-            " hand then."
+            description="Decline at once in auctions that list this node as a bidder and match no"
+            " [[want]] or [[sell]], so that nobody waits for it. You then cannot bid in them"
+            " manually."
         ),
     ] = False
     workers: Annotated[
@@ -235,22 +249,23 @@ class Agent(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
         Meta(
             ge=0,
             le=WORKERS_MAX,
-            description="Runs at once of the [[capability]] entries below, each in a process of its"
-            " own that starts when it is needed. 0: one for each core.",
+            description="Number of concurrent runs of the [[capability]] entries, each in its own"
+            " process, started on demand. 0: one per core.",
         ),
     ] = 0
 
 
 class Limits(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """What one run of a capability may use. A run that needs more fails; this node stays up."""
+    """Resource limits for one run of a capability. A run that exceeds them fails; the node stays
+    up."""
 
     wall_s: Annotated[
         float,
         Meta(
             ge=0,
             le=30 * 86_400,
-            description="Seconds by the clock; a task's deadline or lease may end a run sooner. 0:"
-            " a day for a task, and 15 s for a method of an actor.",
+            description="Wall-clock seconds; a task's deadline or lease may end a run sooner. 0: a"
+            " day for a task, and 15 s for an actor's method.",
         ),
     ] = 0.0
     cpu_s: Annotated[
@@ -272,38 +287,46 @@ class Limits(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
         ),
     ] = 0
     input_bytes_max: Annotated[
-        int, Meta(ge=1, le=64 * _MIB, description="Larger inputs are refused. 64 MiB is a blob.")
+        int,
+        Meta(
+            ge=1, le=64 * _MIB, description="Maximum size of an input. No blob can exceed 64 MiB."
+        ),
     ] = 64 * _MIB
     output_bytes_max: Annotated[
-        int, Meta(ge=1, le=64 * _MIB, description="Bytes of a result. 64 MiB is a blob.")
+        int,
+        Meta(
+            ge=1, le=64 * _MIB, description="Maximum size of a result. No blob can exceed 64 MiB."
+        ),
     ] = 64 * _MIB
     processes_max: Annotated[
         int,
         Meta(
             ge=1,
             le=65_536,
-            description="Processes and threads of a run, above those that the user has already.",
+            description="Maximum number of processes and threads of a run, in addition to those"
+            " that the user already has.",
         ),
     ] = 2_048
     files_max: Annotated[
-        int, Meta(ge=8, le=65_536, description="Files and sockets that a process has open.")
+        int,
+        Meta(ge=8, le=65_536, description="Maximum number of open files and sockets per process."),
     ] = 4_096
     file_bytes_max: Annotated[
-        int, Meta(ge=1, le=1 << 40, description="Bytes of each file that a run writes.")
+        int, Meta(ge=1, le=1 << 40, description="Maximum size of each file that a run writes.")
     ] = 64 * 1024 * _MIB
 
 
 class Storage(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """How much this node keeps."""
+    """Storage limits for task inputs and results."""
 
     blob_store_bytes_max: Annotated[
         int,
         Meta(
             ge=_MIB,
             le=1 << 50,
-            description="Bytes of all inputs and results in blobs/. When full, those that were not "
-            "used for longest are deleted. What tasks under way need is never deleted; "
-            "when that fills it, more is refused.",
+            description="Maximum total size of the inputs and results in blobs/. When the store is"
+            " full, the least recently used are deleted. Blobs of running tasks are never deleted;"
+            " if they fill the store, new blobs are refused.",
         ),
     ] = 4 * 1024 * _MIB
     blob_retention_hours: Annotated[
@@ -311,56 +334,56 @@ class Storage(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
         Meta(
             ge=0,
             le=HOURS_MAX,
-            description="Inputs and results that were not used for this long are deleted, except "
-            "those of tasks under way. 0 keeps them until the store is full: whoever "
-            "asked for a result may fetch it late. New homes begin with 30 days.",
+            description="Inputs and results unused for this long are deleted, except those of"
+            " running tasks. 0 keeps them until the store is full, so that requesters can fetch"
+            " results late. New homes start with 30 days.",
         ),
     ] = 0
 
 
 class LedgerSection(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """How long this node can prove what happened."""
+    """How long the ledger keeps history."""
 
     retention_hours: Annotated[
         int,
         Meta(
             ge=0,
             le=HOURS_MAX,
-            description="Committees' batches and facts older than this are deleted, up to a "
-            "certified state; at most a quarter more is kept. 0, or no such line, keeps "
-            "all: only nodes that hold the log since the genesis can show old tasks and "
-            "prove their results. New homes begin with a week.",
+            description="Committees' batches and facts older than this are deleted, up to a"
+            " certified state; up to a quarter more may be kept. 0, or omitting the key, keeps"
+            " everything: only nodes with the log since the genesis can show old tasks and prove"
+            " their results. New homes start with a week.",
         ),
     ] = 0
 
 
 class Consensus(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The committee."""
+    """Consensus settings."""
 
     allow_single: Annotated[
         bool,
         Meta(
-            description="Run a committee of one member. It survives no fault (f = 0) and nobody"
-            " checks it, so it has to be asked for."
+            description="Allow a committee of one member. It tolerates no fault (f = 0) and nobody"
+            " checks it, so this must be enabled explicitly."
         ),
     ] = False
 
 
 class Log(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """What this node writes down: on standard error, and the newest lines in node.log."""
+    """Logging, to standard error and (the latest lines) to node.log."""
 
     level: Annotated[
         Literal["debug", "info", "warning", "error"],
         Meta(
-            description="The least level that is written. info follows each task and auction, one"
-            " line a step; warning keeps what its owner should look at."
+            description="The lowest level to log. info logs one line for each step of a task or"
+            " auction; warning logs only events that need attention."
         ),
     ] = "info"
     format: Annotated[
         Literal["text", "json"],
         Meta(
-            description="text is for people. json is one object a line for programs, with the same"
-            " names."
+            description="text for people, or json for programs: one object per line, with the same"
+            " field names."
         ),
     ] = "text"
     lines_per_minute_max: Annotated[
@@ -368,22 +391,23 @@ class Log(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
         Meta(
             ge=0,
             le=1_000_000,
-            description="The most lines for each event. Further ones are only counted, and the next"
-            " line tells how many, so that work in bulk does not push everything else out of"
-            " node.log. 0: no bound.",
+            description="Maximum lines per minute for each event. Further lines are only counted,"
+            " and the next line reports the count, so that bulk work does not push everything else"
+            " out of node.log. 0: no limit.",
         ),
     ] = 600
 
 
 class Committees(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Further committees of the network."""
+    """Participation in the network's other committees."""
 
     follow: Annotated[
         tuple[Annotated[str, Meta(pattern=_COMMITTEE, max_length=256)], ...],
         Meta(
             max_length=COMMITTEES_MAX,
-            description="Names of committees to follow without being a member (`econode committee"
-            " list`): their log is kept here. A node takes part in those it is a member of anyway.",
+            description="Names of committees to follow as an observer (`econode committee list`);"
+            " this node keeps a copy of their logs. It always takes part in committees of which it"
+            " is a member.",
         ),
     ] = ()
     home: Annotated[
@@ -391,8 +415,9 @@ class Committees(Section, frozen=True, kw_only=True, forbid_unknown_fields=True)
         Meta(
             pattern=rf"^\Z|{_COMMITTEE}",
             max_length=256,
-            description="The committee that this node's free credits in neighbouring ones are sent"
-            " to, beyond keep_free: what its agent earns elsewhere comes home. Empty: they stay.",
+            description="The committee that collects this node's earnings: free credits above"
+            " keep_free in neighbouring committees are sent to it. Empty: credits stay where they"
+            " are.",
         ),
     ] = ""
     keep_free: Annotated[

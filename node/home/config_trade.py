@@ -8,8 +8,8 @@ TRADES_MAX = 64
 _NAME = r"^[a-z0-9]([a-z0-9._-]{0,62}[a-z0-9])?$"
 LotPatterns = tuple[Annotated[str, Meta(min_length=1, max_length=64)], ...]
 _LOTS = (
-    "Names of lots, with * and ? for any characters. One: each lot that it fits counts for itself."
-    " Several: one lot for each, together, in combinatorial auctions."
+    "Lot names; * and ? are wildcards. With one pattern, each matching lot is traded separately."
+    " With several, one lot per pattern is traded as a bundle, in combinatorial auctions."
 )
 
 
@@ -17,10 +17,15 @@ class Capability(Section, frozen=True, kw_only=True, forbid_unknown_fields=True)
     """A named function, bytes to bytes, that this node's agent offers; one [[capability]] each."""
 
     name: Annotated[
-        str, Meta(pattern=_NAME, description="What requesters call it: a-z 0-9 . _ - only.")
+        str, Meta(pattern=_NAME, description="The capability's name: a-z 0-9 . _ - only.")
     ]
     version: Annotated[
-        str, Meta(pattern=_NAME, description="Raise it whenever the same input gives other bytes.")
+        str,
+        Meta(
+            pattern=_NAME,
+            description="The capability's version; raise it whenever the output for an input"
+            " changes.",
+        ),
     ] = "1"
     kind: Annotated[
         Literal["python", "command", "http"],
@@ -39,53 +44,58 @@ class Capability(Section, frozen=True, kw_only=True, forbid_unknown_fields=True)
     verification: Annotated[
         Literal["exact", "judged", "accepted", "votes"],
         Meta(
-            description="How results are checked. exact: others run it again and must get the same"
-            " bytes. judged: a panel of agents that offer it scores them. accepted: whoever asked"
-            " says what they are worth, and silence pays. votes: several agents answer, and what"
-            " most of them say counts."
+            description="How results are verified. exact: other agents run it again and must get"
+            " the same bytes. judged: a panel of agents that offer it scores the result. accepted:"
+            " the requester decides how much to pay, and pays in full by not answering. votes:"
+            " several agents answer, and the majority wins."
         ),
     ] = "exact"
     answers: Annotated[
         str,
         Meta(
             max_length=4_096,
-            description='What answers it gives, for votes: "yes,no" for a closed list, "text",'
-            ' "number", or "number:0.5" where numbers agree that differ by 0.5 at most. Its output'
-            " has one answer a line, for each question.",
+            description='For votes, the form of the answers: "yes,no" for a fixed list, "text",'
+            ' "number", or "number:0.5" if numbers within 0.5 count as equal. The output has one'
+            " line per question.",
         ),
     ] = ""
     judge: Annotated[
         str | tuple[str, ...] | None,
         Meta(
-            description="What scores results of other agents, 0 to 100: a target of any kind. It"
-            ' gets a JSON object with "input" and "output" in base64, and gives a number. judged'
-            " needs one."
+            description="The target, of any kind, that scores other agents' results from 0 to 100."
+            ' It receives a JSON object with "input" and "output" in base64, and returns a number.'
+            " Required for judged."
         ),
     ] = None
     specification: Annotated[
         str,
         Meta(
             max_length=65_536,
-            description="What it promises, in words that all peers can read. Part of its identity:"
-            " nodes agree on work only if this text is the same.",
+            description="A public description of the capability. It is part of the capability's"
+            " identity: two offers match only if this text is identical.",
         ),
     ] = ""
     strategy: Annotated[
         StrategyName | None,
-        Meta(description="If this or one of the next keys is left out, that of [agent] holds."),
+        Meta(
+            description="The bidding strategy. If this key or one of the following is omitted, the"
+            " value from [agent] applies."
+        ),
     ] = None
-    price_base: Annotated[Credits | None, Meta(description="What one task of it costs.")] = None
+    price_base: Annotated[Credits | None, Meta(description="Base cost per task, in credits.")] = (
+        None
+    )
     price_per_kib: Annotated[
-        Credits | None, Meta(description="What each further KiB of its input costs.")
+        Credits | None, Meta(description="Cost of each additional KiB of input.")
     ] = None
     price_per_mib: Annotated[
-        Credits | None, Meta(description="What each whole MiB of its input costs.")
+        Credits | None, Meta(description="Cost of each whole MiB of input.")
     ] = None
     price_per_second: Annotated[
         Credits | None,
         Meta(
-            description="What each second of a task's lease costs beyond the first 15; nothing if"
-            " it is left out. For python and wasm this is the price of fuel."
+            description="Cost of each second of a task's lease beyond the first 15; free if"
+            " omitted. For python and wasm this is the price of fuel."
         ),
     ] = None
     margin_ppm: Annotated[
@@ -95,28 +105,34 @@ class Capability(Section, frozen=True, kw_only=True, forbid_unknown_fields=True)
     sample: Annotated[
         Annotated[str, Meta(max_length=4_096)] | None,
         Meta(
-            description="For exact: an input that is run at each start. The digest of its result is"
-            " published, and you are warned if other offers got another one for the same input."
+            description="For exact: a test input that is run at each start. The digest of its"
+            " result is published, and you are warned if other agents got a different result for"
+            " it."
         ),
     ] = None
 
 
 class Want(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Lots that this node's agent buys in general auctions by itself; one [[want]] each."""
+    """Lots that this node's agent buys automatically in general auctions; one [[want]] each."""
 
     lots: Annotated[LotPatterns, Meta(min_length=1, max_length=TRADES_MAX, description=_LOTS)]
-    value: Annotated[Credits, Meta(description="The most that a lot, or all together, is worth.")]
+    value: Annotated[
+        Credits, Meta(description="The most to pay for a lot, or for the whole bundle.")
+    ]
     units_max: Annotated[
         int,
         Meta(
             ge=1,
             le=1_000_000,
-            description="Lots, or units, that it buys in all, bids under way included.",
+            description="Total number of lots or units to buy, including pending bids.",
         ),
     ] = 1
     strategy: Annotated[
         StrategyName | None,
-        Meta(description="If it is left out, that of [agent] holds, and its margin."),
+        Meta(
+            description="The bidding strategy. If omitted, the strategy and margin of [agent]"
+            " apply."
+        ),
     ] = None
 
 
@@ -124,16 +140,21 @@ class Sell(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Lots that this node's agent provides where others buy by auction; one [[sell]] each."""
 
     lots: Annotated[LotPatterns, Meta(min_length=1, max_length=TRADES_MAX, description=_LOTS)]
-    cost: Annotated[Credits, Meta(description="What a lot, or all together, costs this node.")]
+    cost: Annotated[
+        Credits, Meta(description="This node's cost for a lot, or for the whole bundle.")
+    ]
     units_max: Annotated[
         int,
         Meta(
             ge=1,
             le=1_000_000,
-            description="Lots, or units, that it sells in all, bids under way included.",
+            description="Total number of lots or units to sell, including pending bids.",
         ),
     ] = 1
     strategy: Annotated[
         StrategyName | None,
-        Meta(description="If it is left out, that of [agent] holds, and its margin."),
+        Meta(
+            description="The bidding strategy. If omitted, the strategy and margin of [agent]"
+            " apply."
+        ),
     ] = None

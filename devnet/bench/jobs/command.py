@@ -19,7 +19,9 @@ def jobs(
     ] = False,
     directory: Annotated[
         Path | None,
-        typer.Option(metavar="DIR", exists=True, file_okay=False, help="For the nodes' homes."),
+        typer.Option(
+            metavar="DIR", exists=True, file_okay=False, help="Folder for the nodes' homes."
+        ),
     ] = None,
     json: JsonOption = False,
 ) -> None:

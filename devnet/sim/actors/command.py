@@ -10,17 +10,20 @@ from node.commands.common import JsonOption, render_table, show
 
 
 def actors(
-    seeds: Annotated[int, typer.Option(min=1, max=10_000_000, help="How many.")] = 1_000,
+    seeds: Annotated[int, typer.Option(min=1, max=10_000_000, help="Number of seeds.")] = 1_000,
     start: Annotated[int, typer.Option(min=0, help="The first seed.")] = 0,
     jobs: Annotated[int, typer.Option(min=1, max=64, help="Processes.")] = 1,
     defects: Annotated[
-        bool, typer.Option("--defects", help="Put defects in, and search a seed that finds each.")
+        bool,
+        typer.Option(
+            "--defects", help="Inject known defects, and search for a seed that detects each."
+        ),
     ] = False,
     json: JsonOption = False,
 ) -> None:
-    """Simulate hosts of actors that crash, pause, lose each other and lose their disks.
+    """Simulate actor hosts with crashes, pauses, partitions and disk loss.
 
-    Ends with 1 if an effect is lost or doubled, or a defect is not found.
+    Exits with 1 if an effect is lost or duplicated, or a defect is not detected.
 
     \b
     Example:

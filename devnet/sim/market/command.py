@@ -28,7 +28,8 @@ def market(
         bool,
         typer.Option(
             "--defects",
-            help="Put defects into the market instead, and search for a seed that finds each.",
+            help="Inject known defects into the market instead, and search for a seed that detects"
+            " each.",
         ),
     ] = False,
     json: JsonOption = False,
@@ -36,7 +37,7 @@ def market(
     """Test whether cheating pays in the market, with cheats of every kind and independent judges.
 
     Each seed is a world in which anybody may cheat, and an attack that runs twice: with honest
-    attackers and with attacking ones. Ends with 1 if an invariant is violated, or a defect is not
+    attackers and with attacking ones. Exits with 1 if an invariant is violated, or a defect is not
     found.
 
     \b

@@ -21,7 +21,7 @@ def years(
     """Simulate years of a default network of four: members buy work from each other, with days of
     silence between. Then attackers try to earn from fees.
 
-    Ends with 1 if such an attack pays.
+    Exits with 1 if such an attack pays.
 
     \b
     Example:
