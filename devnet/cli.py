@@ -51,7 +51,7 @@ ByzantineOption = Annotated[
 def _read_role(text: str) -> str:
     """A dishonest one. Typer has no lists of choices."""
     if text not in BYZANTINE:
-        raise typer.BadParameter(f"{text!r} is none of {', '.join(BYZANTINE)}")
+        raise typer.BadParameter(f"expected one of {', '.join(BYZANTINE)}, got {text!r}")
     return text
 
 
@@ -165,7 +165,9 @@ def devnet(
     if live and chaos is None:
         chaos = _make_calm(nodes, roles, seed)
     if run is not None and (chaos or job or json or restart != "none"):
-        raise typer.BadParameter("--run takes the place of the job, and of its options")
+        raise typer.BadParameter(
+            "--run replaces the job, so it cannot be used with the job's options"
+        )
     command = None if run is None else own_job.read_command(run)
     files = workload.choose_files(job, seed)[: chaos.tasks if chaos else None]
     interactive = sys.stdout.isatty() and sys.stderr.isatty() and not json

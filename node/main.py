@@ -193,5 +193,6 @@ def _explain_listening(error: ListenError) -> Problem:
         "port-in-use" if in_use else "cannot-listen",
         str(error),
         where="[network] listen",
-        remedy="end the other program, or choose another address: econode start --listen MULTIADDR",
+        remedy="stop the other program, or choose another address: econode start --listen"
+        " MULTIADDR",
     )

@@ -19,7 +19,7 @@ def cut_page(
         if found is None:
             raise Problem(
                 "cursor-gone",
-                "what the cursor names is not in this list, or not any more",
+                "the cursor points to an item that is not, or no longer, in this list",
                 where="cursor",
                 remedy="begin again without a cursor",
                 status=409,
@@ -35,7 +35,9 @@ def parse_place(cursor: str) -> tuple[int, int]:
     for part in (position, item):
         if not (part.isascii() and part.isdigit() and len(part) <= 18):
             raise Problem(
-                "invalid-request", "cursor must be the `next` of the page before", where="cursor"
+                "invalid-request",
+                "cursor must be the `next` value of the previous page",
+                where="cursor",
             )
     return int(position), int(item)
 

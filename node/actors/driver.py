@@ -356,7 +356,7 @@ class Actors:
             try:
                 fence = await self.registry.draw_fence()
             except EconodeError as error:
-                self._note("fence", f"this node gets no fence to host actors with: {error}")
+                self._note("fence", f"this node cannot get a fencing token to host actors: {error}")
                 await trio.sleep(pause_s)
                 pause_s = min(2 * pause_s, AGAIN_S_MAX)
             else:

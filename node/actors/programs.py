@@ -125,7 +125,7 @@ def _read_value(given: Any, kind: Any, is_exact: bool) -> Any:
     """An argument as its parameter's type. Raises ValidationError or TypeError."""
     typed = msgspec.convert(given, kind, str_keys=True)
     if is_exact and typed is not given and (dropped := find_dropped(given, typed)):
-        raise TypeError(f"its type has no place for `{dropped.lstrip('.')}`")
+        raise TypeError(f"its type has no field for `{dropped.lstrip('.')}`")
     return typed
 
 
@@ -154,16 +154,16 @@ class ClassProgram:
         }
         for name in self._fields:
             if hasattr(Actor, name):
-                raise Mistake(f"every actor has `{name}` already: give the field another name")
+                raise Mistake(f"`{name}` is reserved on every actor: rename the field")
             if not hasattr(self._class, name):
-                raise Mistake(f"the field `{name}` needs a value to begin with: `{name}: … = …`")
+                raise Mistake(f"the field `{name}` needs an initial value: `{name}: … = …`")
         for name, value in vars(self._class).items():
             is_field_like = (
                 name.islower() and name[0] != "_" and isinstance(value, list | dict | set)
             )
             if is_field_like and name not in get_type_hints(self._class):
                 raise Mistake(
-                    f"the field `{name}` needs a type, or it is not kept: `{name}: … = …`"
+                    f"the field `{name}` needs a type annotation to be stored: `{name}: … = …`"
                 )
         self._methods = {
             name: (inspect.signature(method), get_type_hints(method, include_extras=True))
@@ -182,7 +182,7 @@ class ClassProgram:
             return self._dump(actor)
         for name, given in msgspec.json.decode(encode(fields)).items():
             if dropped := find_dropped(given, getattr(actor, name), counting=True):
-                raise Mistake(f"the new types have no place for `{name}{dropped}`: write `migrate`")
+                raise Mistake(f"the new types have no field for `{name}{dropped}`: write `migrate`")
         return self._dump(actor)
 
     async def run(self, run: Run, state: bytes, turn: Turn) -> tuple[bytes, bytes]:
@@ -225,7 +225,7 @@ class ClassProgram:
 
     def _load(self, state: dict[str, Any]) -> Actor:
         if unknown := [name for name in state if name not in self._fields]:
-            raise Mistake(f"`{unknown[0]}` is no field of the class, so it would not be kept")
+            raise Mistake(f"`{unknown[0]}` is not a field of the class, so it would not be stored")
         actor = self._class()
         for name, kind in self._fields.items():
             if name not in state:
@@ -258,8 +258,8 @@ def _choose_class(module: types.ModuleType, program: Program) -> type[Actor]:
     if program.class_name in found or (len(found) == 1 and not program.class_name):
         return found[program.class_name or next(iter(found))]
     if not found:
-        raise Mistake("no class in it is an actor: write `class Name(econode.Actor):`")
-    raise Mistake(f"say which class is meant: {', '.join(f'{program.file}:{x}' for x in found)}")
+        raise Mistake("the program defines no actor class: write `class Name(econode.Actor):`")
+    raise Mistake(f"name the class to deploy: {', '.join(f'{program.file}:{x}' for x in found)}")
 
 
 class _Sent(msgspec.Struct, forbid_unknown_fields=True):
@@ -304,7 +304,7 @@ class UrlProgram:
         import httpx
 
         if run.message.method.startswith("_") and run.message.caller != run.actor.owner:
-            raise Mistake("only the owner and timers reach methods that begin with `_`")
+            raise Mistake("only the owner and timers can call methods that begin with `_`")
         given = msgspec.json.decode(run.message.arguments, type=Arguments)
         asked = {
             "key": turn.key,
@@ -368,7 +368,10 @@ def _migrate(
     try:
         return newer, newer.migrate(run.state)
     except Exception as error:  # as in `run_message`
-        turn.note(f"keeps its former program, the state does not fit the new: {_describe(error)}\n")
+        turn.note(
+            "keeps its previous program, because the state does not fit the new one:"
+            f" {_describe(error)}\n"
+        )
         return None, run.state
 
 

@@ -90,7 +90,8 @@ class BidBook:
         if not self.has_room(committee, auction):
             raise Problem(
                 "too-many-bids",
-                f"this node has {len(self._open)} bids under way, or as many as it may here",
+                f"this node has {len(self._open)} open bids and cannot place more in this"
+                " committee",
                 remedy="wait until some auctions have ended",
                 status=409,
             )

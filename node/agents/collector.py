@@ -42,7 +42,7 @@ async def fetch_delivery(place: Place, delivered: Delivered) -> bytes:
     members = [peer for peer in place.committee.members if peer in linked]
     told = []
     for peer in dict.fromkeys((seller, *members)):
-        reason = "no link to it"
+        reason = "no connection to it"
         if peer in linked or node.blobs.store.store.has(blob):
             try:
                 return await node.blobs.seek(blob, peer)

@@ -42,13 +42,13 @@ _REMEDIES = {
     "timeout": "split the work, or ask the agent's owner to raise the limit wall_s or cpu_s",
     "memory": "split the work, or ask the agent's owner to raise the limit memory_bytes",
     "output": "split the work, or ask the agent's owner to raise the limit output_bytes_max",
-    "deadline": "the run outlasted the task's deadline or lease: give a longer one",
-    "unreachable": "the agent's program or node was away: submit it again later",
+    "deadline": "the run exceeded the task's deadline or lease: give a longer one",
+    "unreachable": "the agent's program or node was unreachable: submit it again later",
     "refused": "the agent's service refused the run: submit it again later",
     "blob": "the agent could not fetch the input or store the result: submit it again later",
     "underpaid": "the agent asks more for a run: leave out the check fee and budget, or raise them",
     "withdrawn": "the agent has withdrawn its offer: submit it again",
-    "unreadable": "the agent could not open the sealed input: submit it again",
+    "unreadable": "the agent could not decrypt the input: submit it again",
     "invalid_answers": "its answers do not fit the questions: check their number and form",
 }
 
@@ -119,7 +119,7 @@ class Failures(Woken):
             text = f"{cause.headline} ({agent}); {remedy}"
         else:
             report, obstacle = await self._hear(row, cause)
-            lack = f"; its details cannot be had: {obstacle}" if obstacle else ""
+            lack = f"; details are unavailable: {obstacle}" if obstacle else ""
             text = f"{_join(cause, report)} ({agent}{lack}); {_advise(row, cause, report)}"
         put_newest(self._texts, row.task, ((row.reason, row.round), text), KEPT_MAX)
         return text
@@ -157,7 +157,7 @@ class Failures(Woken):
     async def _hear(self, row: TaskRow, cause: _Cause) -> tuple[RunReport, str]:
         """The agent's report, or an empty one and why."""
         if row.requester != self._place.node.key.public:
-            return RunReport(), "only the requester gets them"
+            return RunReport(), "only the requester can read them"
         key = (row.task, cause.agent, cause.round)
         until, obstacle = self._away.get(cause.agent, (0.0, ""))
         if key in self._heard:

@@ -142,16 +142,16 @@ async def _find(place: Place, account: bytes, begun: Begun) -> int | None:
     digest = hashlib.sha256(begun.statement).digest()
     position = await find_operation(ledger, place.id, account, digest, since)
     if position is None and await has_gap(ledger, place.id, since):
-        raise explain_unknown("this node does not hold that part of the log")
+        raise explain_unknown("this node does not have that part of the log")
     return position
 
 
 def explain_unknown(why: str) -> Problem:
     return Problem(
         "outcome-unknown",
-        f"whether the request of this Idempotency-Key was carried out is not known: {why}",
+        f"cannot tell whether the request with this Idempotency-Key was carried out: {why}",
         where="Idempotency-Key",
-        remedy="see whether it was done (`econode ledger log`, also of another node) before you "
-        "ask for it again",
+        remedy="check whether it was carried out (`econode ledger log`, on another node too)"
+        " before you repeat it",
         status=409,
     )

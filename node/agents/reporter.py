@@ -64,7 +64,7 @@ class Reporter(Woken):
         if len(self._notes) >= OPEN_MAX:
             raise Problem(
                 "too-many-reports",
-                f"this node has {OPEN_MAX} reports under way",
+                f"this node has {OPEN_MAX} unrevealed reports, which is the limit",
                 remedy="wait until some terms have ended",
                 status=409,
             )

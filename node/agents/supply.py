@@ -71,7 +71,7 @@ def quote_task(place: Place, supply: Supply, wanted: Wanted, *, is_own: bool = T
     try:
         check_ceiling(place.chain.state, place.node.key.public, wanted, quote)
     except TooDear as dear:
-        remedy = f"to agree to that, give a budget of {dear.asked}; nothing was paid"
+        remedy = f"to accept that price, set a budget of {dear.asked}; nothing was paid"
         raise Problem("too-dear", str(dear), where="budget", remedy=remedy, status=409) from None
     return quote
 

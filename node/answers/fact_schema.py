@@ -28,7 +28,7 @@ def make_fact_schemas() -> dict[str, Any]:
         tag = str(kind.__struct_config__.tag)
         mapping[tag] = _add(kind, schemas, tag)
     schemas["Fact"] = {
-        "description": "What a committee's log says happened; `kind` says which of these it is.",
+        "description": "An event recorded in a committee's log; `kind` identifies its type.",
         "oneOf": [{"$ref": target} for target in mapping.values()],
         "discriminator": {"propertyName": "kind", "mapping": mapping},
     }

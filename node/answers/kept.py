@@ -27,7 +27,7 @@ class KeptAnswer(msgspec.Struct, frozen=True):
 
 def make_done(request: bytes, why: str, remedy: str) -> KeptAnswer:
     """Stands for the response to a request that was carried out, where that is not kept."""
-    detail = f"the request of this Idempotency-Key was carried out, and {why}"
+    detail = f"the request with this Idempotency-Key was carried out, and {why}"
     problem = Problem("done-already", detail, where="Idempotency-Key", remedy=remedy, status=409)
     body = msgspec.json.encode(problem.to_document())
     return KeptAnswer(request, problem.status, "application/problem+json", body)

@@ -23,134 +23,167 @@ _EXPLAINED = {
     **refusals_market.EXPLAINED,
     **refusals_tasks.EXPLAINED,
     "no_evidence": ("the two statements do not contradict each other", "see docs/protocol.md"),
-    "already_punished": ("its bond has burned and it is banned already", "nothing is left to do"),
+    "already_punished": (
+        "the offender's bond is already burned, and it is already banned",
+        "nothing is left to do",
+    ),
     "insufficient_credits": (
-        "the account has too few free credits for it and its fee",
-        "see them with `econode stake show`; a task puts budget, bonus and verifiers' fees aside",
+        "the account has too few free credits for the operation and its fee",
+        (
+            "check the balance with `econode stake show`; a task reserves its budget, bonus and"
+            " verifiers' fees"
+        ),
     ),
     "insufficient_bond": (
-        "less than that is bonded, without what is being taken back already",
-        "see it with `econode stake show`",
+        "the amount exceeds the bond, not counting credits already being unbonded",
+        "check the bond with `econode stake show`",
     ),
     "bond_needed": (
-        "a member keeps member_bond_min, and an agent bond_min while it holds agreements",
-        "take less, leave the committee first (econode member leave), or wait for the agreements",
+        "a member must keep member_bond_min bonded, and an agent with unfinished tasks bond_min",
+        (
+            "unbond less, leave the committee first (econode member leave), or wait for the tasks"
+            " to end"
+        ),
     ),
     "too_many_unbondings": (
-        "an account takes back at most eight parts of its bond at a time",
-        "wait until one is free: econode stake show",
+        "an account can have at most eight unbondings in progress",
+        "wait until one has finished: econode stake show",
     ),
     "too_few_verifiers": (
-        "fewer than max(2, f+1) members beside this one offer that capability to verify results",
-        "have it offered by more members ([[capability]] in their config.toml)",
+        "fewer than max(2, f+1) other members offer that capability, so results cannot be verified",
+        "ask more members to offer it ([[capability]] in their config.toml)",
     ),
     "duration_too_short": (
         "the deadline leaves no time for an auction and the work",
-        "give a longer one with --deadline",
+        "set a longer --deadline",
     ),
-    "duration_too_long": ("the deadline is too far away", "give a shorter one with --deadline"),
-    "unknown_task": ("the task has ended", "`econode task show` tells how"),
-    "not_requester": ("another account submitted the task", "`econode task show` names it"),
-    "work_sealed": ("its work is done, and waits to be checked", "wait for the result"),
+    "duration_too_long": ("the deadline is too far away", "set a shorter --deadline"),
+    "unknown_task": ("the task has ended", "`econode task show` shows the outcome"),
+    "not_requester": (
+        "another account submitted the task",
+        "`econode task show` shows the requester",
+    ),
+    "work_sealed": ("the task's work is done and awaits verification", "wait for the result"),
     "too_many_accounts": (
-        "the committee has as many accounts as it can hold",
-        "pay to an account that exists",
+        "the committee has reached its limit of accounts",
+        "pay an existing account",
     ),
-    "too_many_tasks": ("too many tasks are under way", "wait until some have ended"),
-    "input_not_held": ("too few members hold an input", "submit it again"),
+    "too_many_tasks": ("too many tasks are in progress", "wait until some have ended"),
+    "input_not_held": ("too few members have stored an input", "submit it again"),
     "already_member": ("this account is a member already", "see `econode member list`"),
-    "not_a_member": ("this account is no member", "see `econode member list`"),
-    "own_membership": ("nobody votes about itself", "leave with `econode member leave`"),
-    "no_such_member": ("that account is no member", "see `econode member list`"),
-    "already_voted": ("this member's vote says that already", "see `econode member list`"),
+    "not_a_member": ("this account is not a member", "see `econode member list`"),
+    "own_membership": (
+        "a member cannot vote on its own membership",
+        "leave with `econode member leave`",
+    ),
+    "no_such_member": ("that account is not a member", "see `econode member list`"),
+    "already_voted": ("this member has already cast that vote", "see `econode member list`"),
     "too_few_votes": (
-        "fewer than a quorum of the members have voted that this account takes the place",
-        "have them run: econode member replace OLD NEW; econode member list shows who has",
+        "fewer than a quorum of the members have voted for this account as the replacement",
+        "ask them to run: econode member replace OLD NEW; econode member list shows who has voted",
     ),
     "account_closed": (
-        "the members gave the place and the credits of this account to another key",
+        "the members moved this account's seat and credits to another key",
         "use the home of that key",
     ),
     "bond_too_small": (
-        "a member has more bonded than that",
-        "bond more with --bond N; the genesis says how much (member_bond_min)",
+        "the bond is below the minimum for a member",
+        "bond more with --bond N; the minimum is member_bond_min in the genesis",
     ),
-    "committee_full": ("the committee has the greatest number of members", "wait until one leaves"),
+    "committee_full": ("the committee has reached its limit of members", "wait until one leaves"),
     "epoch_full": (
-        "others change the members at the same time, and an epoch takes few of them",
+        "too many membership changes were made in this epoch",
         "try again: the next epoch has begun",
     ),
     "semantics_passed": (
-        "the committee follows that version of the semantics, or a newer one, and cannot go back",
+        (
+            "the committee already follows that version of the rules or a newer one, and cannot go"
+            " back"
+        ),
         "see `econode upgrade status`",
     ),
     "semantics_missing": (
-        "the committee follows a newer version of the semantics than this program executes",
+        "the committee follows a newer version of the rules than this program supports",
         "install a newer release of Econode: econode upgrade status",
     ),
     "not_announced": (
-        "this node's own program does not execute that version",
+        "this node's program does not support that version",
         "install a release that does, and start it: it announces the version by itself",
     ),
     "too_few_announced": (
-        "fewer than a quorum of the members run a program that executes that version",
+        "fewer than a quorum of the members run a program that supports that version",
         "have them install it first: econode upgrade status shows who has",
     ),
-    "already_announced": ("the committee knows that already", "nothing is left to do"),
+    "already_announced": ("this node has already announced that version", "nothing is left to do"),
     "newer_semantics": (
-        "the other committee follows a newer version of the semantics than this one",
+        "the other committee follows a newer version of the rules than this one",
         "upgrade this one, too: econode upgrade status",
     ),
     "members_needed": (
-        "without this one it would survive no faulty member, or have none at all",
-        "have another one join first: econode member join",
+        "without this member, the committee would tolerate no faulty member or be empty",
+        "have a new member join first: econode member join",
     ),
     "name_taken": (
         "a committee or a variable of that name exists or is proposed",
         "choose another name",
     ),
-    "too_few_members": ("a committee has four members at least", "name more with --member"),
+    "too_few_members": ("a committee needs at least four members", "add more with --member"),
     "duplicate_member": ("a member is named twice", "name each once"),
-    "unknown_member": ("a member has never held credits there", "transfer some to it first"),
-    "banned_member": ("a member is banned for a proven offence", "name others"),
+    "unknown_member": (
+        "a proposed member has no account in this committee",
+        "transfer some credits to it first",
+    ),
+    "banned_member": ("a member is banned for a proven offence", "choose other members"),
     "share_too_small": (
-        "the bond is below the network's bond_min, or the free credits pay no fee",
+        "the bond is below the network's bond_min, or the free credits do not cover a fee",
         "give more with --bond and --free",
     ),
     "formation_too_long": ("the time to consent is too long", "give a shorter --duration"),
-    "too_many_proposals": ("too many proposals are under way", "wait until some have ended"),
+    "too_many_proposals": ("too many proposals are open", "wait until some have ended"),
     "too_many_committees": (
-        "this committee has formed as many others as it can",
-        "form it in another one",
+        "this committee has reached its limit of child committees",
+        "propose it in another committee",
     ),
     "unknown_proposal": (
-        "no such committee is proposed now: it was formed, or the time to consent has ended",
+        (
+            "there is no such open proposal: the committee was formed, or the time to consent has"
+            " ended"
+        ),
         "see `econode committee list`",
     ),
     "not_named": ("the proposal does not name this account", "nothing is to be done"),
-    "already_consented": ("this account has consented before", "wait for the others"),
+    "already_consented": ("this account has already consented", "wait for the others"),
     "unknown_committee": (
-        "credits cross only between a committee and those that it formed",
-        "see its neighbours with `econode stake show --committee NAME`; go step by step",
+        "credits can move only between a committee and its parent or children",
+        (
+            "list its neighbours with `econode stake show --committee NAME`, and transfer one step"
+            " at a time"
+        ),
     ),
     "frozen": (
-        "the other committee contradicted itself, so nothing crosses that border any more",
-        "see `econode stake show`; what is in transit stays there",
+        "the other committee signed conflicting logs, so the bridge to it is frozen",
+        "see `econode stake show`; credits in transit stay in transit",
     ),
     "stale_border": (
-        "what is known of the other committee's members is older than the network's unbonding_ms",
-        "a quorum of members can open the border again: econode committee reopen NAME",
+        "the known member list of the other committee is older than the network's unbonding_ms",
+        "a quorum of members can reopen the bridge: econode committee reopen NAME",
     ),
-    "already_imported": ("somebody else carried these transfers", "nothing is left to do"),
-    "not_next": ("transfers cross in order, and one before these is missing", "carry that first"),
-    "nothing_new": ("the border knows that already", "nothing is left to do"),
+    "already_imported": (
+        "another node has already imported these transfers",
+        "nothing is left to do",
+    ),
+    "not_next": (
+        "transfers are imported in order, and an earlier one is missing",
+        "import the earlier transfer first",
+    ),
+    "nothing_new": ("the bridge already has this information", "nothing is left to do"),
     "invalid_proof": (
-        "the proof does not show those transfers under signatures of members that are known there",
-        "make it anew, from a node that holds the whole log",
+        "the proof of these transfers is not signed by known members of the other committee",
+        "create the proof again, on a node that has the whole log",
     ),
     "proof_too_long": (
-        "a proof follows eight epochs and shows one fact",
-        "renew the border in steps first: an import without transfers",
+        "a proof may span at most eight epochs and prove one fact",
+        "renew the bridge in steps first, by imports without transfers",
     ),
     "banned": ("this account is banned for a proven offence", "nothing is left to do"),
     "unknown_account": (

@@ -2,21 +2,27 @@
 
 EXPLAINED = {
     "not_a_writer": (
-        "the cell's owner has not named this account as a writer",
-        "have the owner allow it there: cell allow, and this node's PeerId",
+        "the cell's owner has not given this account write access",
+        "ask the owner to run `cell allow` with this node's PeerId",
     ),
     "wrong_revision": (
-        "the cell has another revision by now: somebody else has written it",
-        "look with `econode cell get NAME`, and decide again",
+        "the cell's revision has changed: somebody else has written it",
+        "read it with `econode cell get NAME`, and try again",
     ),
     "reserved_cell": (
-        "`econode actor` alone writes under actors/ and prepaid/, a cell's owner under names/",
+        (
+            "only `econode actor` may write under actors/ and prepaid/, and only the cell's owner"
+            " under names/"
+        ),
         "choose another name",
     ),
-    "unknown_cell": ("there is no such cell, or its time is over", "see `econode cell list`"),
-    "nothing_to_change": ("that account may, or may not, already", "see `econode cell list`"),
+    "unknown_cell": ("there is no such cell, or it has expired", "see `econode cell list`"),
+    "nothing_to_change": (
+        "that account's write access is already as requested",
+        "see `econode cell list`",
+    ),
     "too_many_cells": (
-        "the cells of this committee take all the room there is for them",
+        "this committee's storage for cells is full",
         "delete some: econode cell delete NAME",
     ),
 }

@@ -39,17 +39,17 @@ def verify_file(path: Path, anchor: Anchor) -> dict[str, Any]:
     except UnknownMembers as unknown:
         raise Problem(
             "unknown-members",
-            f"it needs the members of committee {unknown.claim.committee.hex()} at epoch "
-            f"{unknown.claim.epoch}, and the trusted file names those of epoch {anchor.epoch}",
+            f"the evidence needs the members of committee {unknown.claim.committee.hex()} at epoch"
+            f" {unknown.claim.epoch}, and the trusted file names those of epoch {anchor.epoch}",
             where=str(path),
             remedy="give an anchor of that committee and epoch: --anchor FILE",
         ) from None
     except InvalidBytes as error:
         raise Problem(
             "no-evidence",
-            f"it proves nothing: {explain_binary(data, error.reason)}",
+            f"the evidence is invalid: {explain_binary(data, error.reason)}",
             where=str(path),
-            remedy="take the file anew, and check it against the genesis of that network",
+            remedy="get the file again, and check it against the genesis of its network",
         ) from None
     is_committee = claim.kind == "committee"
     return {

@@ -102,7 +102,7 @@ class _Source:
         if author is not None:
             peers, committees = "one", tuple[bytes, ...]()
             if not self._read("SELECT 1 FROM log_entries WHERE author = ? LIMIT 1", author):
-                raise not_found("log", author.hex(), "nothing of that peer's is held here")
+                raise not_found("log", author.hex(), "this ledger has no entries of that peer")
         else:
             committees = self._list_committees(committee)
             peers = "all" if committee is None else "none"
@@ -145,7 +145,8 @@ class _Source:
         if wanted not in parents:
             raise Problem(
                 "formation-not-held",
-                "this ledger does not hold how that committee was formed, so nobody could check it",
+                "this ledger has no record of how that committee was formed, so the export could"
+                " not be verified",
                 remedy="export everything, or from a node that holds the whole log",
             )
         line = [wanted]

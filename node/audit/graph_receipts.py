@@ -66,8 +66,9 @@ def _prove(
         if len(rows) != 2 * len(tasks):
             raise Problem(
                 "not-held",
-                "this node has let go of the part of the log that proves some of its tasks",
-                remedy="take the receipt soon after the graph has ended ([ledger] retention_hours)",
+                "this node has pruned the part of the log that proves some of the graph's tasks",
+                remedy="request the receipt soon after the graph has ended ([ledger]"
+                " retention_hours)",
                 status=409,
             )
         places: dict[int, list[int]] = {}
@@ -90,7 +91,7 @@ def read_receipt(path: Path) -> Receipt | None:
     except (msgspec.DecodeError, ValueError, RecursionError) as error:
         if '"graph"' not in text[:100]:
             return None
-        detail = f"it is no receipt: {explain_json(text, str(error))}"
+        detail = f"not a receipt: {explain_json(text, str(error))}"
         raise Problem("not-proven", detail, where=str(path), remedy=_REMEDY) from None
 
 
@@ -112,7 +113,7 @@ class _Subject(msgspec.Struct):
     about: str
 
 
-_REMEDY = "take it anew (econode graph receipt), and check it against the genesis of that network"
+_REMEDY = "get it again (econode graph receipt), and check it against the genesis of its network"
 
 
 def verify_receipt(
@@ -127,8 +128,8 @@ def verify_receipt(
         if digest not in checked.results.values():
             raise Problem(
                 "another-result",
-                "the file is no result of that graph",
+                "the file is not a result of that graph",
                 where=str(result),
-                remedy="fetch it anew: econode graph result GRAPH --out FILE",
+                remedy="fetch it again: econode graph result GRAPH --out FILE",
             )
     return checked

@@ -79,11 +79,11 @@ def import_archive(
             first = report.findings[0] if report.findings else None
             raise Problem(
                 "not-proven",
-                f"the file proves nothing: {first.table} {first.row}: {first.problem}"
+                f"the file fails verification: {first.table} {first.row}: {first.problem}"
                 if first is not None
                 else "the credits in it are not conserved",
                 where=str(source),
-                remedy="have it exported anew; `econode ledger verify FILE` lists what is wrong",
+                remedy="export it again; `econode ledger verify FILE` lists what is wrong",
             )
         tell("adding what is new")
         merger = _Merger(genesis, header, now_ms)
@@ -160,8 +160,9 @@ class _Merger:
         if found is None:
             raise Problem(
                 "conflicting-logs",
-                f"committee {committee.hex()} has another entry at position {position} or before "
-                "in the file than in this ledger, and no two certificates show whose fault it is",
+                f"the file and this ledger disagree on the log of committee {committee.hex()} at"
+                f" or before position {position}, and no pair of certificates shows who is at"
+                " fault",
                 remedy="ask members of that committee which of the two logs they hold",
                 status=409,
             )
@@ -170,10 +171,11 @@ class _Merger:
         await held.flush()
         raise Problem(
             "forked-committee",
-            f"committee {committee.hex()} certified two heads at position {claim.position}: the "
-            f"evidence is kept as {claim.id.hex()[:16]}, and the node takes no part in it any more",
-            remedy="start the node and see `econode evidence show`; submit it where the committee "
-            "has a border",
+            f"committee {committee.hex()} certified two conflicting logs at position"
+            f" {claim.position}: the evidence is stored as {claim.id.hex()[:16]}, and the node no"
+            " longer takes part in that committee",
+            remedy="start the node and see `econode evidence show`; submit the evidence to a"
+            " committee that has a bridge to that one",
             status=409,
         )
 

@@ -79,8 +79,8 @@ def write_anchor(path: Path, anchor: Anchor) -> None:
 def verify_file(path: Path, anchor: Anchor, now_ms: int) -> Proven:
     """What the light proof at `path` proves. Raises Problem when that is nothing."""
     remedy = (
-        "take the proof anew, from another node (econode ledger prove), and check it against the "
-        "genesis or the anchor of that network"
+        "get the proof again, from another node (econode ledger prove), and check it against the"
+        " genesis or an anchor of its network"
     )
     with explain_unproven(path, remedy):
         data = read_bounded(path, BUNDLE_BYTES_MAX)
@@ -100,14 +100,14 @@ def explain_unproven(path: Path, remedy: str) -> Iterator[None]:
             "stale-anchor",
             str(error),
             where=str(path),
-            remedy="trust a newer one: --anchor with a file that `econode ledger verify --light "
-            "FILE --save-anchor` wrote here or at somebody you trust",
+            remedy="use a newer anchor: --anchor with a file that `econode ledger verify --light"
+            " FILE --save-anchor` wrote here or on a machine you trust",
         ) from None
     except EconodeError as error:
         if isinstance(error, Problem):
             raise
         raise Problem(
-            "not-proven", f"it proves nothing: {error}", where=str(path), remedy=remedy
+            "not-proven", f"the proof is invalid: {error}", where=str(path), remedy=remedy
         ) from None
 
 

@@ -15,8 +15,8 @@ from protocols.economy.operations.operation import BLOB_BYTES_MAX
 def verify_document(path: Path, trust: Trust, now_ms: int) -> Proven:
     """What the answer at `path` says, every byte of it proven. Raises Problem otherwise."""
     remedy = (
-        "take it anew (econode proof get, or ?proof=1), and check it against the genesis of that "
-        "network"
+        "get it again (econode proof get, or ?proof=1), and check it against the genesis of its"
+        " network"
     )
     with explain_unproven(path, remedy):
         text = read_text(path, DOCUMENT_BYTES_MAX)
@@ -31,12 +31,12 @@ def check_result(path: Path, proven: Proven) -> None:
         saved = _undo_saving(data)
         raise Problem(
             "another-result",
-            "the file was the result that is proven, until an editor saved it: byte order mark or "
-            "line ends are other ones"
+            "the file differs from the proven result only in its byte order mark or line endings;"
+            " an editor may have saved it"
             if any(hashlib.sha256(each).hexdigest() in proven_ones for each in saved)
-            else explain_binary(data, "the file is not the result that is proven"),
+            else explain_binary(data, "the file is not the proven result"),
             where=str(path),
-            remedy="fetch it anew: econode task result TASK --out FILE",
+            remedy="fetch it again: econode task result TASK --out FILE",
         )
 
 

@@ -137,7 +137,7 @@ class ProofReader:
         if last[0]:
             return encode_bundle(self.prove_item(network, *last))
         if begin is None:
-            raise self._not_held("cell", name, "`econode cell list` shows this node's")
+            raise self._not_held("cell", name, "`econode cell list` shows this node's cells")
         return encode_state(self.prove_state(network))
 
     def prove_members(self, network: bytes) -> Bundle:
@@ -162,7 +162,7 @@ class ProofReader:
         if size > STATE_BYTES_MAX:
             raise Problem(
                 "too-large",
-                f"the state has {size} bytes, a proof at most {STATE_BYTES_MAX}",
+                f"the state has {size} bytes, but a proof may have at most {STATE_BYTES_MAX}",
                 remedy="prove the facts about it: econode stake show PEER --certificates",
                 status=409,
             )
@@ -261,7 +261,7 @@ class ProofReader:
             raise Problem(
                 "too-many-epochs",
                 f"more than {EPOCHS_MAX} epochs lie between the genesis and position {certified}",
-                remedy="have the other check this ledger once: econode ledger verify",
+                remedy="ask the recipient to verify this ledger once: econode ledger verify",
             )
         return ends
 
@@ -322,9 +322,10 @@ def _no_state() -> Problem:
 def _not_whole(position: int) -> Problem:
     return Problem(
         "epoch-not-held",
-        f"an epoch before position {position} ended where this node went on from a fetched state: "
-        "its ledger cannot show how the members came to be",
-        remedy="ask a node that holds the whole log: `econode ledger verify` shows what is held",
+        f"this node skipped the end of an epoch before position {position} by fetching a state, so"
+        " its ledger cannot prove who the members are",
+        remedy="ask a node that has the whole log; `econode ledger verify` shows which part a node"
+        " has",
         status=409,
     )
 
@@ -332,7 +333,7 @@ def _not_whole(position: int) -> Problem:
 def _not_certified(position: int) -> Problem:
     return Problem(
         "not-certified",
-        f"no quorum's signature over position {position} is in this ledger yet",
+        f"this ledger has no quorum certificate for position {position} yet",
         remedy="try again in a few seconds with the node running, or on another node",
         status=409,
     )

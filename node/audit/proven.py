@@ -103,7 +103,7 @@ def check_document(data: bytes, trust: Trust, now_ms: int) -> Proven:
         raise InvalidSchema(f"not an answer with a proof: {reason}") from None
     made = make_document(told.about, told.id, proof, trust, now_ms)
     if _sort(data) != _sort(msgspec.json.encode(made)):
-        raise InvalidSchema("it says something else than its proof")
+        raise InvalidSchema("its content does not match its proof")
     return made
 
 

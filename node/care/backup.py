@@ -68,9 +68,9 @@ def write_backup(
     if not home.has_history():
         raise Problem(
             "nothing-to-back-up",
-            "this node never ran: there are no votes and no ledger yet",
+            "this node has never run, so it has no votes or ledger to back up",
             where=str(home.path),
-            remedy="keep node.key and genesis.json; `econode start` makes the rest",
+            remedy="keep node.key and genesis.json; `econode start` creates the rest",
         )
     if target.is_dir():
         moment = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
@@ -78,7 +78,7 @@ def write_backup(
     if target.exists():
         raise Problem(
             "file-exists",
-            "a backup replaces no other file",
+            "the file already exists, and a backup never overwrites one",
             where=str(target),
             remedy="give a new name, or a folder",
             status=409,
@@ -108,7 +108,7 @@ def _check(target: Path, progress: Progress) -> Manifest:
         target.unlink()
         raise Problem(
             "backup-damaged",
-            f"what was written reads back differently: {error}",
+            f"the backup failed verification after writing: {error}",
             where=str(target),
             remedy="the disk may be failing: write it to another one",
         ) from None
@@ -257,7 +257,7 @@ def _check_room(home: Home, folder: Path, with_blobs: bool) -> None:
     if free < needed + SPARE_BYTES:
         raise Problem(
             "disk-full",
-            f"{needed + SPARE_BYTES} bytes are needed for a while, {free} are free",
+            f"the backup temporarily needs {needed + SPARE_BYTES} bytes, but only {free} are free",
             where=str(folder),
             remedy="write to another disk, or make room: `econode ledger prune`",
         )
@@ -275,5 +275,5 @@ def _failed(path: Path, reason: str) -> EconodeError:
         "backup-failed",
         f"no backup was written: {reason}",
         where=str(path),
-        remedy="`econode doctor` looks at the home, `econode ledger verify` at the ledger",
+        remedy="check the home with `econode doctor`, and the ledger with `econode ledger verify`",
     )

@@ -147,7 +147,7 @@ class Member:
 
     def read(self, size_max: int) -> bytes:
         if self.size > size_max:
-            raise InvalidBackup(f"{self.name} has {self.size} bytes, at most {size_max} are taken")
+            raise InvalidBackup(f"{self.name} has {self.size} bytes, but the limit is {size_max}")
         return b"".join(self.read_chunks())
 
     def finish(self) -> str:
@@ -180,19 +180,17 @@ def read_backup(path: Path, take: Take, progress: Progress) -> Manifest:
             if blob := BLOB.fullmatch(member.name):
                 blobs, blob_bytes = blobs + 1, blob_bytes + member.size
                 if digest != blob[1]:
-                    raise InvalidBackup(f"{member.name} holds other bytes than its name says")
+                    raise InvalidBackup(f"the content of {member.name} does not match its name")
             else:
                 found.append(Part(member.name, member.size, digest))
             progress("reading", file.tell(), total)
         else:
-            raise InvalidBackup("the file ends before its manifest: it was not written to the end")
+            raise InvalidBackup("the file ends before its manifest: the backup is incomplete")
     if tuple(found) != manifest.parts or (blobs, blob_bytes) != (
         manifest.blobs,
         manifest.blob_bytes,
     ):
-        raise InvalidBackup(
-            f"its parts are not those of its manifest{_name_first(found, manifest)}"
-        )
+        raise InvalidBackup(f"its contents do not match its manifest{_name_first(found, manifest)}")
     return manifest
 
 
@@ -217,7 +215,7 @@ def _read_header(file: BinaryIO) -> Member | None:
         reason = explain_binary(block, explain_change(str(error)))
         raise InvalidBackup(f"not a backup of Econode: {reason}") from None
     if info.type != tarfile.REGTYPE or info.size < 0:
-        raise InvalidBackup(f"not a backup of Econode: {info.name!r} is no regular member")
+        raise InvalidBackup(f"not a backup of Econode: {info.name!r} is not a regular file")
     return Member(info.name, info.size, file)
 
 
@@ -226,7 +224,7 @@ def _check_name(member: Member, found: list[Part]) -> None:
     if not is_part and not BLOB.fullmatch(member.name):
         raise InvalidBackup(f"an unknown member {member.name!r}")
     if member.name in {part.name for part in found}:
-        raise InvalidBackup(f"{member.name} stands twice")
+        raise InvalidBackup(f"{member.name} appears twice")
 
 
 def _decode(data: bytes) -> Manifest:

@@ -35,7 +35,7 @@ DISK_FAIL_BYTES = 256 << 20
 DISK_WARN_BYTES = 1 << 30
 PYTHON_MIN, PYTHON_MAX = (3, 11), (3, 13)
 LOCK = find_shared("requirements/requirements.lock")
-_SEE = "see the message; `econode debug dump FILE` helps others to help"
+_SEE = "see the message; `econode debug dump FILE` writes a support bundle"
 _OTHERS = stat.S_IRWXG | stat.S_IRWXO
 _PIN = re.compile(r"^([A-Za-z0-9][A-Za-z0-9._-]*)(?:\[[^\]]*\])?\s*==\s*([^\s;\\]+)")
 
@@ -95,7 +95,7 @@ def check_home(home: Home) -> Iterator[Finding]:
         wanted = "700" if path.is_dir() else "600"
         if mode & _OTHERS:
             level: Level = "warn" if path == home.path else "fail"
-            message = f"{path.name} can be reached by other users (mode {mode:04o})"
+            message = f"{path.name} is accessible to other users (mode {mode:04o})"
             yield Finding("permissions", level, message, f"chmod {wanted} {quote(path)}")
     peer_id = home.load_peer_id()
     yield Finding("permissions", "ok", f"home and key of {peer_id} can be read")
@@ -111,7 +111,7 @@ def check_config(home: Home) -> Iterator[Finding]:
         yield Finding(
             "config",
             "warn",
-            "this node listens on loopback alone: no other machine reaches it",
+            "this node listens only on loopback: no other machine can reach it",
             "set [network] listen to an address that others reach",
         )
     for problem in list_missing(home.config_path, config):
@@ -137,7 +137,9 @@ def check_genesis(home: Home) -> Iterator[Finding]:
     n = len(genesis.members)
     if n < 4:
         message = f"{n} founding members survive no fault (f = 0)"
-        yield Finding("genesis", "warn", message, "four or more do: econode member join")
+        yield Finding(
+            "genesis", "warn", message, "add members, to have four or more: econode member join"
+        )
 
 
 def check_disk(home: Home) -> Iterator[Finding]:
@@ -235,6 +237,7 @@ def _check_mark(home: Home) -> Iterator[Finding]:
         yield Finding(
             "databases",
             "warn",
-            "put back from a backup: this member observes, and signs nothing yet",
-            "nothing to do: it signs again once the others have passed what it may have signed",
+            "restored from a backup: this member observes, and signs nothing yet",
+            "no action needed: it signs again once the committee has passed anything that it may"
+            " have signed",
         )

@@ -23,10 +23,13 @@ def check_clock(home: Home) -> Iterator[Finding]:
     """This machine's clock against those of the other members, then agreed time against it."""
     if not is_locked(home):
         if read_clock_ms() < home.load_genesis().created_ms:
-            message = "this clock is before the network's founding, or its founder's was ahead"
+            message = (
+                "this clock is earlier than the network's creation, or the founder's clock was"
+                " ahead"
+            )
             yield Finding("clock", "fail", message, _SET_CLOCK)
         else:
-            yield Finding("clock", "ok", "not compared: the node does not run")
+            yield Finding("clock", "ok", "not compared: the node is not running")
         return
     with closing(client.connect(home)) as node:
         members, agreed_ms = node.members().members, node.status().agreed_time_ms
@@ -38,13 +41,15 @@ def judge_clocks(members: Sequence[CommitteeMember]) -> Iterator[Finding]:
     """Whose clock is wrong, as far as most of the members' clocks can tell."""
     ahead = {m.peer_id: m.clock_ahead_ms for m in members if m.clock_ahead_ms is not None}
     if not ahead:
-        yield Finding("clock", "ok", "not compared: no other member has told its time yet")
+        yield Finding("clock", "ok", "not compared: no other member has reported its time yet")
         return
     right_ms = compute_median([0, *ahead.values()])
     agreeing = sum(_is_near(each, right_ms) for each in (0, *ahead.values()))
     if 2 * agreeing <= len(ahead) + 1:
         told = ", ".join(f"{peer[-8:]} {_describe(each)}" for peer, each in ahead.items())
-        message = f"the members' clocks differ, and no majority agrees; from this one: {told}"
+        message = (
+            f"the members' clocks differ, and no majority agrees; offsets from this clock: {told}"
+        )
         yield Finding("clock", "fail", message, f"on each machine, {_SET_CLOCK}")
         return
     if _is_near(0, right_ms):
@@ -62,16 +67,20 @@ def judge_agreed(ahead_ms: int) -> Finding:
     """Agreed time that is `ahead_ms` beyond this clock."""
     if ahead_ms > DIFFERENCE_MS_MAX:
         hours = ahead_ms * SLOWER_SHARE / 3_600_000
-        message = f"the agreed time is {_describe(ahead_ms)} of this clock, as clocks were"
+        message = (
+            f"the agreed time is {_describe(ahead_ms)} of this clock, because clocks were ahead"
+            " earlier"
+        )
         remedy = (
-            "set this clock if it is wrong; once all are right there is nothing to do: deadlines "
-            f"go on, an eighth slower, until agreed time is right again in {hours:.1f} hours"
+            "correct this clock if it is wrong; once all clocks are right, no action is needed:"
+            f" deadlines run an eighth slower until the agreed time is right again in {hours:.1f}"
+            " hours"
         )
         return Finding("clock", "warn", message, remedy)
     if ahead_ms < -DIFFERENCE_MS_MAX:
         message = f"the agreed time is that of the last batch, {-ahead_ms // 1_000} s ago"
         return Finding("clock", "ok", message)
-    return Finding("clock", "ok", "the agreed time is that of this clock")
+    return Finding("clock", "ok", "the agreed time matches this clock")
 
 
 def _is_near(one_ms: int, other_ms: int) -> bool:

@@ -38,7 +38,7 @@ def check_ports(home: Home) -> Iterator[Finding]:
             host, port = parse_tcp(address)
             error = try_connect(_to_local(host), port)
             if error:
-                remedy = "see the node's log, and what filters loopback"
+                remedy = "check the node's log, and any firewall on loopback"
                 yield Finding("ports", "fail", f"{address} does not answer: {error}", remedy)
             else:
                 yield Finding("ports", "ok", f"{address} answers")
@@ -49,7 +49,7 @@ def check_ports(home: Home) -> Iterator[Finding]:
             continue
         error = _try_bind(host, port)
         if error:
-            remedy = "end the other program, or set another port in config.toml"
+            remedy = "stop the other program, or set another port in config.toml"
             yield Finding("ports", "fail", f"{host} port {port}: {error}", remedy)
         else:
             yield Finding("ports", "ok", f"{host} port {port} is free")
@@ -78,7 +78,7 @@ def check_reachable(home: Home) -> Iterator[Finding]:
                 "reachable",
                 "warn",
                 f"others dial {address}, and this node listens on {', '.join(listen)}",
-                "right if a router forwards it; otherwise set [network] listen",
+                "this is fine if a router forwards it; otherwise set [network] listen",
             )
         else:
             verdict = (
@@ -99,16 +99,16 @@ def _judge_reach(status: Status, relayed: int) -> Iterator[Finding]:
     elif status.relays:
         relays = ", ".join(name[-8:] for name in status.relays)
         message = (
-            f"members cannot dial this node, and reach it through {relays}; links that go"
-            f" through a relay now: {relayed}"
+            f"members cannot dial this node, and reach it through {relays}; relayed connections"
+            f" now: {relayed}"
         )
         yield Finding("reachable", "ok", message)
     elif status.dialable is False:
         yield Finding(
             "reachable",
             "warn" if "member" in status.roles else "ok",
-            "members cannot dial this node, and none relays for it: it has only links that it"
-            " opened, and none to others like it",
+            "members cannot dial this node, and none relays for it: it has only outgoing"
+            " connections, and cannot reach other such nodes",
             "have the router forward a port to this node, and name it in [network] announce; or"
             " have members that can be dialled set [relay] enabled",
         )
@@ -116,7 +116,7 @@ def _judge_reach(status: Status, relayed: int) -> Iterator[Finding]:
 
 def check_peers(home: Home) -> Iterator[Finding]:
     if not is_locked(home):
-        yield Finding("peers", "warn", "the node does not run", "econode start")
+        yield Finding("peers", "warn", "the node is not running", "econode start")
         return
     with closing(client.connect(home)) as node:
         status, peers, members = node.status(), node.peers().peers, node.members().members
@@ -136,12 +136,16 @@ def check_peers(home: Home) -> Iterator[Finding]:
     else:
         yield Finding("peers", "ok", message)
     for alarm in status.alarms:
-        yield Finding("peers", "fail", alarm, "do what it says; econode evidence list shows proofs")
+        yield Finding(
+            "peers", "fail", alarm, "follow the alarm's advice; econode evidence list shows proofs"
+        )
     for warning in status.warnings:
-        yield Finding("selling", "warn", warning, "do what it says")
+        yield Finding("selling", "warn", warning, "follow the alarm's advice")
     if "observing" in status.roles:
-        message = "this member observes: it has forgotten some of what it signed"
-        yield Finding("peers", "warn", message, "it signs again once the others have passed it")
+        message = "this member only observes: it has lost the record of some of its votes"
+        yield Finding(
+            "peers", "warn", message, "it signs again once the committee has passed those votes"
+        )
 
 
 def check_market(home: Home) -> Iterator[Finding]:
@@ -152,7 +156,7 @@ def check_market(home: Home) -> Iterator[Finding]:
         halts = node.status().halts
     for halt in halts:
         message = f"the market of {halt.capability} is halted until {tell_clock(halt.until_ms)}"
-        remedy = "its tasks wait and go on by themselves; why: econode market halts"
+        remedy = "its tasks wait and resume automatically; for the reason: econode market halts"
         yield Finding("market", "warn", message, remedy)
     if not halts:
         yield Finding("market", "ok", "no market is halted")
@@ -177,7 +181,7 @@ def parse_tcp(address: str) -> tuple[str, int]:
     """Host and port of a multiaddr. Raises Problem."""
     found = _TCP.fullmatch(address)
     if found is None:
-        raise Problem("invalid-address", f"{address!r} is not an address of TCP")
+        raise Problem("invalid-address", f"{address!r} is not a TCP address")
     return found[2], int(found[3])
 
 

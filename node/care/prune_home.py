@@ -70,9 +70,10 @@ async def _check(
     if hindrance:
         raise Problem(
             "still-needed",
-            f"nothing went: {hindrance}",
+            f"nothing was deleted: {hindrance}",
             where=str(home.ledger_path),
-            remedy="start the node and let it carry and renew, then stop and prune again",
+            remedy="start the node and let it complete its cross-committee transfers and renew its"
+            " bridges, then stop it and prune again",
             status=409,
         )
 
@@ -82,10 +83,10 @@ async def _explain_nothing(ledger: Ledger, home: Home, committee: bytes) -> Prob
     positions = ", ".join(str(state.position) for state in reversed(states)) or "none"
     return Problem(
         "nothing-to-prune",
-        "nothing is as old as that and has a certified state behind it to go on from",
+        "no history that old is followed by a certified state from which the log could continue",
         where=str(home.ledger_path),
-        remedy=f"certified states are held at positions: {positions}; with [ledger] "
-        "retention_hours the node keeps older ones to prune by",
+        remedy=f"certified states are held at positions: {positions}; with [ledger]"
+        " retention_hours the node also keeps older ones for pruning",
         status=409,
     )
 

@@ -96,7 +96,7 @@ def _check_free(home: Home) -> None:
             pass
     raise Problem(
         "home-exists",
-        "a backup is put back into a new home alone: this one may have voted since",
+        "a backup can only be restored into a new home: this one may have voted since",
         where=str(home.path),
         remedy="give another folder: --home NEW",
         status=409,
@@ -152,9 +152,9 @@ def _check_parts(home: Home, manifest: Manifest, source: Path) -> Genesis:
     except (sqlite3.Error, EconodeError) as error:
         raise _invalid(source, str(error)) from None
     if owner != [(network, account)] or owners != [(network,)] or tips != manifest.tips:
-        raise _invalid(source, "votes, ledger and genesis are not of one node")
+        raise _invalid(source, "the votes, ledger and genesis belong to different nodes")
     if network.hex() != manifest.network_id:
-        raise _invalid(source, "its genesis is of another network")
+        raise _invalid(source, "its genesis belongs to another network")
     return genesis
 
 
@@ -210,8 +210,9 @@ def _settle_votes(
     if not votes_are_current and len(genesis.members) == 1:
         raise Problem(
             "nobody-to-ask",
-            "a committee of one has nobody who remembers what was signed after the backup",
-            remedy="if nothing was: --votes-are-current; otherwise the newest files are needed",
+            "in a committee of one, no other member knows what was signed after the backup",
+            remedy="if nothing was signed, add --votes-are-current; otherwise you need the latest"
+            " files",
         )
     copy = migrate(home.votes_path, VOTES_SCHEMA)
     if copy is not None:

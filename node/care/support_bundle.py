@@ -55,7 +55,10 @@ def write_bundle(home: Home, target: Path, environment: Mapping[str, str] | None
     home.check_initialised()
     if target.exists():
         raise Problem(
-            "file-exists", "a bundle replaces no file", where=str(target), remedy="give a new name"
+            "file-exists",
+            "the file already exists, and a support bundle never overwrites one",
+            where=str(target),
+            remedy="give a new name",
         )
     environment = os.environ if environment is None else environment
     redactor = Redactor(find_secrets(home, environment))

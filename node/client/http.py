@@ -164,8 +164,8 @@ class HttpClient:
             if note.asked_at is not None:
                 at = time.strftime("%H:%M:%S", time.localtime(note.asked_at))
                 self._tell(
-                    f"the same was requested at {at} already, and it is done once; to do it "
-                    "again, give the command again"
+                    f"this request was already made at {at}, and is carried out only once; to do"
+                    " it again, run the command again"
                 )
             return answer
 
@@ -218,7 +218,7 @@ def quote(prefix: str) -> str:
     if not re.fullmatch("[0-9a-fA-F]{4,64}", prefix):
         raise Problem(
             "invalid-request",
-            f"{prefix!r} is not an id, nor the first four digits of one, or more",
+            f"expected an id or a prefix of at least four digits, got {prefix!r}",
             remedy="`econode task list` or `econode auction list` show the ids",
         )
     return prefix
@@ -235,6 +235,6 @@ def decode_json(data: bytes, kind: type[T]) -> T:
         raise Problem(
             "unexpected-answer",
             f"the node's answer is not a {kind.__name__}: {error}",
-            remedy="use the command and the node of one version",
+            remedy="use the same version of Econode for the command and the node",
             status=502,
         ) from None

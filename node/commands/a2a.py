@@ -56,8 +56,8 @@ def serve_a2a(
     if budget is not None and capability is None:
         raise Problem(
             "invalid-option",
-            "--budget is for messages that do not say what to do, and --capability is not given",
-            remedy="add --capability NAME; other messages say their budget themselves",
+            "--budget needs --capability: it applies only to messages that name no capability",
+            remedy="add --capability NAME; other messages set their own budget",
         )
     found = open_home(home)
     found.check_initialised()
@@ -79,7 +79,7 @@ def serve_a2a(
     )
     host = f"[{address}]" if ":" in address else address
     typer.echo(f"answers A2A at http://{host}:{listener.getsockname()[1]}")
-    hint("each needs a token: econode token new NAME --may trade --spend 500/day", False)
+    hint("each caller needs a token: econode token new NAME --may trade --spend 500/day", False)
     asyncio.run(serve(app, listener))
 
 
@@ -95,7 +95,8 @@ def _open_book(home: Path) -> "TaskBook":
             "bad-home",
             f"the list of A2A tasks cannot be opened: {error}",
             where=str(home / FILE),
-            remedy="restore or delete the file; without it only the owner reaches former tasks",
+            remedy="restore or delete the file; without it, only the owner can access earlier"
+            " tasks",
         ) from None
 
 
@@ -107,7 +108,8 @@ def _listen(address: str, port: int) -> socket.socket:
         raise Problem(
             "cannot-listen",
             f"cannot listen on {address} port {port}: {error.strerror}",
-            remedy="give another --port, or 0 for a free one; --address is one of this machine's",
+            remedy="give another --port, or 0 for a free one; --address must be an address of this"
+            " machine",
         ) from None
 
 

@@ -115,7 +115,11 @@ def deploy(
         done = client.actors.deploy(wanted)
     show(done, json, lambda: _render(done))
     if len(done.hosts) < 3:
-        hint("it needs each of its hosts: with three (--host) it survives the loss of one", json)
+        hint(
+            "the deployment stops if any host fails; with three hosts (--host) it survives the"
+            " loss of one",
+            json,
+        )
 
 
 def _read_program(name: str, program: str | None) -> dict[str, Any]:
@@ -123,7 +127,9 @@ def _read_program(name: str, program: str | None) -> dict[str, Any]:
     from protocols.actors.messages import VALUE_BYTES_MAX
 
     if ".py" in name:
-        raise typer.BadParameter("first comes a name, then the file", param_hint="NAME")
+        raise typer.BadParameter(
+            "give the deployment's name first, then the file", param_hint="NAME"
+        )
     if program is None or "://" in program:
         return {"url": program}
     named = re.fullmatch(r"(.+):(\w+)", program)
@@ -225,7 +231,7 @@ def send(
       econode actor send shopping add bread
     """
     done = _deliver("send", (actor, method, words or []), timeout, key, home)
-    show(done, json, lambda: ["it is in the mailbox"])
+    show(done, json, lambda: ["the message is in the mailbox"])
 
 
 def _deliver(
@@ -245,7 +251,9 @@ def _deliver(
         except Problem as problem:
             if problem.status in (503, 504):
                 again = repeat_command("--key", key)
-                problem.remedy = f"it may be done yet. For an hour this does it once: {again}"
+                problem.remedy = (
+                    f"the call may still complete. To retry safely within an hour: {again}"
+                )
             raise
 
 
@@ -285,7 +293,7 @@ def logs(actor: ActorArgument, home: HomeOption = None, json: JsonOption = False
     with open_client(home) as client:
         log = client.actors.read(actor).log
     lines = [f"{tell_day(line.time_ms)}  {line.text}" for line in log]
-    show({"log": log}, json, lambda: lines or ["it has printed nothing"])
+    show({"log": log}, json, lambda: lines or ["the actor has printed nothing"])
 
 
 @app.command("move")

@@ -47,9 +47,9 @@ def anomalies(
         rule = next(item.rule for item in found.anomalies if item.kind == kind)
         hint(f"{kind}: {rule}", json)
     if found.skipped:
-        hint(f"{found.skipped} entries came too fast and were left out", json)
+        hint(f"{found.skipped} entries arrived too fast and were skipped", json)
     if rows:
-        hint("a reason to look, not a verdict: docs/anomalies.md says what else it may be", json)
+        hint("a hint to investigate, not proof: docs/anomalies.md lists harmless causes", json)
 
 
 def _render(item: "AnomalyFound") -> tuple[str | int, ...]:

@@ -113,7 +113,7 @@ def ask(
         _show_rules(home, output, json)
         return
     if plan and output is not None:
-        raise typer.BadParameter("--plan gives no result for --output")
+        raise typer.BadParameter("--plan produces no result, so it cannot be used with --output")
     terms = (budget, read_deadline(deadline), stakes, questions)
     data = b"" if plan and text is None and file is None else _read_input(text, file, questions)
     with open_client(home) as client:
@@ -146,7 +146,12 @@ def _show_rules(flag: Path | None, output: Path | None, json: bool) -> None:
         return
     show({"rules": rules}, json, lambda: render_rules(rules))
     copy = render_command("ask", "--rules", "--out", path, home=flag)
-    hint(f"from {path}" if path.exists() else f"built in; to change them, begin with: {copy}", json)
+    hint(
+        f"from {path}"
+        if path.exists()
+        else f"these rules are built in; to change them, start with: {copy}",
+        json,
+    )
 
 
 def _read_input(text: str | None, file: Path | None, questions: int) -> bytes:
@@ -179,7 +184,7 @@ def _attempt(
     except KeyboardInterrupt:
         tell_unsure()
         raise
-    hint("no result; once more, " * bool(order.after) + asked.plan.why, json)
+    hint("no result; retrying, " * bool(order.after) + asked.plan.why, json)
     there = client.at(asked.plan.committee)
     if committee is None and there.committee != MAIN:
         hint(f"commands about this task need --committee {there.committee}", json)
@@ -204,7 +209,7 @@ def _show_end(
         shown = render_command("task show", shorten(task.id), home=home, committee=client.committee)
         remedy = f"see it: {shown}"
         if "invalid_answers" in (task.reason or ""):
-            remedy = "--questions must say how many questions the input holds"
+            remedy = "give --questions, the number of questions in the input"
         detail = f"task {shorten(task.id)} gave no result: {task.reason or task.state}"
         raise Problem("task-failed", detail, remedy=remedy)
     if output is None and not json and sys.stdout.isatty():

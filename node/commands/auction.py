@@ -175,9 +175,9 @@ def open_auction(
 
 def _choose_side(kind: str, sell: bool, buy: bool) -> dict[str, Any]:
     if sell == buy:
-        raise typer.BadParameter("say --sell or --buy")
+        raise typer.BadParameter("give --sell or --buy")
     if kind not in KINDS:
-        raise typer.BadParameter(f"KIND {kind!r} is none of {', '.join(KINDS)}")
+        raise typer.BadParameter(f"KIND must be one of {', '.join(KINDS)}, got {kind!r}")
     return {"kind": kind, "direction": "forward" if sell else "reverse"}
 
 

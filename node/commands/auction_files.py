@@ -87,7 +87,7 @@ def verify(
       econode auction verify sale.econode --genesis genesis.json
     """
     if genesis is not None and anchor is not None:
-        raise typer.BadParameter("trust --genesis or --anchor, not both")
+        raise typer.BadParameter("give --genesis or --anchor, not both")
     trusted = _choose_anchor(genesis, anchor, home)
     verified = _check(file, trusted)
     document = _describe(verified, trusted is not None)
@@ -121,15 +121,15 @@ def _check(file: Path, trusted: "Anchor | None") -> "VerifiedResult":
             "stale-anchor",
             str(error),
             where=str(file),
-            remedy="trust a newer one, from somebody you trust (--anchor FILE)",
+            remedy="use a newer anchor from somebody you trust (--anchor FILE)",
         ) from None
     except EconodeError as error:
         raise Problem(
             "not-proven",
-            f"it proves nothing: {explain_binary(data, str(error))}",
+            f"the certificate is invalid: {explain_binary(data, str(error))}",
             where=str(file),
-            remedy="take it anew, from another node (econode auction certificate), and check it "
-            "against the genesis or the anchor of that network",
+            remedy="get it again, from another node (econode auction certificate), and check it"
+            " against the genesis or an anchor of its network",
         ) from None
 
 
@@ -145,7 +145,7 @@ def read_delivery(file: Path) -> bytes:
             "too-large",
             f"a delivery may have at most {BLOB_BYTES_MAX} bytes",
             where=str(file),
-            remedy="deliver it in another way, and say how with --note",
+            remedy="deliver it another way, and describe how with --note",
         )
     return data
 
@@ -170,14 +170,14 @@ def _describe(verified: "VerifiedResult", is_trusted: bool) -> dict[str, Any]:
 def _render(document: dict[str, Any], verified: "VerifiedResult") -> list[str]:
     result = document["result"]
     pairs = [
-        ("result", "sound: winners and payments follow from the bids"),
+        ("result", "valid: winners and payments follow from the bids"),
         ("network", document["network"]),
         ("position", document["position"]),
         ("signed by", f"{document['signers']} of {document['members']} members"),
         ("auction", result.get("auction") or result.get("task")),
     ]
     if not document["trusted"]:
-        pairs[1] = ("network", f"{document['network']} (as the file says: compare it)")
+        pairs[1] = ("network", f"{document['network']} (according to the file: compare it)")
     pairs += [("award", line) for line in _list_awards(verified.fact)]
     return render_pairs(pairs)
 

@@ -42,8 +42,8 @@ def _split_lot(item: str) -> tuple[str, int]:
     if _CLOCK.fullmatch(item.strip()):
         time, priced = quote(f"{item.strip()}:0"), quote(f"{name.strip()}: {limit.strip()}")
         raise typer.BadParameter(
-            f"{item!r} ends with a time or with a limit: write {time} for the time, {priced} for a "
-            f"limit of {limit.strip()}"
+            f"{item!r} could end with a time or a limit: write {time} for the time, {priced} for a"
+            f" limit of {limit.strip()}"
         )
     return (_check_name(name), _read_price(limit, item, 0)) if colon else (_check_name(item), 0)
 
@@ -52,7 +52,7 @@ def parse_bundle(text: str) -> tuple[str, int]:
     """The names, still together, and the price of --bundle. A usage error for what is none."""
     names, colon, price = text.rpartition(":")
     if not colon or not names.strip():
-        raise typer.BadParameter(f"{text!r} is not LOT[,LOT]:PRICE")
+        raise typer.BadParameter(f"expected LOT[,LOT]:PRICE, got {text!r}")
     return names, _read_price(price, text, 1)
 
 
@@ -84,7 +84,7 @@ def _check_name(text: str) -> str:
     name = text.strip()
     if not 1 <= len(name) <= NAME_CHARS_MAX or not can_be_seen(name):
         raise typer.BadParameter(
-            f"{text!r}: a lot's name has 1 to {NAME_CHARS_MAX} characters that can be seen"
+            f"{text!r}: a lot's name must have 1 to {NAME_CHARS_MAX} visible characters"
         )
     return name
 

@@ -80,9 +80,9 @@ def render_auction(auction: "Auction") -> list[str]:
         ]
         lines += ["", *render_table(("winner", "lots", "price", "delivery", "paid"), awards)]
     if auction.silent:
-        lines += ["", f"did not open their seals: {', '.join(auction.silent)}"]
+        lines += ["", f"did not reveal their bids: {', '.join(auction.silent)}"]
     if auction.gap_ppm:
-        lines += ["", f"the winners may be {auction.gap_ppm} ppm from the best choice"]
+        lines += ["", f"the winners may be {auction.gap_ppm} ppm from the optimum"]
     return lines
 
 
@@ -90,7 +90,7 @@ def render_task(task: "Task") -> list[str]:
     """A task's auctions: one reverse second-price sealed one for each round."""
     pairs: list[tuple[str, Any]] = [
         ("task", task.id),
-        ("kind", "reverse vickrey, weighed by reputation"),
+        ("kind", "reverse vickrey, weighted by reputation"),
         ("state", task.state),
         ("capability", task.capability),
         ("buyer", task.requester),

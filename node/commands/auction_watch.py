@@ -193,7 +193,7 @@ def describe_fact(time_ms: int, fact: dict[str, Any]) -> str:
         "auction_bid_committed": f"{who} sealed a bid"
         if fact.get("commitment")
         else f"{who} passed",
-        "auction_bids_closed": "no further bid counts; seals are opened",
+        "auction_bids_closed": "bidding is closed; sealed bids are being revealed",
         "auction_bid_revealed": f"{who} opened its bid: {_render_bid(fact)}",
         "bid_placed": f"{who} bids {fact.get('price')}",
         "auction_ended": _describe_result(fact),

@@ -72,19 +72,29 @@ def backup(
     document["left_out"] = left_out = list_left_out(node_home, manifest)
     show(document, json, lambda: _render(document))
     if node_home.blobs_path.name in left_out:
-        hint("inputs and results are not in it, which graphs under way need: use --blobs", json)
+        hint("the backup omits inputs and results, which running graphs need: use --blobs", json)
     if node_home.actors_path.name in left_out:
         hint(
-            "actors are not in it, since a node of an earlier release holds their file: stop that "
-            "node, or restart it with this release, and back up again",
+            "the backup omits actors, because a node of an earlier release has their file open:"
+            " stop that node, or restart it with this release, and back up again",
             json,
         )
     if any(part.name == node_home.hooks_path.name for part in manifest.parts):
-        hint("it holds the signing secrets of this node's hooks, if any: keep it private", json)
+        hint(
+            "the backup contains the signing secrets of this node's hooks, if any: keep it private",
+            json,
+        )
     if not with_key:
-        hint(f"the key is not in it: keep {node_home.key_path} elsewhere, or use --with-key", json)
+        hint(
+            f"the backup omits the key: keep {node_home.key_path} elsewhere, or use --with-key",
+            json,
+        )
     elif not _is_sealed(node_home.key_path):
-        hint("the key in it is not sealed: whoever reads the file can act as this node", json)
+        hint(
+            "the key in the backup is not encrypted: anyone who reads the file can act as this"
+            " node",
+            json,
+        )
 
 
 @app.command("restore")
@@ -169,11 +179,17 @@ def _show_restored(
     document["left_out"] = [path.name for path in missing]
     show(document, json, lambda: _render(document))
     for path in missing:
-        hint(f"{path.name} may have changed since, and is not put back: see {flags[path]}", json)
+        hint(
+            f"{path.name} may have changed since the backup, and is not restored: see"
+            f" {flags[path]}",
+            json,
+        )
     if not votes_are_current:
-        hint("graphs that were under way do not go on: they may have been paid since", json)
+        hint(
+            "unfinished graphs are not resumed: they may have been paid for since the backup", json
+        )
     hint("on another machine: see [network] listen and announce in its config.toml", json)
-    hint("never start the old home, which was backed up, again", json)
+    hint("never start the old home again", json)
 
 
 @app.command("prune")
@@ -222,7 +238,7 @@ def prune(
     if (keep is None) == (before is None):
         raise typer.BadParameter("give --keep TIME or --before POSITION")
     if blobs and keep is None:
-        raise typer.BadParameter("--blobs goes with --keep")
+        raise typer.BadParameter("--blobs needs --keep")
     keep_ms = None if keep is None else parse_duration(keep, least_ms=_HOUR_MS, most_ms=_AGE_MS_MAX)
     node_home = open_home(home)
     node_home.check_initialised()

@@ -68,7 +68,7 @@ def dump(
 
     size = write_bundle(open_home(home), target)
     show({"file": str(target), "bytes": size}, json, lambda: render_pairs([("file", target)]))
-    hint("look at it before you send it: it names peers and addresses", json)
+    hint("review the bundle before you send it: it names peers and addresses", json)
 
 
 def register(app: typer.Typer) -> None:

@@ -65,8 +65,8 @@ def split_name(text: str) -> tuple[str | None, str]:
         raise typer.BadParameter(str(error), param_hint="NAME") from None
     if not re.fullmatch("[A-Za-z0-9][A-Za-z0-9._/-]{0,63}", name):
         raise typer.BadParameter(
-            f"{name!r} is no name of a cell: 1 to 64 of A-Z a-z 0-9 . _ - /, and first one of the "
-            "letters or digits",
+            "expected a cell name (1 to 64 of A-Z a-z 0-9 . _ - /, starting with a letter or"
+            f" digit), got {name!r}",
             param_hint="NAME",
         )
     return owner, name
@@ -122,7 +122,9 @@ def get_cell(
     with open_client(home, committee) as client:
         found = client.cells.get(path, owner)
     if not found.revision:
-        remedy = "`econode cell list` shows this node's; another one's is PEERID/NAME"
+        remedy = (
+            "`econode cell list` shows this node's cells; for another account's, use PEERID/NAME"
+        )
         raise not_found("cell", name, remedy)
     show(found, json, lambda: render_pairs(_describe(found)))
 
@@ -176,7 +178,7 @@ def list_cells(
     ]
     head = ("name", "revision", "by", "lasts", "value")
     lines = render_table(head, rows) if rows else ["no cell"]
-    lines += [f"{writer} may write them, too" for writer in found.writers]
+    lines += [f"{writer} may now write your cells" for writer in found.writers]
     show(found, json, lambda: lines)
 
 
@@ -218,7 +220,9 @@ def allow_writer(
       econode cell allow 12D3KooW…
     """
     _name_writer(writer, True, committee, home, json)
-    hint("there it writes PEERID/NAME, with this node's PeerId: econode id", json)
+    hint(
+        "the writer addresses your cells as PEERID/NAME, with this node's PeerId: econode id", json
+    )
 
 
 @app.command("deny")

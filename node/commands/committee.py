@@ -176,7 +176,9 @@ def reopen(
     pairs = [
         (
             f"{each.committee} takes from {each.neighbour}",
-            "again" if each.open else f"once {each.needed} members say so: {each.words} have",
+            "again"
+            if each.open
+            else f"once {each.needed} members have attested; {each.words} have",
         )
         for each in done.borders
     ]
@@ -197,7 +199,7 @@ def _find(client: "NodeClient", name: str, parent: str | None = None) -> "Commit
         if name in names:
             return item
     kind = "committee" if parent is None else "proposed committee"
-    raise not_found(kind, name, "`econode committee list` shows those there are")
+    raise not_found(kind, name, "`econode committee list` shows all committees")
 
 
 def _describe_state(committee: "Committee") -> str:

@@ -146,7 +146,7 @@ def hint_unlisted(page: Any, shown: int, state: str | None, as_json: bool) -> No
     counts = getattr(page, "counts", {})
     known = counts.get(state, 0) if state else sum(counts.values())
     if page.next is None and known > shown:
-        hint(f"{known - shown} older ones are not shown; all by id: --cursor 00", as_json)
+        hint(f"{known - shown} older ones are not shown; to list all by id: --cursor 00", as_json)
 
 
 def hint_next(option: str, value: object, as_json: bool) -> None:

@@ -50,7 +50,7 @@ complete -o bashdefault -o default -F _econode econode
 """,
         words="    [{path}]={words}",
         file="bash-completion/completions/econode",
-        start="new shells complete now; this one after: source {file}",
+        start="completion works in new shells; for this one, run: source {file}",
     ),
     "zsh": _Shell(
         script="""\
@@ -95,7 +95,7 @@ complete -c econode -f -a '(__econode_complete)'
 """,
         words="        case {path}\n            string split -- ' ' {words}",
         file="fish/vendor_completions.d/econode.fish",
-        start="new shells complete now; this one after: source {file}",
+        start="completion works in new shells; for this one, run: source {file}",
     ),
 }
 

@@ -65,7 +65,10 @@ def check(settings: SetOption = None, home: HomeOption = None, json: JsonOption 
         "changed": [item.name for item in changed],
     }
     lines = [
-        f"{node_home.config_path} is valid: {len(changed)} of {len(found)} keys are no defaults"
+        (
+            f"{node_home.config_path} is valid: {len(changed)} of {len(found)} keys differ from"
+            " their defaults"
+        )
     ]
     show(document, json, lambda: lines)
 
@@ -136,7 +139,7 @@ def show_config(
     document = {"settings": [_describe(item) for item in chosen]}
     show(document, json, lambda: _render_reasons(chosen) if names else _render(chosen))
     if not names:
-        hint("reasons and defaults: econode config show SECTION", json)
+        hint("descriptions and defaults: econode config show SECTION", json)
 
 
 def _load(home: Any, settings: list[str] | None) -> "list[Setting]":

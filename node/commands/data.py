@@ -235,7 +235,7 @@ def _read(file: Path) -> bytes:
             "too-large",
             f"a value has at most {VALUE_BYTES_MAX} bytes",
             where=str(file),
-            remedy="put large things into tasks' inputs, and their digest here",
+            remedy="submit large data as a task's input, and store only its digest here",
             status=413,
         )
     return data

@@ -155,7 +155,7 @@ def verify(
     from node.audit.evidence_files import verify_file
 
     if genesis is not None and anchor is not None:
-        raise typer.BadParameter("trust --genesis or --anchor, not both")
+        raise typer.BadParameter("give --genesis or --anchor, not both")
     document = verify_file(file, read_trusted(genesis, anchor, home))
     show(document, json, lambda: _render_proven(document))
 
@@ -176,7 +176,7 @@ def _render(item: "EvidenceItem") -> list[str]:
     pairs += [("signed twice", f"{item.statement} {_render_slot(item)}"), ("state", item.state)]
     pairs += [("punished", line) for line in _describe_punished(item)]
     if item.halted:
-        pairs.append(("halted", "this node takes no part in that committee any more"))
+        pairs.append(("halted", "this node no longer takes part in that committee"))
     pairs += [("signed both", peer) for peer in item.double_signers]
     return render_pairs(pairs)
 
@@ -198,5 +198,5 @@ def _describe_punished(item: "EvidenceItem") -> list[str]:
             case "frozen-log":
                 found.append(f"its log is frozen{at}")
             case "frozen-border":
-                found.append(f"the border of {each.committee} to it is closed")
+                found.append(f"the bridge from {each.committee} to it is closed")
     return found

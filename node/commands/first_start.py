@@ -51,7 +51,10 @@ def close_to_group(home: "Home") -> None:
         is_groups = mode & stat.S_IRWXG and not mode & stat.S_IRWXO
         if is_groups and status.st_uid == os.geteuid():
             path.chmod(mode & ~stat.S_IRWXG)
-            hint(f"note: {path.name} was open to a group (mode {mode:04o}): closed again", False)
+            hint(
+                f"note: {path.name} was accessible to its group (mode {mode:04o}): access removed",
+                False,
+            )
 
 
 def _put_config(home: "Home", text: str) -> None:
@@ -78,10 +81,10 @@ def _put_key(home: "Home", text: str) -> None:
     elif home.load_public_key() != public:
         raise Problem(
             "other-key",
-            f"it is that of {keys.compute_peer_id(public)}; {home.path} belongs to "
-            f"{home.load_peer_id()}",
+            f"the key belongs to {keys.compute_peer_id(public)}, but {home.path} belongs to"
+            f" {home.load_peer_id()}",
             where=where,
-            remedy="give the key of this home, or none, or another home",
+            remedy="give this home's key, omit the key, or use another home",
             status=409,
         )
 
@@ -122,11 +125,11 @@ def _found(home: "Home", text: str) -> None:
     if len(own) != 1:
         raise Problem(
             "no-founder",
-            "this node is none of the founders, and has no invitation",
+            "this node is not a founder, and has no invitation",
             where="ECONODE_FOUNDERS",
-            remedy="have a node of the network print one (econode invite) and give it in "
-            "ECONODE_INVITATION or the file of ECONODE_INVITATION_FILE; a founder names itself in "
-            "[network] announce",
+            remedy="create one on a node of the network (econode invite) and pass it in"
+            " ECONODE_INVITATION or the file named by ECONODE_INVITATION_FILE; a founder sets its"
+            " own address in [network] announce",
         )
     meeting = Meeting(home, founders, own.pop(), lambda line: hint(line, False))
     try:

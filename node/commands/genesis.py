@@ -174,7 +174,7 @@ def _find_own(home: Any, address: str | None) -> tuple[str, str]:
     if own.endswith("/tcp/0"):
         raise Problem(
             "invalid-address",
-            "this node takes any free port when it starts, so nobody could dial it",
+            "this node picks a random port at start, so peers could not reach it",
             where=f"{home.config_path}, [network] listen",
             remedy="choose a port there, or give --address MULTIADDR",
         )
@@ -187,7 +187,7 @@ def _parse_account(text: str) -> Any:
     peer, equals, amount = text.partition("=")
     try:
         if not equals:
-            raise Unclear(f"{text!r} is not PEERID=CREDITS")
+            raise Unclear(f"expected PEERID=CREDITS, got {text!r}")
         return Allotment(read_peer(peer), read_whole(amount))
     except ValueError as error:
         raise typer.BadParameter(str(error), param_hint="--add-account") from None
@@ -203,9 +203,9 @@ def _check(genesis: "Genesis", path: Path) -> "Genesis":
     except InvalidGenesis as error:
         raise Problem(
             "invalid-genesis",
-            f"no network can be founded so: {error}",
+            f"invalid genesis: {error}",
             where=str(path),
-            remedy="nothing was written; correct what is named",
+            remedy="nothing was written; correct the error and try again",
         ) from None
 
 

@@ -83,7 +83,7 @@ def submit_graph(
             begun = _submit(client, graph, named)
             if not wait and folder is None:
                 show(begun, json, lambda: _render_head(begun))
-                hint(f"see how far it is: econode graph show {shorten(begun.id)}", json)
+                hint(f"see its progress: econode graph show {shorten(begun.id)}", json)
                 return
             ended = _follow(client, begun, json)
             results = last if ended.state == "done" else []
@@ -116,7 +116,9 @@ def _check_alone(context: typer.Context) -> None:
         source = context.get_parameter_source(name)
         if source is not None and source.name == "COMMANDLINE" and name not in WITH_GRAPH:
             option = "--" + name.replace("_", "-")
-            raise typer.BadParameter(f"{option} does not go with --graph: say it in the file")
+            raise typer.BadParameter(
+                f"{option} cannot be used with --graph: set it in the graph's file"
+            )
 
 
 @contextmanager
@@ -304,7 +306,7 @@ def _follow(client: "NodeClient", begun: "GraphShown", json: bool) -> "GraphShow
                 time.sleep(LOOK_S)
     except KeyboardInterrupt:
         name = shorten(begun.id)
-        hint(f"graph {name} goes on without you; see it: econode graph show {name}", json)
+        hint(f"graph {name} keeps running; see it: econode graph show {name}", json)
         raise
     return found
 

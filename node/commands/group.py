@@ -48,7 +48,7 @@ class Group(TyperGroup):
             name = getattr(error, "option_name", None)
             if name in _BEHIND:
                 error.possibilities = None  # type: ignore[attr-defined]
-                error.message += f". It stands behind the verb: {ctx.command_path} VERB {name}"
+                error.message += f". Put it after the subcommand: {ctx.command_path} VERB {name}"
             raise
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:

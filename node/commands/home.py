@@ -77,7 +77,7 @@ def init(
     pairs = [(name, value) for name, value in document.items() if value]
     show(document, json, lambda: render_pairs([*pairs, ("home", node_home.path)]))
     if genesis is not None and not document["member"]:
-        hint("this node is no member of that network's founding committee", json)
+        hint("this node is not a member of that network's founding committee", json)
     if genesis is None:
         hint("next: found a network (econode genesis new NAME) or join one (--genesis FILE)", json)
 
@@ -119,7 +119,7 @@ def choose_listening(home: "Home", listen: list[str]) -> list[str]:
         if wanted and wanted != says:
             raise Problem(
                 "already-configured",
-                f"config.toml is there already and says to listen on {', '.join(says)}",
+                f"config.toml already exists and listens on {', '.join(says)}",
                 where=str(home.config_path),
                 remedy="correct [network] listen in it, and leave --listen out",
                 status=409,
@@ -192,7 +192,8 @@ def show_id(home: HomeOption = None, json: JsonOption = False) -> None:
     show(document, json, lambda: [document["identity"]])
     if "/tcp/0" in document["address"]:
         hint(
-            "its port is chosen when the node starts: ask again then, or set [network] listen", json
+            "the port is chosen when the node starts: run this again then, or set [network] listen",
+            json,
         )
 
 

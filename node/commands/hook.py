@@ -67,7 +67,7 @@ def add_hook(
     hook = made.hook
     pairs = [("name", hook.name), ("url", hook.url), ("topics", ", ".join(hook.topics))]
     show(made, json, lambda: render_pairs([*pairs, ("secret", made.secret)]))
-    hint("the receiver checks signatures with the secret; it is not shown again", json)
+    hint("the receiver verifies signatures with this secret; it is not shown again", json)
 
 
 @app.command("list")

@@ -86,7 +86,7 @@ def join(
         list_networks(json)
         return
     if (member or offer) and no_start:
-        raise typer.BadParameter("--offer and --member ask the running node: leave --no-start out")
+        raise typer.BadParameter("--offer and --member need a running node: omit --no-start")
     from node.home.built_in import add_offers, list_new_offers, price_offers
 
     invitation = read_invitation(sys.stdin.read() if line == "-" else line)
@@ -104,7 +104,7 @@ def join(
         show(document, json, lambda: render_pairs(pairs))
         hint(f"next: {render_command('start', home=node_home.path)}", json)
         return
-    hint("next, in another terminal, have work done: econode task submit", json)
+    hint("next, in another terminal, submit a task: econode task submit", json)
     if not offer:
         bond = node_home.load_genesis().parameters.bond_min
         hint(f"or sell work: econode stake bond {bond}, then econode serve", json)

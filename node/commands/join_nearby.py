@@ -17,7 +17,7 @@ def list_networks(as_json: bool) -> None:
     except OSError as error:
         raise Problem(
             "no-local-network",
-            f"nobody near can be asked for networks: {error}",
+            f"cannot search the local network: {error}",
             remedy="ask somebody who belongs to a network for an invitation, and give its line: "
             "econode join LINE",
         ) from None
@@ -30,8 +30,7 @@ def list_networks(as_json: bool) -> None:
     lines = render_table(("network", "id", "nodes"), rows) if rows else ["no networks found"]
     show({"networks": networks}, as_json, lambda: lines)
     hint(
-        "to join one, ask somebody who belongs to it for a line: `econode invite` prints it there, "
-        "and `econode join LINE` takes it here",
+        "to join one, ask a participant to run `econode invite`, then run `econode join LINE` here",
         as_json,
     )
     hint(

@@ -23,9 +23,9 @@ def take_roles(
     as far as `credits` suffice. Says what is missing for the rest, and how to go on later."""
 
     def can_pay(needed: int, what: str, command: str) -> bool:
-        missing = f"{needed - credits} credits are missing to {what}"
+        missing = f"{needed - credits} more credits are needed to {what}"
         if credits < needed:
-            hint(f"{missing}; with them: econode {command}", as_json)
+            hint(f"{missing}; once you have them: econode {command}", as_json)
         return credits >= needed
 
     rules = home.load_genesis().parameters
@@ -59,7 +59,7 @@ def _ask(home: "Home", bond: int, member: bool, offers: Sequence[str], as_json: 
             hint(f"a member after position {done.position}", as_json)
         if offers:
             _wait(lambda: "agent" in client.status().roles)
-            hint(f"sells {', '.join(offers)}: work comes by itself", as_json)
+            hint(f"sells {', '.join(offers)}: tasks arrive automatically", as_json)
 
 
 def _wait(look: Callable[[], T]) -> T:

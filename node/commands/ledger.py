@@ -83,7 +83,7 @@ def _render(page: "LogPage") -> list[str]:
 
 
 def _describe_gap(gap: "Gap") -> str:
-    return f"{gap.start} to {gap.end}  not held: the log goes on behind the certified state there"
+    return f"{gap.start} to {gap.end}  not held: the log continues after the certified state there"
 
 
 def _describe(fact: dict[str, Any]) -> str:
@@ -224,14 +224,16 @@ def verify(
     """
     if file is not None:
         if (light, anchor, save_anchor) != (None, None, None):
-            raise typer.BadParameter("--light, --anchor and --save-anchor do not go with FILE")
+            raise typer.BadParameter("--light, --anchor and --save-anchor cannot be used with FILE")
         _verify_file(file, genesis, home, json)
     elif light is not None:
         if genesis is not None and anchor is not None:
-            raise typer.BadParameter("trust --genesis or --anchor, not both")
+            raise typer.BadParameter("give --genesis or --anchor, not both")
         _verify_light(light, genesis, anchor, save_anchor, home, json)
     elif (genesis, anchor, save_anchor) != (None, None, None):
-        raise typer.BadParameter("--genesis goes with FILE or --light, the others with --light")
+        raise typer.BadParameter(
+            "--genesis needs FILE or --light; --anchor and --save-anchor need --light"
+        )
     else:
         _verify_ledger(home, json)
 
@@ -272,8 +274,8 @@ def _verify_file(file: Path, genesis: Path | None, home: Path | None, json: bool
     document = report.describe()
     show(document, json, lambda: _render_report(document))
     if not report.is_valid:
-        hint("error: what this file says is not proven", json)
-        hint("  remedy: have it exported anew, or from another node", json)
+        hint("error: this file failed verification", json)
+        hint("  remedy: export it again, or from another node", json)
         raise typer.Exit(1)
 
 
@@ -291,7 +293,7 @@ def _verify_ledger(home: Path | None, json: bool) -> None:
     document = report.describe()
     show(document, json, lambda: _render_report(document))
     if not report.is_valid:
-        hint("error: what this file says is not proven", json)
+        hint("error: this file failed verification", json)
         hint("  remedy: move it away and start: the node fetches it again from its peers", json)
         raise typer.Exit(1)
 

@@ -95,7 +95,7 @@ def connect(home: Path | None, committee: str) -> Iterator["Node"]:
         typer.echo(f"error: {lost}", err=True)
         raise typer.Exit(LOST) from None
     except econode.NoAnswer as error:
-        remedy = "it may have been done: look with `econode cell list`"
+        remedy = "the change may have been applied: check with `econode cell list`"
         raise Problem(error.type, error.detail, remedy=remedy) from None
     except econode.Error as error:
         raise Problem(error.type, error.detail, where=error.where, remedy=error.remedy) from None
@@ -131,7 +131,7 @@ def run_under(lease: "Lease", command: list[str]) -> int:
                 os.waitpid(orphan, os.WNOHANG)
         adopt_orphans(False)
     if code == -signal.SIGKILL:  # of the guard: for the command it says 128 and the signal
-        raise LeaseLost(lease.name, "the lock was lost: the command was ended")
+        raise LeaseLost(lease.name, "the lock was lost: the command was stopped")
     return code if code >= 0 else 128 - code
 
 

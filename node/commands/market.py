@@ -148,7 +148,7 @@ def screens(
     show(found, json, lambda: render_table(head, rows) if rows else quiet)
     if any(item.suspicious for item in found.evidence):
         hint(
-            "a reason to look, not a verdict: docs/protocol-market.md says what else it may be",
+            "a hint to investigate, not proof: docs/protocol-market.md lists harmless causes",
             json,
         )
 

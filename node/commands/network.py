@@ -48,7 +48,7 @@ def status(
         ("peers", f"{now.connected_peers} connected"),
         ("reached", _tell_reach(now.dialable, now.relays)),
         ("pending", f"{now.pending_operations} operations"),
-        ("refused", f"{now.faults} messages of faulty peers"),
+        ("refused", f"{now.faults} messages from faulty peers"),
         ("memory", f"{now.rss_bytes / (1 << 20):.1f} MiB"),
         ("up", f"{now.uptime_s:.0f} s"),
         ("version", now.version),
@@ -57,7 +57,7 @@ def status(
     pairs += [("warning", warning) for warning in now.warnings]
     pairs += [("ALARM", alarm) for alarm in now.alarms]
     if now.frozen_borders:
-        pairs.append(("ALARM", f"frozen: the border to {', '.join(now.frozen_borders)}"))
+        pairs.append(("ALARM", f"frozen: the bridge to {', '.join(now.frozen_borders)}"))
     show(now, json, lambda: render_pairs(pairs))
 
 
@@ -65,8 +65,8 @@ def _tell_reach(dialable: bool | None, relays: tuple[str, ...]) -> str:
     if relays:
         return f"through {', '.join(relays)}"
     if dialable is None:
-        return "no member has said yet whether it can dial this node"
-    return "directly" if dialable else "only over links that it opened: see `econode doctor`"
+        return "no member has reported yet whether it can reach this node"
+    return "directly" if dialable else "only over outgoing connections: see `econode doctor`"
 
 
 def peers(home: HomeOption = None, json: JsonOption = False) -> None:

@@ -126,8 +126,8 @@ def read_peer(value: str) -> str:
     text = read_peer_part(value)
     if text.startswith(_PEER_START) and len(text) < _PEER_CHARS:
         raise Unclear(
-            f"{text!r} is a part of a PeerId, which has {_PEER_CHARS} characters: "
-            f"`econode stake show {text}` tells the whole one"
+            f"{text!r} is only part of a PeerId, which has {_PEER_CHARS} characters: `econode"
+            f" stake show {text}` shows the full one"
         )
     return text
 
@@ -142,7 +142,9 @@ def resolve_peer(client: "NodeClient", text: str) -> str:
     found = [peer for peer in known if peer.startswith(text) or peer.endswith(text)]
     if len(found) > 1:
         raise Problem(
-            "ambiguous", f"{len(found)} accounts begin or end with {text}", remedy="give more of it"
+            "ambiguous",
+            f"{len(found)} accounts begin or end with {text}",
+            remedy="give more characters",
         )
     return found[0] if found else text
 

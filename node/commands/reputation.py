@@ -116,7 +116,7 @@ def explain(
         found = client.explain(resolve_peer(client, agent), snapshots)
     show(found, json, lambda: _render(found))
     if not found.whole:
-        hint("older receipts are in the masses that this begins with: see --snapshots", json)
+        hint("older receipts are included in the starting weights: see --snapshots", json)
 
 
 def _render(found: Explanation) -> list[str]:
@@ -149,8 +149,8 @@ def _render_period(period: ScorePeriod) -> list[str]:
     ]
     lines += [f"  {line}" for line in render_table(head, rows)] if rows else ["  no receipts"]
     lines += [
-        f"  {shorten(rater.peer_id, PEER_CHARS)} handed out {rater.handed} to all and may hand out "
-        f"{rater.allowance}: {rater.share_ppm} ppm of each count"
+        f"  {shorten(rater.peer_id, PEER_CHARS)} gave ratings worth {rater.handed} in total, with"
+        f" an allowance of {rater.allowance}: each counts at {rater.share_ppm} ppm"
         for rater in period.raters
     ]
     good = sum(each.good * each.counted_ppm // PPM for each in period.receipts)

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 SCRIPT_BYTES_MAX = 1 << 20
 STANDARD_INPUT = "-"
-CRASH_REMEDY = "look for recursion without end; in a module also for functions too large to compile"
+CRASH_REMEDY = "look for infinite recursion; in a module, also for functions too large to compile"
 InputOption = Annotated[
     str | None,
     typer.Option(
@@ -126,7 +126,7 @@ def run(
     show_bytes({}, done.output, None, False)
     typer.echo(done.errors, nl=False, err=True)
     if done.exit_code == OUT_OF_FUEL:
-        hint("--fuel buys more", False)
+        hint("raise --fuel", False)
     _save(done, out, force)
     raise typer.Exit(done.exit_code)
 
@@ -143,7 +143,7 @@ def _have_run(node: "Node", capability: str, request: bytes, terms: "Terms") -> 
             tell_unsure()
         else:
             tell_goes_on([task], False)
-            hint(f"to take it back: `econode task cancel {shorten(task)}`", False)
+            hint(f"to cancel it: `econode task cancel {shorten(task)}`", False)
         raise
 
 
@@ -171,9 +171,9 @@ def _read_script(path: Path) -> str | bytes:
     is_module = code.startswith(MODULE_START)
     if not is_module and path.suffix in (".wasm", ".wat"):
         remedy = "compile it for WASI: clang --target=wasm32-wasi, or wat2wasm"
-        raise Problem("no-module", "this is no compiled module", where=str(path), remedy=remedy)
+        raise Problem("no-module", "this is not a compiled module", where=str(path), remedy=remedy)
     if len(code) > (most := MODULE_BYTES_MAX if is_module else SCRIPT_BYTES_MAX):
-        remedy = "strip what is for debugging, and send data by --file"
+        remedy = "strip debug information, and send data with --file"
         raise Problem("too-large", f"it has over {most} bytes", where=str(path), remedy=remedy)
     return code if is_module else decode_text(code, str(path), SCRIPT_BYTES_MAX)
 

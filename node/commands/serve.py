@@ -187,13 +187,20 @@ def _check_company(
 ) -> None:
     """Which options need, or exclude, another one."""
     if kind in ("command", "http") and name is None:
-        raise typer.BadParameter("say what requesters call it", param_hint="--name")
+        raise typer.BadParameter(
+            "a command or HTTP service needs a capability name", param_hint="--name"
+        )
     if tool is not None and kind != "mcp":
-        raise typer.BadParameter("it is a tool of an MCP server: --mcp", param_hint="--tool")
+        raise typer.BadParameter("--tool needs --mcp", param_hint="--tool")
     if judge is not None and kind == "mcp":
-        raise typer.BadParameter("a tool's results are exact or accepted", param_hint="--judge")
+        raise typer.BadParameter(
+            "an MCP tool cannot have a judge: its results are exact or accepted",
+            param_hint="--judge",
+        )
     if verification == "judged" and judge is None:
-        raise typer.BadParameter("say what scores the results of others", param_hint="--judge")
+        raise typer.BadParameter(
+            "judged verification needs a judge to score other agents' results", param_hint="--judge"
+        )
 
 
 def register(app: typer.Typer) -> None:

@@ -77,7 +77,7 @@ class _Lease:
                 raise
             self.close()
             if self.offer is not None:
-                hint("the node is away; this is offered again once it is back", self._as_json)
+                hint("the node is unreachable; the offer resumes when it is back", self._as_json)
             self.offer = None
             return
         if self.offer is None:
@@ -147,7 +147,7 @@ class _Session:
             if self._lease.offer and (self._lease.offer.on_trial or self._lease.offer.obstacle):
                 patient_until = max(patient_until, time.monotonic() + PATIENCE_SECONDS)
             if time.monotonic() > patient_until:
-                hint("no committee has ordered the offer yet: see `econode status`", self._as_json)
+                hint("no committee has recorded the offer yet: see `econode status`", self._as_json)
                 patient_until = float("inf")
             if not self._show_events(ORDERED_SECONDS):
                 return False
@@ -202,8 +202,8 @@ class _Session:
         under_way = self._lease.withdraw()
         if under_way:
             hint(
-                f"withdrawn; {under_way} tasks under way are finished. Ctrl-C again leaves them to "
-                "others",
+                f"withdrawn; finishing {under_way} running tasks. Press Ctrl-C again to leave them"
+                " to other agents",
                 self._as_json,
             )
         while under_way:

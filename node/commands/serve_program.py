@@ -96,8 +96,9 @@ def try_program(program: Program, sample: bytes, verification: str | None) -> st
         return "accepted"
     raise Problem(
         "not-exact",
-        "it gave two results for the same input, and exact ones must be the same everywhere",
-        remedy="let the requester say what a result is worth: --verification accepted",
+        "the program gave two different results for the same input, but exact results must be"
+        " deterministic",
+        remedy="let the requester decide what a result is worth: --verification accepted",
     )
 
 
@@ -107,15 +108,15 @@ def _try(program: Program, sample: bytes) -> bytes:
         hint = program.hint if str(outcome).startswith(("TypeError", "AttributeError")) else ""
         raise Problem(
             "cannot-serve",
-            f"it makes nothing of the sample of {len(sample)} bytes: {outcome}",
+            f"the program failed on the sample of {len(sample)} bytes: {outcome}",
             remedy=f"raise the limit: --limit {outcome.limit}=VALUE"
             if outcome.limit
-            else f"correct it{hint}, or give an input that it takes: --sample FILE",
+            else f"fix the program{hint}, or give an input that it accepts: --sample FILE",
         )
     if len(outcome) > program.output_bytes_max:
         raise Problem(
             "cannot-serve",
-            f"its result has {len(outcome)} bytes, at most {program.output_bytes_max} are taken",
+            f"its result has {len(outcome)} bytes, but the limit is {program.output_bytes_max}",
             where="config.toml, [limits] output_bytes_max",
             remedy="return less, or raise the limit: --limit output_bytes_max=VALUE",
         )
@@ -136,7 +137,9 @@ def _open_functions(
         limits.output_bytes_max,
         said[0].name,
         said[0].specification,
-        "" if said[0].takes_text else " (it gets bytes; mark its argument as `str` to get text)",
+        ""
+        if said[0].takes_text
+        else " (it receives bytes; annotate its parameter as `str` to get text)",
     )
 
 

@@ -217,7 +217,8 @@ def pay_all(
         to, equals, amount = payment.partition("=")
         if not equals:
             raise typer.BadParameter(
-                f"{payment!r} is no PEERID=AMOUNT; one account alone: econode stake transfer"
+                f"expected PEERID=AMOUNT, got {payment!r}; to pay one account: econode stake"
+                " transfer"
             )
         peer = read_peer(to)
         if peer in wanted:
@@ -253,14 +254,18 @@ def _cross(
             raise Problem(
                 "on-its-way",
                 f"{amount} credits have left {now.source} and not arrived in {now.target} yet",
-                remedy="they will arrive without you: `econode stake show` shows how far they are",
+                remedy="they will still arrive: `econode stake show` shows their progress",
                 status=504,
             )
         time.sleep(POLL_S)
         now = client.crossing(now.operation)
         if now.state == "certified" and told != now.state:
             told = now.state
-            hint(f"a quorum of {now.source} has signed that; it is proven to {now.target}", json)
+            hint(
+                f"a quorum of {now.source} has certified the transfer; the proof goes to"
+                f" {now.target}",
+                json,
+            )
     arrived = "" if now.imported_position is None else now.imported_position
     pairs = [
         *(("paid", amount), ("to", to), ("in", now.target)),

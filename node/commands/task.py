@@ -203,7 +203,10 @@ def _order(
     files = [file for number, file in enumerate(batch.files) if number not in batch.ids]
     if batch.ids:
         found = f"{len(batch.ids)} of {len(batch.files)} tasks"
-        hint(f"collecting {found} of the same, interrupted command; they are not paid again", False)
+        hint(
+            f"resuming {found} of an interrupted run of this command; they are not paid again",
+            False,
+        )
     if files and terms.funded_by is None:
         check_before_paying(client, terms, len(files), json)
     sent = _submit(client, batch, terms, saved)
@@ -272,7 +275,7 @@ def _submit(client: "NodeClient", batch: Batch, terms: Terms, saved: Saved | Non
         raise Problem(
             "too-many-files",
             f"a bonus pool is for at most {TASKS_PER_REQUEST_MAX} tasks",
-            remedy="submit parts, each with a pool of its own; nothing was submitted",
+            remedy="submit smaller batches, each with its own pool; nothing was submitted",
         )
     sent, end = Sent(), 0
     missing = [number for number in range(len(files)) if number not in batch.ids]
@@ -442,7 +445,7 @@ def result(
         found = client.task(task)
         data = client.result(found.id)
     if is_sealed(data):
-        hint("it is sealed: only its requester's node can read it", json)
+        hint("the task is encrypted: only its requester's node can read it", json)
     show_bytes({"id": found.id, "output": found.output}, data, output, json)
 
 

@@ -59,7 +59,7 @@ class Saved:
             for number, each in enumerate(self._names):
                 OutputFolder(folder, replaces=replaces or number in paid).check(each)
         except Problem as problem:
-            remedy = problem.remedy or "submit them apart, each with a folder of its own"
+            remedy = problem.remedy or "submit them separately, each with its own output folder"
             problem.remedy = f"{remedy}; nothing was submitted"
             raise
 
@@ -103,7 +103,7 @@ def plan_saving(
     """What --out and --force ask for. Raises Problem as `Saved` does."""
     if out is None:
         if force:
-            raise typer.BadParameter("--force is for --out FOLDER")
+            raise typer.BadParameter("--force needs --out FOLDER")
         return None
     return Saved(out, force, files, above, paid)
 
@@ -191,7 +191,7 @@ def show_result(client: "NodeClient", task: "Task") -> None:
     lines = render_text(data[:SHOWN_BYTES_MAX], is_cut=len(data) > SHOWN_BYTES_MAX)
     lines = _render_map(data) if lines is None else lines
     if lines is None:
-        hint(f"the result has {len(data)} bytes and is no text; save it: {command}", False)
+        hint(f"the result has {len(data)} bytes and is not text; save it: {command}", False)
         return
     for line in lines:
         typer.echo(line, err=True)

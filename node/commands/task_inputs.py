@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 FILES_MAX = 10_000
 WAIT_S = 0.5
 """Between two attempts to open tasks while others hold the credits."""
-AGAIN = "give the same command again: it collects the results, and pays for no task twice"
+AGAIN = "run the same command again: it collects the results, and pays for no task twice"
 _NAMED_MAX = 3
 
 
@@ -40,9 +40,9 @@ def find_files(inputs: Sequence[Path], folder: Path | None, skip: int, json: boo
     if not files:
         if folder is None:
             raise typer.BadParameter("give --input FILE or --dir DIR")
-        raise Problem("no-file", "there is no file below this folder", where=str(folder))
+        raise Problem("no-file", "this folder contains no files", where=str(folder))
     if skip >= len(files):
-        raise typer.BadParameter(f"--skip {skip} leaves out all {len(files)} files")
+        raise typer.BadParameter(f"--skip {skip} skips all {len(files)} files")
     for file in files[skip:]:
         _check(file)
     return files[skip:]
@@ -92,7 +92,7 @@ def _walk(folder: Path) -> Iterator[tuple[Path, bool]]:
 def _tell_left_out(others: list[Path], json: bool) -> None:
     """Links to folders and to nowhere, pipes and the like are no inputs."""
     if others:
-        hint(f"note: left out, for they are no files: {name_first(others)}", json)
+        hint(f"note: skipped, because they are not regular files: {name_first(others)}", json)
 
 
 def name_first(paths: Sequence[Path]) -> str:
@@ -107,7 +107,7 @@ def _check(file: Path) -> None:
 
     try:
         found = file.stat()
-        reason = "" if stat.S_ISREG(found.st_mode) else "it is no file"
+        reason = "" if stat.S_ISREG(found.st_mode) else "it is not a regular file"
         reason = reason or ("" if os.access(file, os.R_OK) else "it cannot be read")
     except OSError as error:
         reason = f"there is no such file: {error.strerror}"

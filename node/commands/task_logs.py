@@ -68,8 +68,8 @@ def logs(
         hint(f"no agent has run it: it is {last.state}", json)
     elif not text:
         hint(
-            "the run wrote no standard error, or the executor no longer has it: it keeps that of "
-            "recent runs only, and none over a restart",
+            "the run wrote no standard error, or the executor no longer has it: executors keep"
+            " only recent output, and lose it on restart",
             json,
         )
 

@@ -77,7 +77,7 @@ def _render(plan: "TaskPlan") -> list[str]:
         source = "by the asks" if plan.price_from == "asks" else "median of recent awards"
         expected = f"{plan.price} each ({source})"
         if plan.price > plan.budget:
-            expected += f": more than the budget of {plan.budget}, perhaps nobody bids"
+            expected += f": above the budget of {plan.budget}, so there may be no bids"
     operations = f"{plan.operations_min} to {plan.operations_max}"
     if plan.operations_min == plan.operations_max:
         operations = str(plan.operations_min)
@@ -99,7 +99,10 @@ def _render(plan: "TaskPlan") -> list[str]:
         ("operations", f"{operations}, by all together"),
         ("messages", f"{plan.messages_min} at least; {plan.messages_per_batch} for each batch"),
         ("waves", plan.waves),
-        ("time", f"{plan.round_ms_max / 1000:g} s a round at most, much less if nobody is silent"),
+        (
+            "time",
+            f"{plan.round_ms_max / 1000:g} s a round at most, much less if every agent responds",
+        ),
         ("deadline", f"{plan.duration_ms // 1000} s; {plan.shortest_ms / 1000:g} s at least"),
     ]
     return render_pairs([*pairs, *_list_obstacles(plan)])
@@ -114,7 +117,7 @@ def _count_paid(plan: "TaskPlan") -> tuple[int, int]:
 
 def _tell_verifiers(plan: "TaskPlan") -> str:
     least, most = _count_paid(plan)
-    other = f"; {most} if the executor is no member" if most != least else ""
+    other = f"; {most} if the executor is not a member" if most != least else ""
     return f"{least} paid for each result, of {plan.verifiers_eligible} eligible{other}"
 
 

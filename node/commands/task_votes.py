@@ -27,6 +27,6 @@ def describe_votes(client: "NodeClient", task: "Task") -> list[tuple[str, Any]]:
     agreed = [f"{shorten(each.judge)} {each.score} %" for each in task.scores]
     return [
         *(("answer" if number == 0 else "", line) for number, line in enumerate(shown)),
-        ("sure", f"{task.score} % of all weight is behind it"),
+        ("sure", f"{task.score} % of the voting weight supports it"),
         *(("agreed" if number == 0 else "", line) for number, line in enumerate(agreed)),
     ]

@@ -46,14 +46,14 @@ def tell_goes_on(ids: list[str], json: bool) -> None:
     """What whoever stops waiting needs to know; `ids` are of tasks or of their payments."""
     if len(ids) == 1:
         name = shorten(ids[0])
-        hint(f"task {name} goes on without you; see it: `econode task show {name}`", json)
+        hint(f"task {name} keeps running; see it: `econode task show {name}`", json)
     else:
-        hint(f"{len(ids)} tasks go on without you; see them: `econode task list`", json)
+        hint(f"{len(ids)} tasks keep running; see them: `econode task list`", json)
 
 
 def tell_unsure() -> None:
     """Tell whoever interrupts a submission that its request may have been sent."""
-    hint("what was being submitted may go on without you; see `econode task list`", False)
+    hint("tasks that were being submitted may keep running; see `econode task list`", False)
 
 
 class Progress:

@@ -27,8 +27,11 @@ AMOUNT_MAX = (1 << 63) - 1
 HOW_CHECKED = {
     "exact": "others run it again, and must get the same bytes",
     "judged": "a panel of agents that offer it scores each result",
-    "accepted": "whoever asked says what an unchecked result is worth, and silence pays in full",
-    "votes": "several agents answer, and what most of them say counts",
+    "accepted": (
+        "the requester decides what the unverified result is worth, and pays in full by not"
+        " answering"
+    ),
+    "votes": "several agents answer, and the majority wins",
 }
 """By verification."""
 
@@ -237,7 +240,11 @@ def read_votes(text: str | None) -> dict[str, int]:
 
     parts = [] if text is None else text.split("-")
     if len(parts) > 2 or not all(part.isdecimal() and len(part) < 4 for part in parts):
-        raise Problem("invalid-option", f"{text!r}: say 5, or 5-9", where="--votes")
+        raise Problem(
+            "invalid-option",
+            f"expected a number or range such as 5 or 5-9, got {text!r}",
+            where="--votes",
+        )
     return dict(zip(("votes", "votes_max"), map(int, parts), strict=False))
 
 

@@ -75,7 +75,7 @@ def make_token(
     pairs = [("token", made.secret), *_describe(made.token)]
     use = f'curl -H "Authorization: Bearer {made.secret}" {url}/v1/status'
     show(made, json, lambda: render_pairs([*pairs, ("use it", use)]))
-    hint("whoever has it may do this; it is not shown again", json)
+    hint("anyone who has the token has these rights; it is not shown again", json)
 
 
 @app.command("list")
@@ -119,7 +119,9 @@ def _read_spending(text: str) -> tuple[int, str | None]:
     try:
         limit = read_whole(amount, least=1)
         if per and tidy(period).lower() not in PERIODS:
-            raise Unclear(f"{text!r} is no limit such as {limit}/day: /hour, /day or /week")
+            raise Unclear(
+                f"expected a limit such as {limit}/day (per hour, day or week), got {text!r}"
+            )
     except Unclear as error:
         raise typer.BadParameter(str(error), param_hint=find_name(text)) from None
     return limit, tidy(period).lower() if per else None

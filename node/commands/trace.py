@@ -77,9 +77,9 @@ def trace(
         found = msgspec.structs.replace(found, log=tuple(lines))
     show(found, json, lambda: _render(found))
     for name in found.behind:
-        hint(f"{name} does not hold all of it (yet)", json)
+        hint(f"{name} does not have the whole history yet", json)
     if found.differing:
-        hint(f"error: {', '.join(found.differing)} tell another story", json)
+        hint(f"error: the ledgers of {', '.join(found.differing)} disagree", json)
         hint("  remedy: econode ledger verify on each; econode evidence list", json)
         raise typer.Exit(1)
 

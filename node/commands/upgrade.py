@@ -43,7 +43,7 @@ def status(
     ]
     pairs = [
         ("semantics", f"version {now.semantics}, since epoch {_find_epoch(now)}"),
-        ("this program", f"{now.program}, executes up to version {now.supported}"),
+        ("this program", f"{now.program}, supports up to version {now.supported}"),
         ("a switch needs", f"{now.q} of {now.n} members who announced and consented"),
     ]
     show(now, json, lambda: [*render_table(head, rows), "", *render_pairs(pairs)])

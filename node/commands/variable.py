@@ -131,7 +131,7 @@ def _open(terms: dict[str, Any], committee: str, home: Path | None, json: bool) 
     pairs = [("variable", done.name), ("id", done.id), ("log position", done.position)]
     show(done, json, lambda: render_pairs([*pairs, ("auction", done.auction)]))
     bid = f"econode auction bid {shorten(done.auction)} --price {terms['reserve']}"
-    hint(f"bid for the right, this much or more: {bid}", json)
+    hint(f"bid at least this much for the right to set it: {bid}", json)
 
 
 @app.command("list")
@@ -219,7 +219,7 @@ def report(
     pairs = [("variable", done.name), ("said", done.said), ("log position", done.position)]
     show(done, json, lambda: render_pairs(pairs))
     if done.said == "sealed":
-        hint("the node opens it once the others have spoken: keep it running", json)
+        hint("the node reveals the report once the others have reported: keep it running", json)
 
 
 @app.command("history")
@@ -247,7 +247,7 @@ def _parse_domain(
 ) -> dict[str, Any]:
     """The values it may take, and the first one. A usage error for one that is none of them."""
     if choices and initial not in choices:
-        raise typer.BadParameter(f"--initial {initial!r} is none of the choices")
+        raise typer.BadParameter(f"--initial {initial!r} is not one of the choices")
     try:
         value = choices.index(initial) if choices else read_whole(initial)
     except Unclear as error:

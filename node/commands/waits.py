@@ -35,6 +35,6 @@ def tell_delivery(fact: dict[str, Any]) -> str:
     """What a requester can do about an `output_held` that waits for its word."""
     task, until = fact["task"][:12], tell_clock(fact["deadline_ms"])
     return (
-        f"delivered: say what it is worth with `econode task accept {task}`, or reject; from "
-        f"{until} on it is paid in full"
+        f"delivered: run `econode task accept {task}`, or reject it; from {until} on it is paid in"
+        " full"
     )

@@ -19,12 +19,12 @@ async def reopen(place: Place, other: Place) -> Reopened:
     sides = [(here, there) for here, there in ((place, other), (other, place))]
     closed = [(here, there) for here, there in sides if is_closed(here, there)]
     if not closed:
-        detail = f"the border between {place.name} and {other.name} is not stale"
+        detail = f"the bridge between {place.name} and {other.name} is not stale"
         raise explain_reason("nothing_new", detail)
     mine = [(here, there) for here, there in closed if here.seat.core.is_member]
     if not mine:
         names = " and ".join(here.name for here, _ in closed)
-        raise explain_reason("not_a_member", f"only members of {names} can open it")
+        raise explain_reason("not_a_member", f"only members of {names} can reopen it")
     for here, there in mine:
         _check_sight(here, there)
     return Reopened(borders=tuple([await _vouch(here, there) for here, there in mine]))
@@ -36,7 +36,7 @@ def _check_sight(here: Place, there: Place) -> None:
         version = here.committee.semantics
         raise Problem(
             "semantics-missing",
-            f"{here.name} follows version {version} of the rules, which has no way back",
+            f"{here.name} follows version {version} of the rules, which cannot reopen a bridge",
             remedy=f"upgrade it to version {REOPENING_SINCE} first: econode upgrade status",
             status=409,
         )

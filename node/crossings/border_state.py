@@ -22,13 +22,15 @@ def find_obstacle(source: Place, target: Place) -> Problem | None:
     for place, other in ((source, target), (target, source)):
         border = place.chain.state.get_border(other.id)
         if border is None or border.frozen:
-            detail = f"{other.name} contradicted itself, so {place.name} has frozen that border"
+            detail = (
+                f"{other.name} signed conflicting logs, so {place.name} has frozen the bridge to it"
+            )
             return explain_reason("frozen", detail)
     if source.committee.semantics > target.committee.semantics:
         return explain_reason(
             "newer_semantics",
-            f"{source.name} follows version {source.committee.semantics} of the rules, and "
-            f"{target.name} takes nothing from there before it has upgraded, too",
+            f"{source.name} follows version {source.committee.semantics} of the rules, and"
+            f" {target.name} accepts no transfers from it until it has upgraded too",
         )
     if is_closed(target, source):
         return _explain_closed(target, source)
@@ -70,21 +72,21 @@ def list_closing(places: Iterable[Place]) -> list[str]:
                 found.append(f"{problem.detail}; {problem.remedy}")
             elif left_ms < place.chain.state.parameters.unbonding_ms // WARN_SHARE:
                 found.append(
-                    f"the border from {other.name} to {place.name} closes in "
-                    f"{left_ms / DAY_MS:.1f} days unless it is renewed; a node that takes part in "
-                    f"both must run, with credits for a fee in each"
+                    f"the bridge from {other.name} to {place.name} closes in"
+                    f" {left_ms / DAY_MS:.1f} days unless it is renewed; a node that takes part in"
+                    " both must run, with credits for a fee in each"
                 )
     return found
 
 
 def _explain_closed(place: Place, other: Place) -> Problem:
     command = f"econode committee reopen {other.name} --committee {place.name}"
-    remedy = f"a quorum of the members of {place.name} opens it again: {command}"
+    remedy = f"a quorum of the members of {place.name} can reopen it: {command}"
     if place.committee.semantics < REOPENING_SINCE:
         remedy = f"upgrade {place.name} first (econode upgrade status); then {remedy}"
     days = place.chain.state.parameters.unbonding_ms / DAY_MS
     detail = (
-        f"{place.name} has seen no new certificate of {other.name} for more than {days:.1f} days, "
-        "and takes nothing from there"
+        f"{place.name} has seen no new certificate of {other.name} for more than {days:.1f} days,"
+        " and accepts no transfers from it"
     )
     return explain_reason("stale_border", detail, remedy)

@@ -98,7 +98,7 @@ class Funder:
         if len(self._open) >= OPEN_MAX:
             raise Problem(
                 "too-many-fundings",
-                f"{OPEN_MAX} submissions paid from other committees are under way",
+                f"{OPEN_MAX} submissions paid from other committees are in progress",
                 remedy="wait until one has ended",
                 status=409,
             )
@@ -110,7 +110,7 @@ class Funder:
         async with reserving(source, parts) as hold:
             ordered = source.account.prepare(body)
             if ordered is None:
-                detail = "too many operations are under way"
+                detail = "too many operations are in progress"
                 raise Problem("too-many-operations", detail, status=409)
             funding = Funding(
                 id=ordered.request.digest,
@@ -285,7 +285,7 @@ class Funder:
         try:
             fact, position = await self._order(funding, target, Export(source.id, me, amount))
         except Rejection as refused:
-            raise _Failed(f"{target.name} refused the way back: {refused.reason}") from None
+            raise _Failed(f"{target.name} refused the return transfer: {refused.reason}") from None
         assert isinstance(fact, Exported)
         return replace(
             funding,
@@ -357,8 +357,8 @@ class Funder:
         gaps = await ledger.read_gaps(place.id)
         if any(end > funding.signed_at for _, end in gaps):
             raise _Failed(
-                f"this node fetched a state of {place.name} across the operation: see the log of "
-                "another node, and `econode stake show`"
+                f"this node skipped the operation by fetching a state of {place.name}: see the log"
+                " of another node, and `econode stake show`"
             )
         return None
 
@@ -409,7 +409,7 @@ class Funder:
         await self._wait_for(is_over)
         border = target.chain.state.get_border(source.id)
         if border is not None and border.imported < number:
-            raise _Failed(f"{target.name} has frozen the border: the credits stay in transit")
+            raise _Failed(f"{target.name} has frozen the bridge: the credits stay in transit")
 
     async def _wait_for(self, is_done: Callable[[], bool]) -> None:
         while not is_done():

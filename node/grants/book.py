@@ -165,7 +165,7 @@ class GrantBook:
         node stops."""
         found = [grant for grant in self.list() if grant.name == name]
         if not found:
-            raise not_found("token", name, "`econode token list` shows those there are")
+            raise not_found("token", name, "`econode token list` shows all tokens")
         self._revoke(found[0], read_clock_ms())
         await self.flush()
         return found[0]
@@ -302,7 +302,7 @@ class GrantBook:
             logger.error("tokens cannot be written: %s", reason, extra=about("tokens_not_written"))
             raise Problem(
                 "tokens-not-written",
-                f"what tokens spend cannot be written down: {reason}",
+                f"cannot record the tokens' spending: {reason}",
                 where=str(self._path),
                 remedy=remedy,
                 status=503,

@@ -9,7 +9,7 @@ from node.problem import Problem
 def unauthorised() -> Problem:
     return Problem(
         "unauthorised",
-        "the bearer token is absent or wrong",
+        "the bearer token is missing or wrong",
         remedy="send 'Authorization: Bearer TOKEN' with the content of api.token, or with a token "
         "of `econode token new`",
         status=401,
@@ -30,7 +30,7 @@ def explain_end(grant: Grant) -> Problem:
 
 def explain_right(grant: Grant, needed: str) -> Problem:
     """`needed` is a right that it lacks: see node/api/rights.py."""
-    who = "the owner's own, in api.token" if needed == "owner" else f"one that may {needed}"
+    who = "the owner's token, in api.token" if needed == "owner" else f"one that may {needed}"
     return Problem(
         "not-allowed",
         f"the token {grant.name!r} may {grant.may}; this needs {who}",
@@ -44,11 +44,11 @@ def explain_limit(grant: Grant, amount: int) -> Problem:
     limit = grant.limit or 0
     per = f" per {grant.period}" if grant.period else " in all"
     left = max(0, limit - grant.spent - grant.reserved)
-    aside = f", {grant.reserved} are reserved for what is under way" if grant.reserved else ""
+    aside = f", {grant.reserved} are reserved for work in progress" if grant.reserved else ""
     next_ms = grant.get_next_ms()
     remedy = "ask the node's owner for a token with a higher limit"
     if next_ms is not None and amount <= limit:
-        remedy = f"ask again then, or {remedy}"
+        remedy = f"try again then, or {remedy}"
     following = "" if next_ms is None else f"; the next {grant.period} begins at "
     return Problem(
         "limit-reached",

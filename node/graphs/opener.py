@@ -194,7 +194,7 @@ class TaskOpener:
             contents = known | await run.read(needed - known.keys())
             data = contents[whole] if whole else run.inputs.make(at, contents)
             if len(data) > BLOB_BYTES_MAX:
-                detail = f"the input has {len(data)} bytes, at most {BLOB_BYTES_MAX}"
+                detail = f"the input has {len(data)} bytes, but the limit is {BLOB_BYTES_MAX}"
                 raise GraphError(detail, f"step.{at[0]}")
             made.append(data)
         return await self._put_all(made)

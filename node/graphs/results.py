@@ -85,7 +85,9 @@ class ResultTaker:
         await place.flush()
         row = await self._node.ledger.get_task(place.id, item.task)
         if row is None or row.state not in ENDED_STATES:
-            reason = "this node fetched a state across its end: see the log of another node"
+            reason = (
+                "this node skipped the task's end by fetching a state: see the log of another node"
+            )
             run.walk.fail(at, max(item.held, 0), reason, is_final=True)
         else:
             paid = await trio.to_thread.run_sync(self._read_paid, place.id, row)
@@ -122,11 +124,11 @@ def _find_fault(run: Run, at: At, row: TaskRow, data: bytes | None) -> str | Non
     if row.state != "settled":
         return row.reason or f"it was {row.state}"
     if data is None:
-        return "nobody who holds its result gives it"
+        return "no node that has its result provides it"
     if run.order.job.graph.step[at[0]].script:
         try:
             _, code, errors = read_printed(data)
         except GraphError as error:
             return error.detail
-        return f"the script ended with {code}: {errors}" if code else None
+        return f"the script exited with {code}: {errors}" if code else None
     return None

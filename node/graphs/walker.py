@@ -77,7 +77,7 @@ class Walker:
         if len(self._runs) >= OPEN_MAX:
             raise Problem(
                 "too-many-graphs",
-                f"{OPEN_MAX} graphs of this node are under way",
+                f"{OPEN_MAX} graphs of this node are running",
                 remedy="wait until one has ended, or cancel one: econode graph list",
                 status=409,
             )
@@ -103,7 +103,9 @@ class Walker:
         pending = []
         for found in await self.store.read_open():
             if found is None:
-                logger.error("a note of a graph is damaged", extra=about("graph_note_damaged"))
+                logger.error(
+                    "a stored record of a graph is damaged", extra=about("graph_note_damaged")
+                )
                 continue
             run = Run(self._node, self.store, *found)
             run.walk.resume()

@@ -30,7 +30,7 @@ def read_address(text: str) -> str:
     if plain.startswith("/"):
         found = _TCP.fullmatch(plain)
         if found is None:
-            raise Unclear(f"{text!r} is not an address: only TCP is spoken, /ip4/HOST/tcp/PORT")
+            raise Unclear(f"{text!r} is not an address: only TCP is supported, /ip4/HOST/tcp/PORT")
         kind, host, port = found[1], found[2], found[3]
     else:
         kind, host, port = _split(plain, text)
@@ -39,14 +39,16 @@ def read_address(text: str) -> str:
         try:
             parse(host)
         except ValueError:
-            raise Unclear(f"{text!r} is not an address: {host} is no {name} address") from None
+            raise Unclear(
+                f"{text!r} is not an address: {host} is not a valid {name} address"
+            ) from None
     elif not _HOST.fullmatch(host):
-        raise Unclear(f"{text!r} is not an address: {host} is no host name")
+        raise Unclear(f"{text!r} is not an address: {host} is not a host name")
     try:
         number = read_whole(port, 0, PORT_MAX)
     except Unclear:
         raise Unclear(
-            f"{text!r} is not an address: {port} is no port from 0 to {PORT_MAX}"
+            f"{text!r} is not an address: {port} is not a port from 0 to {PORT_MAX}"
         ) from None
     return f"/{kind}/{host}/tcp/{number}"
 
@@ -57,7 +59,7 @@ def _split(plain: str, text: str) -> tuple[str, str, str]:
     if found is None:
         reason = ""
         if plain.count(":") > 1 and "//" not in plain:
-            reason = ": an IPv6 address stands in brackets before its port, [2001:db8::7]:4710"
+            reason = ": an IPv6 address goes in brackets before its port, [2001:db8::7]:4710"
         elif ":" not in plain and _HOST.fullmatch(plain):
             reason = ": it has no port"
         raise Unclear(f"{text!r} is not an address{reason}")
@@ -82,7 +84,7 @@ def check_dialable(text: str, where: str) -> str:
     if is_wildcard(address) or address.endswith("/tcp/0"):
         raise Problem(
             "invalid-address",
-            f"{text!r} can be listened on, and nobody can dial it",
+            f"{text!r} works for listening, but peers cannot connect to it",
             where=where,
             remedy="name the machine's own address and the port that its node listens on",
         )
@@ -136,7 +138,7 @@ def parse_identity(text: str, address: str | None) -> tuple[str, str]:
             "invalid-peer",
             str(error),
             where="PEERID",
-            remedy="give the line that `econode id` prints on the other's machine",
+            remedy="give the line that `econode id` prints on the peer's machine",
         ) from None
     told = {
         check_dialable(each, "the address of the new member") for each in (given, address) if each

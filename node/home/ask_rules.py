@@ -30,7 +30,7 @@ def load_rules(path: Path) -> Sequence[Rule]:
         raise _refuse(f"{error}" + f": it holds {typeset}" * bool(typeset), str(path)) from None
     rows = document.pop("rules", None)
     if document or not isinstance(rows, list) or not rows:
-        raise _refuse("it must hold `rules`, a list of rows, and nothing else", str(path))
+        raise _refuse("the file must contain only `rules`, a list of rows", str(path))
     rules: dict[str, Rule] = {}
     for number, row in enumerate(rows, 1):
         where = f"{path}, rule {number}"
@@ -56,5 +56,5 @@ def _render_rule(rule: Rule) -> str:
 
 
 def _refuse(detail: str, where: str) -> Problem:
-    detail = f"the rules of ask cannot be used: {detail}"
+    detail = f"the rules for `ask` are invalid: {detail}"
     return Problem("invalid-rules", detail, where=where, remedy=_REMEDY, status=409)

@@ -56,7 +56,7 @@ def list_new_offers(config_path: Path, names: Iterable[str]) -> list[Capability]
         if not config.agent.enabled:
             raise Problem(
                 "agent-disabled",
-                "config.toml is there already and says to take no work",
+                "config.toml already exists and disables the agent",
                 where=f"{config_path}, [agent] enabled",
                 remedy="set it to true, or leave --offer out",
                 status=409,
@@ -66,7 +66,7 @@ def list_new_offers(config_path: Path, names: Iterable[str]) -> list[Capability]
         if name not in BUILT_IN:
             raise Problem(
                 "unknown-capability",
-                f"no capability {name!r} comes with the program",
+                f"there is no built-in capability {name!r}",
                 where="--offer",
                 remedy=f"built in: {', '.join(BUILT_IN)}; offer one of your own with `econode "
                 "serve` once the node runs",
@@ -90,9 +90,9 @@ def add_offers(config_path: Path, offers: Iterable[Capability]) -> None:
     except tomllib.TOMLDecodeError:
         raise Problem(
             "already-configured",
-            "config.toml lists its capabilities in a form that nothing can be added to",
+            "config.toml lists its capabilities in a form that cannot be appended to",
             where=str(config_path),
-            remedy="write each as a table of its own, [[capability]]",
+            remedy="write each as a separate [[capability]] table",
             status=409,
         ) from None
     write_atomic(config_path, text.encode(), mode=stat.S_IMODE(config_path.stat().st_mode))

@@ -37,9 +37,11 @@ def check_answers(name: str, verification: Verification, answers: str) -> None:
     except InvalidAnswers as error:
         raise InvalidCapability(f"capability {name}: {error}") from None
     if verification == "votes" and not answers:
-        raise InvalidCapability(f"capability {name}: votes need to know what answers it gives")
+        raise InvalidCapability(f"capability {name}: verification by votes needs `answers`")
     if answers and verification != "votes":
-        raise InvalidCapability(f"capability {name}: only results that are voted on have answers")
+        raise InvalidCapability(
+            f"capability {name}: `answers` applies only to verification by votes"
+        )
 
 
 def is_http_url(text: str) -> bool:
@@ -75,17 +77,19 @@ class CapabilitySpec:
                     f"{key} {value!r}: use 1 to 64 of a-z 0-9 . _ - and no . _ - at the ends"
                 )
         if self.verification not in VERIFICATIONS:
-            raise self._wrong(f"verification {self.verification!r} is none of {VERIFICATIONS}")
+            raise self._wrong(
+                f"verification must be one of {VERIFICATIONS}, got {self.verification!r}"
+            )
         check_answers(self.name, self.verification, self.answers)
         if self.kind == "python":
             if not isinstance(self.target, str) or not _PYTHON_TARGET.fullmatch(self.target):
-                raise self._wrong(f"{self.target!r} is not module:function")
+                raise self._wrong(f"expected module:function, got {self.target!r}")
         elif self.kind == "command":
             self._check_command()
         elif self.kind == "http":
             self._check_url()
         else:
-            raise self._wrong(f"kind {self.kind!r} is none of python, command, http")
+            raise self._wrong(f"kind must be python, command or http, got {self.kind!r}")
 
     def _wrong(self, reason: str) -> InvalidCapability:
         return InvalidCapability(f"capability {self.name}: {reason}")
@@ -93,9 +97,9 @@ class CapabilitySpec:
     def _check_command(self) -> None:
         target = self.target
         if isinstance(target, str) or not 1 <= len(target) <= _ARGUMENTS_MAX:
-            raise self._wrong(f"a command is a list of 1 to {_ARGUMENTS_MAX} texts")
+            raise self._wrong(f"a command must be a list of 1 to {_ARGUMENTS_MAX} strings")
         if not target[0] or any("\0" in argument for argument in target):
-            raise self._wrong("a command needs a program, and no argument holds a zero byte")
+            raise self._wrong("a command needs a program, and no argument may contain a zero byte")
 
     def _check_url(self) -> None:
         if not isinstance(self.target, str):

@@ -64,7 +64,7 @@ def check_config(config: Config, place: Place) -> None:
         if name in seen:
             raise Problem(
                 "invalid-config",
-                f"capability {item.name!r} version {item.version!r} stands twice",
+                f"capability {item.name!r} version {item.version!r} appears twice",
                 where=place(("capability", number, "name")),
                 remedy="give each capability a name or a version of its own",
             )
@@ -79,16 +79,16 @@ def _check_api(api: ApiSection, place: Place) -> None:
         except ValueError:
             raise Problem(
                 "invalid-config",
-                f"api.{key}: {getattr(api, key)!r} is no IP address",
+                f"api.{key}: {getattr(api, key)!r} is not an IP address",
                 where=place(("api", key)),
-                remedy="127.0.0.1 is what you want, unless the node runs in a container: 0.0.0.0",
+                remedy="use 127.0.0.1, or 0.0.0.0 if the node runs in a container",
             ) from None
     if not (ipaddress.ip_address(api.address).is_loopback or api.remote):
         raise Problem(
             "invalid-config",
             f"api.address: {api.address} can be reached from other machines",
             where=place(("api", "address")),
-            remedy="use 127.0.0.1 and a tunnel; or say that you mean it: [api] remote = true",
+            remedy="use 127.0.0.1 and a tunnel, or allow remote access: [api] remote = true",
         )
 
 
@@ -97,9 +97,9 @@ def _check_trades(name: str, items: Sequence[Want | Sell], place: Place) -> None
         if any(other.lots == item.lots for other in items[:number]):
             raise Problem(
                 "invalid-config",
-                f"[[{name}]] {', '.join(item.lots)} stands twice",
+                f"[[{name}]] {', '.join(item.lots)} appears twice",
                 where=place((name, number, "lots")),
-                remedy="units are counted by the names of the lots: put both into one",
+                remedy="units are counted by lot name: merge the two entries",
             )
 
 
@@ -121,7 +121,7 @@ def _check_capability(item: Capability, number: int, place: Place) -> None:
             "invalid-config",
             f"{'judge of ' if key == 'judge' else ''}{hide_secrets(str(error))}",
             where=place(("capability", number, key)),
-            remedy=f"give as {key} {form}",
+            remedy=f"set {key} to {form}",
         ) from None
 
 
@@ -143,7 +143,7 @@ def find_missing(
                 "no-program",
                 f"capability {item.name}: {fault}",
                 where=find_place(key),
-                remedy="install it, or give its whole path; until then it is not offered",
+                remedy="install it, or give its full path; until then it is not offered",
             )
     return None
 
@@ -161,7 +161,7 @@ def check_machine(config: Config, place: Place) -> None:
                 "cannot-listen",
                 f"{section}.{key}: this machine cannot listen on {address}: {reason}",
                 where=place((section, key)),
-                remedy="give one that this machine has, or all: /ip4/0.0.0.0/tcp/4710",
+                remedy="give an address of this machine, or all of them: /ip4/0.0.0.0/tcp/4710",
             )
 
 
@@ -176,9 +176,9 @@ def _check_apart(config: Config, place: Place) -> None:
         if others and (others | {parts[1]}) & {"0.0.0.0", "::", *others & {parts[1]}}:
             raise Problem(
                 "invalid-config",
-                f"network.listen: {address} is taken by another address of the list",
+                f"network.listen: {address} overlaps another address in the list",
                 where=place(("network", "listen")),
-                remedy="leave one out: 0.0.0.0 and :: are every address of this machine",
+                remedy="remove one: 0.0.0.0 and :: cover every address of this machine",
             )
         others.add(parts[1])
 

@@ -49,7 +49,7 @@ def render_config(overrides: Mapping[tuple[str, str], Any] | None = None) -> str
     """
     overrides = {**NEW_HOME, **(overrides or {})}
     lines = [
-        "# Econode. Each key stands here with the reason for its value.",
+        "# Econode's configuration. Each key is listed with its description.",
         "# A flag (--set SECTION.KEY=VALUE) wins over the environment (ECONODE_SECTION_KEY),",
         "# which wins over this file.",
     ]
@@ -232,7 +232,7 @@ def _read(path: Path) -> str:
             "no-home",
             f"there is no {path.name} in {path.parent}",
             where=str(path),
-            remedy=f"make this home first: {render_command('init', home=path.parent)}",
+            remedy=f"create this home first: {render_command('init', home=path.parent)}",
         ) from None
     except OSError as error:
         raise Problem("unreadable", f"cannot read: {error.strerror}", where=str(path)) from None
@@ -250,10 +250,10 @@ def _explain_syntax(path: Path, text: str, message: str) -> Problem:
     """What is wrong with a text that is no TOML, by the likely cause where there is one."""
     found = re.search(r"at line (\d+)", message)
     line = text.split("\n")[int(found[1]) - 1] if found else ""
-    remedy = "correct that line; texts stand in quotation marks"
+    remedy = "correct that line; strings need quotation marks"
     if typeset := find_typeset(line):
         message += f": the line holds {typeset}"
-        remedy = 'write plain blanks and quotation marks ("), and nothing around the text'
+        remedy = 'use plain spaces and straight quotation marks ("), with nothing around the text'
     elif re.search(r"=\s*(True|False)\b", line):
         remedy = "write true and false in lower case"
     where = f"{path}, line {found[1]}" if found else f"{path}, at its end"
@@ -303,7 +303,7 @@ def _check_keys(values: dict[str, Any], kind: Any, trail: Trail, place: Place) -
                 _INVALID,
                 f"unknown key {_format_trail(here)!r}",
                 where=place(here),
-                remedy=f"{_suggest(key, hints)}known here: {', '.join(hints)}",
+                remedy=f"{_suggest(key, hints)}valid keys: {', '.join(hints)}",
             )
         hint = hints[key]
         if isinstance(hint, type) and issubclass(hint, Section) and isinstance(value, dict):
@@ -410,7 +410,9 @@ def _read_flag(flag: str) -> tuple[str, str, str, str]:
     name, equals, raw = flag.partition("=")
     section, _, key = name.strip().partition(".")
     if not equals:
-        raise Problem(_INVALID, "no '=' in it", where=where, remedy="--set SECTION.KEY=VALUE")
+        raise Problem(
+            _INVALID, "the setting has no '='", where=where, remedy="--set SECTION.KEY=VALUE"
+        )
     _check_known(section, key, where)
     return section, key, raw, where
 

@@ -109,9 +109,9 @@ class Home:
         if self.has_history() and not self.key_path.exists():
             raise Problem(
                 "no-key",
-                "this home has a history and no key",
+                "this home has data but no key",
                 where=str(self.key_path),
-                remedy="put the file back from where you keep it; a new key cannot go on with it",
+                remedy="restore the key file from your copy; a new key cannot continue this home",
             )
 
     def make_folder(self) -> None:
@@ -214,7 +214,7 @@ class Home:
                 "invalid-token",
                 "the file does not hold a token",
                 where=str(self.token_path),
-                remedy="remove it and run `econode start`, which writes another",
+                remedy="remove it and run `econode start`, which creates a new one",
             )
         return token
 
@@ -229,7 +229,7 @@ class Home:
                 "no-home",
                 f"there is no {path.name}",
                 where=str(path),
-                remedy=f"make this home first: {render_command('init', home=self.path)}",
+                remedy=f"create this home first: {render_command('init', home=self.path)}",
             ) from None
         except OSError as error:
             raise Problem("unreadable", f"cannot read: {error.strerror}", where=str(path)) from None
@@ -250,8 +250,8 @@ class Home:
                 "no-genesis",
                 "this home has no genesis.json, so it belongs to no network",
                 where=str(self.genesis_path),
-                remedy="found a network with `econode genesis new NAME`, or take another's file: "
-                "econode init --genesis FILE",
+                remedy="create a network with `econode genesis new NAME`, or use an existing one's"
+                " file: econode init --genesis FILE",
             )
         return read_genesis(self.genesis_path)
 
@@ -265,7 +265,7 @@ class Home:
                 "genesis-settled",
                 "this node has already run, so its genesis can no longer change",
                 where=str(self.ledger_path),
-                remedy="found another network in another home: econode init --home DIR",
+                remedy="create another network in another home: econode init --home DIR",
                 status=409,
             )
 
@@ -328,9 +328,9 @@ def read_genesis_text(text: str, where: str) -> Genesis:
     except InvalidGenesis as error:
         raise Problem(
             "invalid-genesis",
-            f"no network can be founded on this file: {explain_json(text, str(error))}",
+            f"invalid genesis file: {explain_json(text, str(error))}",
             where=where,
-            remedy="correct what is named, or ask the founder for the file again",
+            remedy="correct the error, or ask the founder for the file again",
         ) from None
 
 
@@ -357,8 +357,8 @@ def check_network(genesis: Genesis, recorded: bytes, path: Path) -> None:
     if recorded != network:
         raise Problem(
             "foreign-genesis",
-            f"genesis.json is of network {network.hex()[:16]}…, this file of "
-            f"{recorded.hex()[:16]}…",
+            f"genesis.json belongs to network {network.hex()[:16]}…, but this file to"
+            f" {recorded.hex()[:16]}…",
             where=str(path),
             remedy="put back the genesis.json that this node started with, or make another home",
             status=409,

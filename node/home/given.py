@@ -41,5 +41,5 @@ def read_given(name: str, environment: Mapping[str, str] | None = None) -> str |
             "unreadable",
             f"cannot read {path}: {error.strerror}",
             where=where,
-            remedy="put the file there, for this user to read, or leave the variable out",
+            remedy="create the file and make it readable for this user, or unset the variable",
         ) from None

@@ -26,13 +26,13 @@ def choose_passphrase() -> str:
     """The pass phrase to seal a new key with, typed twice. Raises Problem without one."""
     passphrase = _check_text(read_given("PASSPHRASE") or "").strip(_SAVED)
     if not passphrase and sys.stdin.isatty():
-        passphrase = getpass.getpass("Pass phrase to seal node.key with: ")
+        passphrase = getpass.getpass("Pass phrase to encrypt node.key with: ")
         if passphrase != getpass.getpass("The same again: "):
             raise Problem("passphrase", "the two pass phrases differ", remedy="run it again")
     if not passphrase:
         raise Problem(
             "passphrase",
-            "no pass phrase to seal the key with",
+            "no pass phrase to encrypt the key with",
             remedy=f"set {PASSPHRASE_VARIABLE}, or run it in a terminal",
         )
     return passphrase

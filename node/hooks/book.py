@@ -51,8 +51,8 @@ class HookBook:
         for hook in self.list():
             if hook.failing:
                 yield (
-                    f"hook {hook.name} takes no events: {hook.failure}; they wait in the log: mend "
-                    f"the receiver, or remove the hook: econode hook remove {hook.name}"
+                    f"hook {hook.name} accepts no events: {hook.failure}; they are kept in the"
+                    f" log: fix the receiver, or remove the hook: econode hook remove {hook.name}"
                 )
 
     async def add(self, order: HookOrder, committee: str, position: int) -> tuple[str, Hook]:
@@ -83,7 +83,7 @@ class HookBook:
         """End a hook, and return it. Raises Problem; then nothing has changed."""
         async with self._changing:
             if name not in self._couriers:
-                raise not_found("hook", name, "`econode hook list` shows those there are")
+                raise not_found("hook", name, "`econode hook list` shows all hooks")
             await self._write(self._store.remove, name)
             courier = self._couriers.pop(name)
             courier.stop()

@@ -78,7 +78,7 @@ class InvitationBook:
                 raise Problem(
                     "too-many-invitations",
                     f"{INVITATIONS_MAX} invitations are open already",
-                    remedy="take one back: econode invite remove ID",
+                    remedy="revoke one: econode invite remove ID",
                     status=409,
                 )
             del invitations[over[0]]
@@ -201,7 +201,7 @@ class InvitationBook:
     def _find(self, id_: str) -> Kept:
         kept = self._load().get(id_)
         if kept is None:
-            raise not_found("invitation", id_, "`econode invite list` shows those there are")
+            raise not_found("invitation", id_, "`econode invite list` shows all invitations")
         return kept
 
     async def _keep(self, kept: Kept) -> None:

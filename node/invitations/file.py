@@ -56,8 +56,8 @@ def read_file(path: Path) -> dict[str, Kept]:
             "damaged-invitations",
             f"the invitations cannot be read, so none expires: {reason}",
             where=str(path),
-            remedy="put back a copy of the file; without one, move it away: what nobody has taken "
-            "of the credits is lost then",
+            remedy="restore the file from a copy; otherwise move it away, which loses the"
+            " unclaimed credits",
             status=409,
         ) from None
 

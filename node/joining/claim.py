@@ -42,7 +42,7 @@ async def claim(invitation: Invitation, genesis: Genesis, to: bytes) -> int:
     if not credits:
         raise Problem(
             "used-invitation",
-            "this invitation was used, or its credits were taken back",
+            "this invitation was already used or revoked",
             remedy="ask for another one",
             status=410,
         )
@@ -90,10 +90,10 @@ async def _move_all(place: Place, source: bytes, to: bytes) -> int:
         if trio.current_time() >= deadline:
             raise Problem(
                 "no-progress",
-                f"the network's log stands at position {position} for {STUCK_SECONDS_MAX:.0f} s, "
-                "and the invitation's credits are not moved",
-                remedy="give the same command again; if that does not help, ask who invited you "
-                "whether enough members run",
+                f"the network's log has been stuck at position {position} for"
+                f" {STUCK_SECONDS_MAX:.0f} s, and the invitation's credits have not arrived",
+                remedy="run the same command again; if that fails, ask the person who invited you"
+                " whether enough members are running",
                 status=504,
             )
         await trio.sleep(LOOK_SECONDS)

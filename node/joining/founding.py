@@ -51,7 +51,7 @@ def read_founders(text: str) -> Founders:
     found = [check_dialable(each, where) for each in re.split(r"[,\s]+", rest.strip()) if each]
     if not equals or not found:
         remedy = "such as village=a.example:4710,b.example:4710"
-        detail = f"{text!r} is not NAME=ADDRESS,ADDRESS"
+        detail = f"expected NAME=ADDRESS,ADDRESS, got {text!r}"
         raise Problem("invalid-founders", detail, where=where, remedy=remedy)
     return Founders(name.strip(), tuple(found))
 
@@ -106,7 +106,7 @@ class Meeting:
                 return True
             raise Problem(
                 "founded-already",
-                f"the founder at {min(runs)} runs already, and this home has no genesis",
+                f"the founder at {min(runs)} is already running, but this home has no genesis",
                 where=str(self._home.path),
                 remedy="restore the home of this founder, or join by an invitation",
                 status=409,
@@ -156,7 +156,7 @@ class Meeting:
         except InvalidGenesis as error:
             raise Problem(
                 "invalid-genesis",
-                f"no network can be founded so: {error}",
+                f"invalid genesis: {error}",
                 where="ECONODE_FOUNDERS",
                 remedy="name each founder once, and give each a key of its own",
             ) from None

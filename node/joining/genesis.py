@@ -92,21 +92,21 @@ def explain_silence(links: list[LinkInfo]) -> Problem:
     if any(link.frames_in for link in links):
         return Problem(
             "no-genesis",
-            "the nodes of this invitation answer, and none of them gives the network's genesis",
-            remedy="ask who invited you for genesis.json: econode init --genesis FILE",
+            "the invitation's nodes respond, but none provides the network's genesis",
+            remedy="ask the person who invited you for genesis.json: econode init --genesis FILE",
             status=502,
         )
     if any(link.frames_out or link.last_error.startswith(NO_STREAM) for link in links):
         return Problem(
             "unknown-invitation",
-            "the nodes of this invitation refuse it: its credits never reached their network",
+            "the network refuses this invitation: its credits never arrived there",
             remedy="ask for another invitation",
             status=403,
         )
     tried = "; ".join(f"{compute_peer_id(link.peer)[-8:]}: {link.last_error}" for link in links)
     return Problem(
         "unreachable",
-        f"nobody answers where this invitation says: {tried}",
+        f"no node responds at the invitation's addresses: {tried}",
         where=", ".join(link.multiaddr for link in links),
         remedy="see whether this machine reaches these addresses, or ask for another invitation",
         status=504,

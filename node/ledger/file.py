@@ -47,7 +47,7 @@ def find_committee(path: Path, network: bytes, name: str) -> bytes:
         for formed in walk_formed(connection, path, main):
             if name == formed.name:
                 return formed.committee
-    remedy = "`econode committee list` shows those there are; give the id where a name is unknown"
+    remedy = "`econode committee list` shows all committees; if the name is unknown, give the id"
     raise not_found("committee", name, remedy)
 
 
@@ -144,7 +144,7 @@ def no_ledger(path: Path) -> Problem:
         "no-ledger",
         "there is no ledger yet",
         where=str(path),
-        remedy="it comes with the first start: econode start",
+        remedy="the first start creates it: econode start",
         status=404,
     )
 
@@ -154,6 +154,6 @@ def damaged(path: Path, reason: str) -> Problem:
         "damaged-ledger",
         f"the ledger cannot be read: {reason}",
         where=str(path),
-        remedy="`econode ledger verify` says more; move the file away and start: the node fetches "
-        "it again from its peers",
+        remedy="`econode ledger verify` has details; move the file away and start: the node"
+        " fetches it again from its peers",
     )

@@ -441,7 +441,9 @@ class Host:
             with trio.fail_after(DIAL_SECONDS_MAX):
                 places = await resolve(address)
         except (OSError, trio.TooSlowError) as error:
-            raise DialError(f"{address}: its name is not found: {name_cause(error)}") from error
+            raise DialError(
+                f"{address}: the host name cannot be resolved: {name_cause(error)}"
+            ) from error
         reason = ""
         for place in places:
             reason = f"{address}: no answer in {DIAL_SECONDS_MAX:.0f} s"

@@ -24,7 +24,7 @@ def list_shifts() -> list[str]:
     """That the clock is not the machine's, in words; nothing where it is."""
     if (file := _find_file()) is None:
         return []
-    return [f"the clock of this node is set by {file} ({CLOCK_FILE_VARIABLE}): for tests alone"]
+    return [f"the clock of this node is set by {file} ({CLOCK_FILE_VARIABLE}): only for tests"]
 
 
 @cache
@@ -45,9 +45,9 @@ def _read_ahead_ms(path: str) -> int:
     except (OSError, ValueError, OverflowError) as error:
         raise Problem(
             "invalid-clock-file",
-            f"it holds no number of seconds: {error}",
+            f"the file does not contain a number of seconds: {error}",
             where=f"{CLOCK_FILE_VARIABLE}={path}",
-            remedy=f"unset {CLOCK_FILE_VARIABLE}: it is for tests alone",
+            remedy=f"unset {CLOCK_FILE_VARIABLE}: it is only for tests",
         ) from None
 
 

@@ -61,7 +61,7 @@ def list_alarms() -> list[str]:
         return []
     limit = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
     alarm = (
-        f"connections and work wait, for this node may have only {limit} files and sockets open: "
-        "close some, or raise the limit (ulimit -n; LimitNOFILE= of a service)"
+        f"connections and work are delayed, because this node may have only {limit} files and"
+        " sockets open: close some, or raise the limit (ulimit -n; LimitNOFILE= of a service)"
     )
     return [alarm]

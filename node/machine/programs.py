@@ -38,8 +38,8 @@ def find_fault(target: str | tuple[str, ...], folder: Path) -> str | None:
         return None
     if shutil.which(sys.executable) is None:
         return (
-            f"the Python of this node has gone ({sys.executable}): install Econode as you did "
-            "first, and start it again"
+            f"this node's Python no longer exists ({sys.executable}): reinstall Econode, and start"
+            " it again"
         )
     if isinstance(target, tuple):
         program = resolve_program(target[0], folder) if target else ""

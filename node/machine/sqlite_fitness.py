@@ -22,7 +22,7 @@ def explain_journal(mode: str) -> str | None:
     if mode == "wal":
         return None
     return (
-        f"its file system does not let SQLite write ahead (journal mode {mode!r} instead of "
-        "'wal'), so that nobody could read while the node writes: move the home to a local disk; "
-        "network shares cannot do it"
+        f"its file system does not support SQLite's write-ahead log (journal mode {mode!r} instead"
+        " of 'wal'), which is needed to read while the node writes: move the home to a local disk,"
+        " not a network share"
     )

@@ -39,7 +39,7 @@ class ActorService:
         if message.method.startswith("_") and ASKER.get() is not None:
             raise Problem(
                 "not-allowed",
-                f"{message.method} is private: only the owner and timers reach such methods",
+                f"{message.method} is private: only the owner and timers can call such methods",
                 where="method",
                 remedy="call a method that does not begin with _, or use the owner's api.token",
                 status=403,
@@ -73,8 +73,8 @@ class ActorService:
         if not fitting:
             raise Problem(
                 "no-host",
-                f"{'that is no' if wanted.to else 'there is no other'} host of {found.name} with a "
-                "copy that keeps up",
+                f"{'that is not a' if wanted.to else 'there is no other'} host of {found.name}"
+                " with an up-to-date copy",
                 remedy="`econode actor list` shows the hosts; `actor deploy --host` changes them",
                 status=409,
             )
@@ -83,9 +83,13 @@ class ActorService:
     async def pay(self, wanted: service.ActorPayment) -> Executed:
         found, actor = self._find(wanted.actor)
         if not found.price or self._me in (found.owner, *found.hosts):
-            raise Problem("nothing-to-pay", "its calls cost this node nothing", status=409)
+            raise Problem(
+                "nothing-to-pay", "calls to this actor are free for this node", status=409
+            )
         if not found.is_open and self._me not in found.callers:
-            raise Problem("not-allowed", "this node may not call it, even if it pays", status=409)
+            raise Problem(
+                "not-allowed", "this node may not call the actor, even if it pays", status=409
+            )
         paid = (self._me, actor.owner)
         return await order_fact(
             self._node.main,
@@ -125,7 +129,7 @@ class ActorService:
         except InvalidKey:
             raise Problem(
                 "invalid-request",
-                f"{text[:64]!r} is no whole PeerId, and no name for one",
+                f"{text[:64]!r} is neither a full PeerId nor a name for one",
                 where=where,
                 remedy="`econode id` shows it; to name it: econode cell set names/NAME PEERID",
             ) from None
@@ -138,9 +142,13 @@ class ActorService:
         actor = ActorAddress(self.find_peer(owner or "self", "actor"), name, key)
         found = self._actors.registry.find(actor.owner, name)
         if found is None or found.state == "deleted":
-            raise not_found("actor", address, "see `econode actor list`; others' are NAME@OWNER")
+            raise not_found(
+                "actor",
+                address,
+                "see `econode actor list`; for another node's actors, use NAME@OWNER",
+            )
         if found.state != "running":
-            how = "stopped" if found.state == "stopped" else "not deployed to the end"
+            how = "stopped" if found.state == "stopped" else "deployment incomplete"
             remedy = "its owner starts it with `econode actor deploy`"
             raise Problem("actor-stopped", f"{name} is {how}", remedy=remedy, status=409)
         return found, actor
@@ -155,13 +163,16 @@ class ActorService:
                 "no-answer",
                 f"no answer in {seconds:g} s: {self.explain_silence(found)}",
                 where=where,
-                remedy="ask again; a call with the same Idempotency-Key takes effect once",
+                remedy="try again; a call with the same Idempotency-Key takes effect once",
                 status=504,
             )
         if answer.outcome == "done":
             return answer
         kind, remedy = {
-            "failed": ("actor-failed", "it changed nothing; `econode actor logs` may say more"),
+            "failed": (
+                "actor-failed",
+                "the call changed nothing; `econode actor logs` may have details",
+            ),
             "unpaid": ("unpaid", "pay for some calls: econode actor pay ACTOR AMOUNT"),
         }.get(answer.outcome, ("not-allowed", "ask its owner"))
         detail = answer.value[:4_096].decode(errors="replace")
@@ -170,14 +181,14 @@ class ActorService:
     def explain_silence(self, found: Deployment) -> str:
         linked = {self._me, *(x.peer for x in self._node.transport.links() if x.connected)}
         if away := [compute_peer_id(host) for host in found.all_hosts if host not in linked]:
-            return f"of its hosts, there is no link to {', '.join(away)}"
+            return f"no connection to its hosts {', '.join(away)}"
         return "it is busy, or `econode status` on its hosts shows an alarm"
 
 
 def check_size(what: str, data: bytes) -> bytes:
     if len(data) > VALUE_BYTES_MAX:
-        detail = f"{what}: {len(data)} bytes, and {VALUE_BYTES_MAX} are allowed"
-        raise Problem("too-large", detail, remedy="keep what is large elsewhere", status=413)
+        detail = f"{what}: {len(data)} bytes, but the limit is {VALUE_BYTES_MAX}"
+        raise Problem("too-large", detail, remedy="store large data elsewhere", status=413)
     return data
 
 

@@ -48,7 +48,7 @@ class AskService:
             wanted = await self._deduct(wanted, wanted.after)
         digest, store = bytes.fromhex(wanted.input), self._node.blobs.store.store
         if not store.has(digest):
-            raise not_found("blob", wanted.input, "put the input first (PUT /v1/blobs)")
+            raise not_found("blob", wanted.input, "upload the input first (PUT /v1/blobs)")
         size, sealed = store.size(digest), await is_sealed_here(self._node.main, digest)
         plan = await self._choose(wanted, committee, size, sealed)
         batch = TaskBatch(
@@ -82,10 +82,10 @@ class AskService:
                     return replace(wanted, budget=budget, duration_ms=left_ms)
         raise Problem(
             "no-second-attempt",
-            f"{task[:16]} is no task of this node that nobody took or could repeat, or it left "
-            "no credits or no time",
+            f"task {task[:16]} cannot be retried: it must be this node's, have found no executor"
+            " or no reproducible result, and have credits and time left",
             where="after",
-            remedy="ask anew, without `after`",
+            remedy="send a new request, without `after`",
             status=409,
         )
 

@@ -100,7 +100,8 @@ class AuctionService:
         if terms is None:
             raise Problem(
                 "not-held",
-                f"auction {row.auction.hex()[:16]} ended while this node fetched a state",
+                f"auction {row.auction.hex()[:16]} ended in a part of the log that this node"
+                " skipped while catching up",
                 remedy="ask another node",
                 status=409,
             )
@@ -117,14 +118,14 @@ class AuctionService:
             raise Problem(
                 "no-result",
                 f"auction {row.auction.hex()[:16]} has no result: it is {row.state}",
-                remedy="`econode auction show` tells how far it is",
+                remedy="`econode auction show` shows its progress",
                 status=409,
             )
         if self._place is not self._node.main:
             raise Problem(
                 "not-the-founding-committee",
-                "results of the founding committee are proven in one file",
-                remedy="in others: econode ledger export",
+                "only auctions of the founding committee can be proven in one file",
+                remedy="for other committees, use: econode ledger export",
                 status=409,
             )
         if wait:
@@ -148,7 +149,7 @@ class AuctionService:
             raise Problem(
                 "no-file",
                 f"it was delivered without a file: {found[0].note}",
-                remedy="what was sold came in another way",
+                remedy="the item was delivered another way",
                 status=409,
             )
         return await fetch_delivery(self._place, found[0])
@@ -265,7 +266,7 @@ class AuctionService:
 
     def _check_bidder(self, view: AuctionView, *, is_pass: bool) -> None:
         if view.stage not in OPEN_PHASES:
-            raise explain_reason("too_late", "no further bid counts")
+            raise explain_reason("too_late", "no more bids are accepted")
         books = self._place.chain.state.books
         auction = books.auctions[view.auction]
         with explained():
@@ -285,7 +286,7 @@ class AuctionService:
             beyond = bundle.price < limit if forward else bundle.price > limit
             if beyond and view.stage != "auction_accept":
                 least = f"at least {limit}" if forward else f"at most {limit}"
-                raise explain_reason("price_out_of_range", f"a bid for that names {least}")
+                raise explain_reason("price_out_of_range", f"the bid must be {least}")
 
     def _check_open_price(self, view: AuctionView, price: int) -> None:
         state, terms = self._place.chain.state, view.terms
@@ -295,9 +296,9 @@ class AuctionService:
         forward = terms.direction == "forward"
         english = view.stage == "auction_bid"
         if quote is None:
-            raise explain_reason("bid_too_small", "no bid beats the standing one any more")
+            raise explain_reason("bid_too_small", "the best bid can no longer be beaten")
         if english and (price < quote if forward else price > quote):
-            raise explain_reason("bid_too_small", f"a bid that stands names {quote} now")
+            raise explain_reason("bid_too_small", f"a winning bid now needs a price of {quote}")
         if not english and (price < quote if forward else price > quote):
             raise explain_reason("price_beyond_limit", f"the price is {quote} now")
         pays = price if english else quote
@@ -307,7 +308,7 @@ class AuctionService:
     def _require_free(self, amount: int) -> None:
         state = self._place.chain.state
         if state.stake.get(self._me, "free") < amount + state.parameters.operation_fee:
-            raise explain_reason("insufficient_credits", f"it puts {amount} credits aside")
+            raise explain_reason("insufficient_credits", f"it reserves {amount} credits")
 
     def _choose_agreement(
         self, view: AuctionView, winner: str | None, *, is_opener: bool
@@ -354,7 +355,7 @@ class AuctionService:
         await self._node.ledger.flush()
         rows = await self._node.ledger.find_auctions(self._place.id, prefix)
         if not rows:
-            raise not_found("auction", prefix, "`econode auction list` shows those there are")
+            raise not_found("auction", prefix, "`econode auction list` shows all auctions")
         if len(rows) > 1:
             raise Problem(
                 "ambiguous", f"several auctions begin with {prefix}", remedy="give more digits"
@@ -383,7 +384,7 @@ def _name_winner(count: int) -> Problem:
         "ambiguous",
         f"{count} winners have an agreement",
         where="winner",
-        remedy="say which: --winner PEERID",
+        remedy="choose one: --winner PEERID",
     )
 
 

@@ -119,8 +119,13 @@ def _is_built_in(item: OfferedCapability) -> bool:
 
 def _explain_absence(state: EconomyState, named: str, verification: Verification | None) -> Problem:
     names = sorted({claim.item.name for claim in _list_claims(state)})
-    detail = f"no agent offers {named!r}" + (f" to be {verification}" if verification else "")
+    detail = f"no agent offers {named!r}" + (
+        f" with verification {verification}" if verification else ""
+    )
     if named in BUILT_IN and named in list_names(state).values() and named not in names:
-        detail = f"no agent offers {named!r} to be checked, and it always is: results are exact"
+        detail = (
+            f"no agent offers {named!r} with exact verification, which this built-in capability"
+            " always requires"
+        )
     remedy = f"offered now: {', '.join(names) or 'nothing'}"
     return Problem("unknown-capability", detail, remedy=remedy, status=404)

@@ -320,7 +320,7 @@ class CommitteeService:
 
     async def pay_all(self, payments: Sequence[service.Transfer]) -> service.Executed:
         """Problems: rules-too-old, insufficient-credits, unknown-account, too-many-accounts."""
-        require_rules(self._place, PAY_ALL_SINCE, "an account pays several at once")
+        require_rules(self._place, PAY_ALL_SINCE, "an account can pay several at once")
         me = self._node.key.public
         body = PayAll(tuple(Payment(parse_peer_id(each.to), each.amount) for each in payments))
         return await order_fact(
@@ -459,7 +459,7 @@ class CommitteeService:
         if obstacle is not None:
             raise Problem(
                 "not-admitted",
-                f"no member would order it: {obstacle.replace('_', ' ')}",
+                f"the members would refuse the operation: {obstacle.replace('_', ' ')}",
                 remedy="see the account with `econode stake show`; nonces count from 1, in order",
                 status=409,
             )
@@ -474,7 +474,7 @@ class CommitteeService:
         if not rows:
             state = await self._node.ledger.get_begin(self._committee)
             begin = None if state is None else state.position
-            known = "`econode task list` shows those there are"
+            known = "`econode task list` shows all tasks"
             raise explain_absence(begin, "task", prefix, known)
         if len(rows) > 1:
             raise Problem(

@@ -58,7 +58,7 @@ class CrossingService:
             async for position, fact in exports:
                 if fact.operation.hex() == operation:
                     return await self._describe(fact, position)
-        raise not_found("transfer", operation, "`econode stake show` lists those under way")
+        raise not_found("transfer", operation, "`econode stake show` lists those in progress")
 
     async def list(self) -> Crossings:
         place, found = self._place, []
@@ -95,7 +95,7 @@ class CrossingService:
         if wanted.options.pool:
             raise Problem(
                 "invalid-option",
-                "a bonus pool is not paid from another committee",
+                "a bonus pool cannot be funded from another committee",
                 remedy="submit without it, or with credits of the committee itself",
             )
         specs = await make_specs(target, wanted)
@@ -107,7 +107,7 @@ class CrossingService:
             raise Problem(
                 "insufficient-credits",
                 f"{amount} credits are needed in {source.name} and {free} are free",
-                remedy="see them with `econode stake show`; what the tasks leave comes back",
+                remedy="check the balance with `econode stake show`; unspent credits are returned",
                 status=409,
             )
         return _describe_funding(target, await self._funder.begin(source, target, specs))
@@ -229,17 +229,18 @@ def find_neighbour(place: Place, name: str) -> Place:
     if found is None:
         raise Problem(
             "no-border",
-            f"credits do not cross from {place.name!r} to {name!r} in one step",
-            remedy="they cross between a committee and those that it formed: "
-            f"{', '.join(names) or 'none here'}; go step by step",
+            f"credits cannot move from {place.name!r} to {name!r} in one step",
+            remedy="credits move only between a committee and its parent or children:"
+            f" {', '.join(names) or 'none here'}; transfer one step at a time",
             status=409,
         )
     if found not in place.node.places:
         raise Problem(
             "not-followed",
-            f"this node does not see committee {name!r}, so it cannot tell what arrives there",
+            f"this node does not follow committee {name!r}, so it cannot confirm that credits"
+            " arrive there",
             where="config.toml, [committees] follow",
-            remedy=f"start it with the name there: follow = [{name!r}]",
+            remedy=f"add the name and restart the node: follow = [{name!r}]",
             status=409,
         )
     return place.node.places[found]

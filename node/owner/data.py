@@ -65,7 +65,7 @@ class DataService:
             ) from None
         raise Problem(
             "log-not-ready",
-            "too few members have shown yet how much of this node's log they hold",
+            "too few members have reported how much of this node's log they have",
             remedy="see `econode peers`: are enough members connected?",
             status=503,
         )
@@ -74,7 +74,7 @@ class DataService:
         if not self._logs.directory.has_room(self._me, place, size):
             raise Problem(
                 "data-full",
-                "this node's data has as many keys or bytes as are counted of one peer",
+                "this node's data has reached the limit of keys or bytes per peer",
                 remedy="remove values: econode data remove NAMESPACE KEY",
                 status=409,
             )
@@ -219,4 +219,6 @@ def _parse_cursor(cursor: str) -> tuple[bytes, str]:
     try:
         return bytes.fromhex(author), bytes.fromhex(key).decode()
     except ValueError:
-        raise Problem("invalid-request", "cursor must be the `next` of the page before") from None
+        raise Problem(
+            "invalid-request", "cursor must be the `next` value of the previous page"
+        ) from None

@@ -65,14 +65,16 @@ class DeploymentService:
         async with self._turns[wanted.name]:
             plan = self._plan(wanted)
             if plan.state == "new" and not program:
-                raise not_found("deployment", wanted.name, "give its file or its URL, too")
+                raise not_found(
+                    "deployment", wanted.name, "to create it, also give its file or URL"
+                )
             await self._publish(plan)
             with trio.move_on_after(DEPLOY_S) as patience:
                 for group in range(plan.groups):
                     await self._settle(plan, group, program)
             if patience.cancelled_caught:
                 detail = f"{plan.name} is not on its hosts yet: {self._calls.explain_silence(plan)}"
-                remedy = "deploy it again when they run: it goes on from here"
+                remedy = "deploy it again when the hosts are running; the deployment resumes"
                 raise Problem("no-answer", detail, remedy=remedy, status=504)
             plan = replace(plan, state="running", former=())
             await self._publish(plan)
@@ -93,7 +95,7 @@ class DeploymentService:
         require_rules(self._node.main, SINCE, "there are actors")
         owner = self._calls.find_peer(wanted.owner, "owner")
         if owner == self._me:
-            remedy = "give this command on the other machine, with this node's PeerId"
+            remedy = "run this command on the other machine, with this node's PeerId"
             raise Problem("invalid-request", "that is this node", where="owner", remedy=remedy)
         if self._registry.is_willing(self._me, owner) != wanted.is_willing:
             await order(self._node.main, self._registry.make_consent(owner, wanted.is_willing))
@@ -102,7 +104,9 @@ class DeploymentService:
     def _get(self, name: str) -> Deployment:
         found = self._registry.find(self._me, name)
         if found is None or found.state == "deleted":
-            raise not_found("deployment", name, "`econode actor list` shows this node's")
+            raise not_found(
+                "deployment", name, "`econode actor list` shows this node's deployments"
+            )
         return found
 
     async def _try(self, wanted: service.ActorOrder) -> tuple[bytes, tuple[str, ...]]:
@@ -159,7 +163,7 @@ class DeploymentService:
                     "no-host",
                     f"{compute_peer_id(host)} has not agreed to run this node's code",
                     where="hosts",
-                    remedy=f"on that machine: actor allow {compute_peer_id(self._me)}",
+                    remedy=f"on that machine, run: actor allow {compute_peer_id(self._me)}",
                     status=409,
                 )
         return hosts

@@ -88,9 +88,9 @@ class EvidenceService:
         except InvalidBytes as error:
             raise Problem(
                 "no-evidence",
-                f"it proves nothing: {error.reason}",
-                remedy="evidence is two different statements of one signer for one slot, both "
-                "with good signatures: docs/protocol.md, Evidence",
+                f"the evidence is invalid: {error.reason}",
+                remedy="evidence is two different, validly signed statements by one signer for one"
+                " slot: docs/protocol.md, Evidence",
             ) from None
 
     def _explain_unknown(self, claim: Claim) -> Problem:
@@ -119,8 +119,8 @@ class EvidenceService:
             names = ", ".join(place.name for place in courts) or "none of this node's"
             raise Problem(
                 "another-committee",
-                f"committee {committee!r} cannot punish that",
-                remedy=f"those that can: {names}",
+                f"committee {committee!r} cannot punish that offence",
+                remedy=f"committees that can: {names}",
                 status=409,
             )
         return chosen
@@ -129,8 +129,8 @@ class EvidenceService:
         if place.accuser.is_ordered(claim.offender):
             raise Problem(
                 "already-ordered",
-                f"an accusation by this node is under way in committee {place.name}",
-                remedy="see what comes of it: econode evidence show " + claim.id.hex()[:16],
+                f"this node already has an accusation pending in committee {place.name}",
+                remedy="see its outcome: econode evidence show " + claim.id.hex()[:16],
                 status=409,
             )
         if not place.accuser.can_pay():
@@ -173,7 +173,7 @@ class EvidenceService:
     def _find(self, prefix: str) -> Case:
         found = [case for case in self._list_known() if case.claim.id.hex().startswith(prefix)]
         if not found:
-            raise not_found("evidence", prefix, "`econode evidence list` shows what is known here")
+            raise not_found("evidence", prefix, "`econode evidence list` shows the known offences")
         if len(found) > 1:
             detail = f"the ids of {len(found)} offences begin with {prefix}"
             raise Problem("ambiguous", detail, remedy="give more digits")

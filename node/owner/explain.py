@@ -40,8 +40,9 @@ class Explainer:
         if not newest and not whole:
             raise Problem(
                 "not-held",
-                "no snapshot was ordered since the state that this node fetched",
-                remedy="ask a node that holds the log, or again after the next snapshot",
+                "no reputation snapshot has been taken since this node caught up from a fetched"
+                " state",
+                remedy="ask a node that has the whole log, or try again after the next snapshot",
                 status=409,
             )
         begin = None if whole else newest.pop(0)
@@ -93,7 +94,7 @@ class Explainer:
                 if count > FACTS_READ_MAX:
                     raise Problem(
                         "too-many-receipts",
-                        f"more than {FACTS_READ_MAX} settlements are behind that",
+                        f"the explanation would cover more than {FACTS_READ_MAX} settlements",
                         remedy="ask for fewer snapshots",
                         status=409,
                     )

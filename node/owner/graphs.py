@@ -35,7 +35,7 @@ from protocols.graphs.inputs import Job, join, read_piece
 from protocols.graphs.receipt import BLOB_BYTES_MAX, Receipt, list_blobs
 from protocols.graphs.walk import FEES, Walk
 
-LEFT = "the node came back from a backup: `econode task list` shows what was done since"
+LEFT = "the node was restored from a backup: `econode task list` shows what was done since"
 """A graph that was under way then is not walked on."""
 CERTIFIED_LOOKS = 20
 CERTIFIED_PAUSE_SECONDS = 0.25
@@ -73,7 +73,7 @@ class GraphService:
         self._check_means(max(costs.values()), sum(counts[name] * costs[name] for name in costs))
         for file in (file for found in wanted.files.values() for file in found):
             if not self._place.node.blobs.store.store.has(bytes.fromhex(file.digest)):
-                remedy = "put its content first (PUT /v1/blobs)"
+                remedy = "upload its content first (PUT /v1/blobs)"
                 raise not_found("blob", file.digest, remedy)
         job, id_ = Job(graph, dict(wanted.files)), once.name_request(b"econode/graph")
         for order, state in await self._walker.store.find(id_.hex()):
@@ -172,7 +172,7 @@ class GraphService:
             raise not_found("step", name, f"the steps are: {', '.join(graph.step)}")
         if not walk.has_ended(name):
             detail = f"step {name} has no result: the graph is {walk.state}"
-            remedy = "`econode graph show` tells how far it is"
+            remedy = "`econode graph show` shows its progress"
             raise Problem("no-result", detail, remedy=remedy, status=409)
         run = Run(self._place.node, self._walker.store, order, state)
         pieces = run.inputs.list_results(name)
@@ -193,7 +193,7 @@ class GraphService:
             detail = f"the graph has no results: it is {walk.state}"
             raise Problem("no-result", detail, status=409)
         if place.id != place.node.main_id:
-            detail = "only what the founding committee decided is proven from the genesis"
+            detail = "only decisions of the founding committee can be proven from the genesis"
             raise Problem("not-provable", detail, status=409)
         run = Run(place.node, self._walker.store, order, state)
         items = state.progress.items
@@ -238,7 +238,7 @@ class GraphService:
         await self._place.node.ledger.flush()
         found = await self._walker.store.find(prefix)
         if not found or found[0][0].committee != self._place.id:
-            raise not_found("graph", prefix, "`econode graph list` shows those there are")
+            raise not_found("graph", prefix, "`econode graph list` shows all graphs")
         if len(found) > 1:
             detail = f"several graphs begin with {prefix}"
             raise Problem("ambiguous", detail, remedy="give more digits")

@@ -35,9 +35,9 @@ class InvitationService:
         if wanted.credits <= fee:
             raise Problem(
                 "invalid-request",
-                f"whoever takes {wanted.credits} credits pays a fee of {fee}: nothing is left",
+                f"claiming {wanted.credits} credits costs a fee of {fee}, so nothing would be left",
                 where="credits",
-                remedy="give more",
+                remedy="give more credits",
             )
         _list_contacts(node)  # nothing is paid for a line that cannot be written
         asked = secrets.token_bytes() if key is None else key.encode()
@@ -88,7 +88,8 @@ def _list_contacts(node: Node) -> tuple[Contact, ...]:
     if not contacts:
         raise Problem(
             "no-contact",
-            "this node listens nowhere, and no member is linked: a newcomer could call nobody",
+            "this node has no listening address and no connected member, so a newcomer could not"
+            " reach the network",
             remedy="see `econode peers`, and [network] listen in config.toml",
             status=409,
         )

@@ -183,9 +183,11 @@ class MarketService:
         if not found and len(named) >= PREFIX_MIN:
             found = [id_ for id_ in known if id_.hex().startswith(named.lower())]
         if not found:
-            raise not_found("capability", named, "`econode market prices` shows those there are")
+            raise not_found("capability", named, "`econode market prices` shows all capabilities")
         if len(found) > 1:
-            raise Problem("ambiguous", f"several capabilities are {named!r}", remedy="give its id")
+            raise Problem(
+                "ambiguous", f"several capabilities are named {named!r}", remedy="give its id"
+            )
         return found[0]
 
 

@@ -152,8 +152,8 @@ class OfferService:
         if min(missing) > 0:
             raise Problem(
                 "bond-too-small",
-                "an agent that takes work has a bond, which burns if it lies; this one's is "
-                f"{missing[0]} credits short",
+                "an agent needs a bond, which is burned if it cheats; this account's is"
+                f" {missing[0]} credits short",
                 remedy=f"econode stake bond {missing[0]}",
                 status=409,
             )
@@ -172,15 +172,18 @@ class OfferService:
         if item.verification == "judged" and item.judge is None:
             raise Problem(
                 "no-judge",
-                f"capability {item.name}: judged needs what scores the results of others",
+                f"capability {item.name}: judged verification needs a judge to score other agents'"
+                " results",
                 where="judges",
-                remedy="give a judge, or let the requester say what a result is worth: accepted",
+                remedy="give a judge, or let the requester decide what a result is worth: accepted",
             )
         configured = {(each.name, each.version) for each in self._node.config.capability}
         if (item.name, item.version) in configured:
-            raise _already_offered(item, "config.toml offers it", "take it out there, or choose")
+            raise _already_offered(item, "config.toml offers it", "remove it there, or choose")
         if known is not None and await self._is_served_elsewhere(item, known):
-            raise _already_offered(item, "another program offers it", "end that one, or choose")
+            raise _already_offered(
+                item, "another program offers it", "stop that program, or choose"
+            )
         if known is None and len(self._offers.costs) >= CAPABILITIES_MAX:
             raise Problem(
                 "too-many-offers",

@@ -51,8 +51,8 @@ def _check_open(place: Place) -> None:
     if place.seat.is_halted:
         raise Problem(
             "committee-halted",
-            f"committee {place.name} certified two heads at one position: it is halted",
-            remedy="see `econode evidence list`; its members must agree how to go on",
+            f"committee {place.name} certified two conflicting logs at one position, and is halted",
+            remedy="see `econode evidence list`; its members must agree how to continue",
             status=503,
         )
 
@@ -88,7 +88,8 @@ def require_rules(place: Place, since: int, what: str) -> None:
     if now < since:
         raise Problem(
             "rules-too-old",
-            f"{place.name} follows version {now} of the rules, and {what} from version {since} on",
-            remedy="have the members switch first: econode upgrade status",
+            f"{place.name} follows version {now} of the rules, but {what} only from version"
+            f" {since} on",
+            remedy="have the members upgrade first: econode upgrade status",
             status=409,
         )

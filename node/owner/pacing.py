@@ -26,24 +26,25 @@ def take_affordable(place: Place, specs: Sequence[TaskSpec], promised: int) -> l
     if first > free + coming:
         raise Problem(
             "insufficient-credits",
-            f"a task with a budget of {specs[0].budget} puts {first} credits aside with its checks "
-            f"and fee, and the account has {free + coming}",
+            f"a task with a budget of {specs[0].budget} reserves {first} credits, including"
+            f" verification and fee, but the account has {free + coming}",
             remedy="have credits sent to this account, or see `econode stake show`",
             status=409,
         )
     if first > free:
-        raise _wait(f"the next task needs {first} free credits, and tasks under way hold {coming}")
+        raise _wait(f"the next task needs {first} free credits, and running tasks hold {coming}")
     grant = None if asker is None else asker.grant
     if grant is not None and grant.limit is not None:
         left = grant.limit - grant.spent
         if left - grant.reserved < first <= left and coming:
-            raise _wait(f"tasks under way hold the rest of the limit of the token {grant.name!r}")
+            raise _wait(
+                "running tasks have reserved the rest of the spending limit of token"
+                f" {grant.name!r}"
+            )
         free = min(free, max(first, left - grant.reserved))  # signing refuses what is beyond it
     room = state.parameters.tasks_open_max - len(state.books.tasks)
     if room < 1:
-        raise _wait(
-            f"the committee has {len(state.books.tasks)} open tasks, the most that it takes"
-        )
+        raise _wait(f"the committee has {len(state.books.tasks)} open tasks, which is its limit")
     taken, free = [], free - fee
     for spec in specs[:room]:
         free -= count_escrow(place, [spec])
@@ -55,4 +56,4 @@ def take_affordable(place: Place, specs: Sequence[TaskSpec], promised: int) -> l
 
 def _wait(detail: str) -> Problem:
     """403 is a status whose answer is not kept under the request's key."""
-    return Problem("must-wait", detail, remedy="ask again when a task has ended", status=403)
+    return Problem("must-wait", detail, remedy="try again when a task has ended", status=403)

@@ -56,8 +56,8 @@ class ProofService:
         if committee != self._anchor.committee:
             raise Problem(
                 "not-provable",
-                "only what the founding committee decided is proven from the genesis",
-                remedy="see what another committee decided with `econode ledger verify`",
+                "only decisions of the founding committee can be proven from the genesis",
+                remedy="check another committee's decisions with `econode ledger verify`",
                 status=409,
             )
         await self._settle(committee)
@@ -71,7 +71,7 @@ class ProofService:
         try:
             return make_document(about, id_, proof, self._trust, self._anchor.time_ms)
         except EconodeError as error:
-            raise Problem("not-proven", f"it proves nothing: {error}", status=409) from None
+            raise Problem("not-proven", f"the proof is invalid: {error}", status=409) from None
 
     async def check(self, data: bytes) -> ProofChecked:
         """What a light proof proves to whoever trusts this node's genesis. Problem: not-proven."""
@@ -83,8 +83,8 @@ class ProofService:
         except EconodeError as error:
             raise Problem(
                 "not-proven",
-                f"it proves nothing: {error}",
-                remedy="take the proof anew; it must be of this network's founding committee",
+                f"the proof is invalid: {error}",
+                remedy="get the proof again; it must come from this network's founding committee",
                 status=422,
             ) from None
         plain = describe(proven)

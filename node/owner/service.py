@@ -88,8 +88,8 @@ class NodeService:
         raise not_found(
             "committee",
             committee,
-            "`econode committee list` shows those there are; this node takes part in those it is "
-            "a member of and those in [committees] follow",
+            "`econode committee list` shows all committees; this node takes part in those it is a"
+            " member of and those in [committees] follow",
         )
 
     async def peers(self) -> service.Peers:
@@ -127,15 +127,17 @@ class NodeService:
             committee, seat = place.committee, place.seat
             up = len(linked.intersection(committee.members))
             if up < committee.q:
-                missing.append(f"{place.name}: {up} members linked, {committee.q} are a quorum")
+                missing.append(
+                    f"{place.name}: {up} members connected, a quorum needs {committee.q}"
+                )
             elif not seat.catch_up.has_heard():
-                missing.append(f"{place.name}: asking how far the others are")
+                missing.append(f"{place.name}: asking the other members for their log positions")
             if seat.catch_up.is_behind():
                 missing.append(f"{place.name}: catching up from position {seat.core.executed}")
             if seat.core.is_member and seat.core.memory.is_observing():
                 missing.append(f"{place.name}: observing until a quorum has passed it")
             elif seat.core.is_member and not seat.core.memory.may_sign():
-                missing.append(f"{place.name}: asking the others what it voted before")
+                missing.append(f"{place.name}: asking the other members for its earlier votes")
         missing += list_outdated(self._node.places.values())
         return missing
 
@@ -193,7 +195,7 @@ class NodeService:
             raise Problem(
                 "too-many-committees",
                 f"this node takes part in {PLACES_MAX} committees already",
-                remedy="let another node, with a key of its own, be a member",
+                remedy="use another node, with its own key, as the member",
                 status=409,
             )
         id_ = bytes.fromhex(committee)

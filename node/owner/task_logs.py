@@ -21,7 +21,7 @@ async def read_task_log(staff: Staff, row: TaskRow, agent: str | None, offset: i
     if row.requester != place.node.key.public:
         raise Problem(
             "not-requester",
-            f"only its requester gets a task's log: {compute_peer_id(row.requester)}",
+            f"only the requester can read a task's log: {compute_peer_id(row.requester)}",
             remedy="ask that account's node",
             status=409,
         )
@@ -35,8 +35,8 @@ async def read_task_log(staff: Staff, row: TaskRow, agent: str | None, offset: i
     except ReportUnavailable as error:
         raise Problem(
             "logs-unavailable",
-            f"agent {name} cannot be asked for its log: {error}",
-            remedy="`econode task show TASK` tells what the committee knows of the task",
+            f"cannot get the log from agent {name}: {error}",
+            remedy="`econode task show TASK` shows the committee's record of the task",
             status=409,
         ) from None
     text, size = make_readable(report)

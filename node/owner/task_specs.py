@@ -52,10 +52,10 @@ async def _make_spec(
     digest = bytes.fromhex(task.input)
     store = place.node.blobs.store.store
     if not store.has(digest):
-        raise not_found("blob", task.input, "put the input first (PUT /v1/blobs)")
+        raise not_found("blob", task.input, "upload the input first (PUT /v1/blobs)")
     size, terms = store.size(digest), read_terms(place, chosen, wanted.options)
     if await is_sealed_here(place, digest):
-        require_rules(place, SEALED_SINCE, "inputs may be sealed")
+        require_rules(place, SEALED_SINCE, "inputs can be encrypted")
         terms = msgspec.structs.replace(terms, sealed=True)
     named = Wanted(size, terms, wanted.budget, wanted.duration_ms, wanted.options.mechanism)
     quote = quote_task(place, supply, named, is_own=isinstance(wanted, TaskBatch))
@@ -127,8 +127,8 @@ def list_cuts(wanted: TaskBatch, specs: Sequence[TaskSpec]) -> tuple[str, ...]:
     if wanted.budget is None or most >= wanted.budget:
         return ()
     note = (
-        f"the budget is {most}, which pays what agents ask; {wanted.budget} is more than this "
-        "account, or the agents with their deposits, can put aside"
+        f"the budget is {most}, which covers the agents' prices; {wanted.budget} is more than this"
+        " account, or the agents with their deposits, can reserve"
     )
     return (note,)
 

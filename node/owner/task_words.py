@@ -49,14 +49,14 @@ def describe_task(row: TaskRow, waits: Waits) -> Task:
 def explain_no_result(task: Task) -> Problem:
     """Why a task has no result: its reason if it failed, else its state."""
     name = task.id[:16]
-    why, shown = f"it is {task.state}", "how far it is"
+    why, shown = f"it is {task.state}", "its progress"
     if task.state in ("failed", "cancelled"):
-        shown = "what is known of it"
+        shown = "its details"
     if task.state == "failed":
         why = f"it failed: {task.reason}" if task.reason else "it failed"
     return Problem(
         "no-result",
         f"task {name} has no result: {why}",
-        remedy=f"`econode task show {name}` tells {shown}",
+        remedy=f"`econode task show {name}` shows {shown}",
         status=409,
     )

@@ -106,8 +106,8 @@ class VariableService:
         if mine is not None and mine.commitment != reporter.compute_seal(found, objective_ppm):
             raise Problem(
                 "another-report",
-                "this node sealed another number for that term",
-                remedy="nothing is left to do: the node opens what it sealed",
+                "this node has already committed to another number for that term",
+                remedy="nothing is left to do: the node reveals the committed number",
                 status=409,
             )
         if found.stage not in ("report", "report_reveal"):
@@ -139,7 +139,7 @@ class VariableService:
         if any(other.terms.name == terms.name for other in state.variables()):
             raise explain_reason("name_taken")
         if state.stake.get(self._me, "free") < terms.pool + state.parameters.operation_fee:
-            raise explain_reason("insufficient_credits", f"the pool takes {terms.pool} credits")
+            raise explain_reason("insufficient_credits", f"the pool needs {terms.pool} credits")
 
     async def _get_open(self, named: str) -> model.Variable:
         _, under_way = await self._find(named)
@@ -167,7 +167,7 @@ class VariableService:
         for fact in opened:
             if fact.variable == id_:
                 return fact, None
-        raise not_found("variable", named, "`econode variable list` shows those there are")
+        raise not_found("variable", named, "`econode variable list` shows all variables")
 
     async def _summarize_closed(self, opened: VariableOpened) -> service.VariableSummary:
         rows = await self._node.ledger.read_facts(
@@ -181,7 +181,7 @@ class VariableService:
         if not closed:
             raise Problem(
                 "not-held",
-                f"variable {opened.terms.name!r} was closed while this node was away",
+                f"variable {opened.terms.name!r} was closed while this node was offline",
                 remedy="ask a node that holds the whole log for its last value",
                 status=409,
             )
@@ -219,7 +219,7 @@ def parse_value(terms: VariableTerms, text: str) -> int:
             raise Problem("value-out-of-bounds", f"{error}; {terms.name} is {wanted}") from None
         if not (value - terms.low) % terms.step:
             return value
-    raise Problem("value-out-of-bounds", f"{text!r} is no value of {terms.name}: {wanted}")
+    raise Problem("value-out-of-bounds", f"{text!r} is not a valid value of {terms.name}: {wanted}")
 
 
 def _choose(names: dict[bytes, str], named: str) -> bytes | None:
@@ -229,7 +229,7 @@ def _choose(names: dict[bytes, str], named: str) -> bytes | None:
         found = [id_ for id_ in names if id_.hex().startswith(named.lower())]
     if len(found) > 1:
         raise Problem(
-            "ambiguous", f"several variables begin with {named}", remedy="give more of it"
+            "ambiguous", f"several variables begin with {named}", remedy="give more characters"
         )
     return found[0] if found else None
 

@@ -103,7 +103,7 @@ class ViewsService:
         key = parse_peer_id(agent)
         offer = self._node.logs.directory.get_offer(key)
         if offer is None:
-            raise not_found("agent card", agent, "`econode directory find` shows those there are")
+            raise not_found("agent card", agent, "`econode directory find` shows all agents")
         return self._describe_card(offer, self._get_standing(key))
 
     async def stake_facts(self, account: str, limit: int, cursor: str | None) -> service.StakeFacts:

@@ -20,7 +20,7 @@ class VoteService:
         """Vote that `successor` takes the place of `member`; None: it is removed; itself: it stays.
         Problems: rules-too-old, not-a-member, own-membership, no-such-member, already-member,
         already-voted."""
-        require_rules(self._place, SINCE, "members vote about each other")
+        require_rules(self._place, SINCE, "members can vote on each other")
         wanted = None if successor is None else parse_peer_id(successor)
         me = self._place.node.key.public
         return await order_fact(
@@ -32,7 +32,7 @@ class VoteService:
     async def take_place(self, member: str) -> Executed:
         """Become a member in the place of another one, with its credits. Problems: rules-too-old,
         too-few-votes, already-member, banned."""
-        require_rules(self._place, SINCE, "members vote about each other")
+        require_rules(self._place, SINCE, "members can vote on each other")
         me = self._place.node.key.public
         return await order_fact(
             self._place,

@@ -338,9 +338,9 @@ class BlobStore:
         lacking = self.bytes_used + size - self._bytes_max
         if lacking > self._free_bytes:
             raise StoreFull(
-                f"{size} bytes do not fit: the blob store takes {self._bytes_max}, and "
-                f"{self.bytes_used - self._free_bytes} of them are needed by tasks under way. Wait "
-                "until some end, or raise [storage] blob_store_bytes_max"
+                f"{size} bytes do not fit: the blob store takes {self._bytes_max}, and"
+                f" {self.bytes_used - self._free_bytes} of them are needed by running tasks. Wait"
+                " until some end, or raise [storage] blob_store_bytes_max"
             )
         while lacking > 0:
             digest = self.spare.pick()

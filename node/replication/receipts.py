@@ -96,7 +96,7 @@ class Receipts:
         found = [answer for answers in self._answers.values() for answer in answers]
         is_covered, self._answers = self._is_covered(blobs, own, needed), {}
         if not is_covered:
-            raise NotHeld(f"fewer than {needed} members signed that they hold every input")
+            raise NotHeld(f"fewer than {needed} members confirmed that they stored every input")
         return found
 
     async def _push(

@@ -40,7 +40,7 @@ def decode_text(data: bytes, where: str, size_max: int) -> str:
 def find_typeset(line: str) -> str:
     """What a word processor, a chat or a web page put where plain text belongs, or nothing."""
     if line.startswith("```"):
-        return "a fence from a chat or a web page, ```"
+        return "a code fence from a chat or a web page, ```"
     return next((f"{_TYPESET[each]}, {each!r}" for each in line if each in _TYPESET), "")
 
 
@@ -66,7 +66,7 @@ def explain_binary(data: bytes, message: str) -> str:
     ends = data.count(b"\n")
     has_new_ends = ends >= _ENDS_MIN and data.count(b"\r\n") == ends
     if marked or has_new_ends or _DAMAGED in data[:LOOKED_AT_BYTES]:
-        return "it was opened and saved as text, which destroys it: copy the file itself"
+        return "the file was opened and saved as text, which corrupts it: copy the original file"
     if not data:
         return "the file is empty"
     return explain_change(message) if _NO_ENCODING in message else message
@@ -74,7 +74,7 @@ def explain_binary(data: bytes, message: str) -> str:
 
 def explain_change(message: str) -> str:
     """`message` about bytes that have not the form of the file they should be."""
-    return f"it is another file, or was changed or cut on its way ({message})"
+    return f"it is the wrong file, or was changed or truncated in transit ({message})"
 
 
 def parse_json(text: str) -> Any:
@@ -84,7 +84,7 @@ def parse_json(text: str) -> Any:
     def collect(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
         found = dict(pairs)
         if len(found) < len(pairs):
-            raise ValueError("a name stands twice in an object")
+            raise ValueError("a key appears twice in an object")
         return found
 
     return json.loads(text, object_pairs_hook=collect)

@@ -65,17 +65,17 @@ class OutputFolder:
         """Raise Problem if no file of this name may be written now."""
         where = self._path / name
         if ".." in name.parts or not where.parent.resolve().is_relative_to(self._path.resolve()):
-            raise _refuse(where, "it would be written outside of the folder")
+            raise _refuse(where, "the file would be written outside the folder")
         above = next(each for each in where.parents if os.path.lexists(each))
         if not above.is_dir() or not os.access(above, os.W_OK | os.X_OK):
-            raise _refuse(above, "this is no folder to write in")
+            raise _refuse(above, "this is not a writable folder")
         if not os.path.lexists(where):
             return
         found = where.lstat()
         if not stat.S_ISREG(found.st_mode) or found.st_nlink > 1:
-            raise _refuse(where, "what stands there is a link, a device or a folder")
+            raise _refuse(where, "the path is a link, a device or a folder")
         if not self._replaces:
-            raise _refuse(where, "the file is there already", "name another folder, or add --force")
+            raise _refuse(where, "the file already exists", "name another folder, or add --force")
 
     def write(self, name: Path, data: bytes) -> Path:
         """Write a file; where it is. Raises Problem."""

@@ -71,14 +71,14 @@ def read_whole(text: str, least: int = 0, most: int = WHOLE_MAX) -> int:
 
 def _read_digits(plain: str, text: str) -> int:
     if not plain:
-        raise Unclear("it is empty: give a whole number such as 250")
+        raise Unclear("the value is empty: give a whole number such as 250")
     if len(plain) > _TEXT_CHARS_MAX:
         raise Unclear(f"{_quote(text)} is too long for a number")
     if unclear := _UNCLEAR.fullmatch(plain):
         whole, rest = unclear.groups()
         raise Unclear(
-            f"{_quote(text)} is {whole}{rest} to some and {_join(whole, rest)} to others: "
-            f"write {whole}{rest} or {_join(whole, rest)}"
+            f"{_quote(text)} could mean {whole}{rest} or {_join(whole, rest)}: write {whole}{rest}"
+            f" or {_join(whole, rest)}"
         )
     cents = _CENTS.fullmatch(plain)
     whole, point = (cents[1], cents[2]) if cents else (plain, "")
@@ -126,7 +126,7 @@ def read_size(text: str) -> int:
     if short:
         number, unit = short[1], short[2].upper()
         raise Unclear(
-            f"{_quote(text)} is {number}{unit}B to some and {number}{unit}iB to others: write one"
+            f"{_quote(text)} could mean {number}{unit}B or {number}{unit}iB: write one of them"
         )
     return _read_parts(text, _BYTES, "a size such as 500kB, 10MB or 10MiB")
 
@@ -144,7 +144,7 @@ def _read_parts(text: str, units: Mapping[tuple[str, ...], int], example: str) -
         total += _multiply(part[1].strip(), part[2], factor, text)
         before, at = factor, part.end()
     if not plain:
-        raise Unclear(f"it is empty: give {example}")
+        raise Unclear(f"the value is empty: give {example}")
     if at < len(plain):
         raise Unclear(f"{_quote(text)} is not {example}")
     return total
@@ -155,8 +155,8 @@ def _multiply(number: str, unit: str, factor: int, text: str) -> int:
     if unclear := _UNCLEAR.fullmatch(number):
         whole, rest = unclear.groups()
         raise Unclear(
-            f"{_quote(text)} is {whole}{rest} {unit} to some and {_join(whole, rest)} {unit} to "
-            "others: write one of them"
+            f"{_quote(text)} could mean {whole}{rest} {unit} or {_join(whole, rest)} {unit}: write"
+            " one of them"
         )
     decimals = re.fullmatch(r"([0-9]+)[.,]([0-9]+)", number)
     if decimals is None:

@@ -48,6 +48,6 @@ def _explain(place: Place, member: bytes, silent_ms: int) -> str:
     if place.committee.semantics < SINCE:
         command = f"econode upgrade consent {SINCE}, then {command}"
     return (
-        f"member {name} of {place.name} has been silent for {silent_ms // HOUR_MS} h; if it is "
-        f"gone for good, {place.committee.q} other members vote it out: {command}"
+        f"member {name} of {place.name} has been silent for {silent_ms // HOUR_MS} h; if it is"
+        f" permanently gone, {place.committee.q} other members vote it out: {command}"
     )

@@ -28,7 +28,7 @@ RULES: dict[str, Rule] = {
         "an agent whose machine or service is down",
     ),
     "slower_than_before": Rule(
-        f"Time from award to sealed result, {_NEWEST} of one executor and capability, above the"
+        f"Time from award to committed result, {_NEWEST} of one executor and capability, above the"
         f" median of its {watch.PAST_MIN} or more earlier ones plus {_SPREAD}, at least"
         f" {watch.SLOW_SLACK_MS} ms and as much again.",
         "larger inputs; more work at once",
@@ -36,23 +36,23 @@ RULES: dict[str, Rule] = {
     "slower_than_others": Rule(
         f"The same {_NEWEST}, above the median of two or more other executors of the capability,"
         " with the same band.",
-        "who wins the most work at once has the longest queue",
+        "the agent that wins the most work at once has the longest queue",
     ),
     "price_jump": Rule(
         f"Price of awards for a capability, {_NEWEST}, off the median of {watch.PAST_MIN} or more"
         f" earlier ones by {_SPREAD}, at least {watch.PRICE_SLACK_PPM // 10_000} %.",
-        "a cheap agent left or came; inputs of another size",
+        "a cheap agent left or joined; inputs of another size",
     ),
     "withholds_bids": Rule(
-        f"Share of a bidder's sealed bids {_RATE} that it did not open, {watch.BIDS_MIN} or more;"
-        f" {_CHANCE} at the median share of the others, at least"
-        f" {watch.WITHHOLD_FLOOR_PPM // 10_000} %.",
-        "an agent that restarts without its notes, or is cut off",
+        f"Share of a bidder's sealed bids {_RATE} that it did not reveal, {watch.BIDS_MIN} or"
+        f" more; {_CHANCE} at the median share of the others, at least"
+        f" {watch.WITHHOLD_FLOOR_PPM // 10000} %.",
+        "an agent that restarts without its stored bids, or is disconnected",
     ),
     "never_disagrees": Rule(
         f"None of a verifier's results {_RATE}, {watch.VERDICTS_MIN} or more, differed from the"
         f" executor's; {_CHANCE} at the median share of the other verifiers.",
-        "a verifier that was drawn for honest executors alone",
+        "a verifier that was drawn only for honest executors",
     ),
     "pays_little": Rule(
         f"Share of a requester's answers {_RATE} that paid less than half of the price,"
@@ -61,14 +61,14 @@ RULES: dict[str, Rule] = {
         "a requester that gets bad work",
     ),
     "drains": Rule(
-        f"What an account owns in all, below {watch.DRAINED_PPM // 10_000} % of the most it owned"
-        f" in this stretch of the log, where that was {watch.DRAIN_MIN} or more.",
+        f"An account's total credits, below {watch.DRAINED_PPM // 10000} % of its peak in this"
+        f" part of the log, where that peak was {watch.DRAIN_MIN} or more.",
         "a requester that spends what it has; credits sent to another committee",
     ),
     "seldom_votes": Rule(
         f"Share of the proofs of batches {_RATE}, {watch.PROOFS_MIN} or more, that hold a member's"
         f" COMMIT; {_CHANCE} at {watch.VOTES_SHARE_PPM // 10_000} % of the others' median share.",
-        "a member that is down, or so far away that a quorum is always there before it",
+        "a member that is down, or so distant that a quorum always forms without it",
     ),
     "view_changes": Rule(
         f"Share of batches {_RATE}, {watch.PROOFS_MIN} or more, that were committed in a higher"
@@ -76,5 +76,6 @@ RULES: dict[str, Rule] = {
         "primaries that are restarted one after the other",
     ),
 } | dict.fromkeys(
-    get_args(Screen), Rule("See the screens in docs/protocol-market.md.", "what is said there")
+    get_args(Screen),
+    Rule("See the screens in docs/protocol-market.md.", "the harmless causes listed there"),
 )

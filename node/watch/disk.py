@@ -56,7 +56,7 @@ class DiskWatch:
         left_s, free = self.compute_left_s(), self._looks[-1][1] if self._looks else math.inf
         if left_s >= LEFT_S_MIN and free >= FREE_BYTES_MIN:
             return []
-        when = f", and is full in {left_s / DAY_S:.1f} days if it goes on so" * (left_s < math.inf)
+        when = f", and will be full in {left_s / DAY_S:.1f} days at this rate" * (left_s < math.inf)
         alarm = (
             f"the disk of {self._folder} has {free / (1 << 30):.1f} GiB left{when}: lower [ledger] "
             "retention_hours or [storage] blob_store_bytes_max, or move the home to a larger one"

@@ -252,8 +252,8 @@ class Docket:
     def list_alarms(self) -> list[str]:
         """Alarms for the owner, in words."""
         found = [
-            f"committee {place.name} certified two heads at position {case.claim.position}: it is "
-            f"halted here (evidence {case.claim.id.hex()[:16]})"
+            f"committee {place.name} certified two conflicting logs at position"
+            f" {case.claim.position}: it is halted here (evidence {case.claim.id.hex()[:16]})"
             for place in self._node.places.values()
             if (case := self.find_fork(place.id)) is not None
         ]

@@ -27,7 +27,7 @@ from protocols.step import Certified, Executed, Transferred
 
 LATENCY_BUCKETS_S = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
 COMMIT_LATENCY = "econode_commit_latency_seconds"
-COMMIT_LATENCY_HELP = "From an operation's submission by this node until it is executed here."
+COMMIT_LATENCY_HELP = "Time from submitting an operation on this node until it is executed here."
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,24 +44,32 @@ _PLACE = ("committee",)
 _PEER = ("peer",)
 METRICS = (
     Metric(
-        "econode_node_info", "gauge", ("version", "peer", "network"), "1, with who this node is."
+        "econode_node_info",
+        "gauge",
+        ("version", "peer", "network"),
+        "Always 1; the labels identify this node.",
     ),
-    Metric("econode_consensus_view", "gauge", _PLACE, "The view of the committee's PBFT."),
-    Metric("econode_consensus_epoch", "gauge", _PLACE, "Changes of the committee's members."),
+    Metric("econode_consensus_view", "gauge", _PLACE, "The committee's current PBFT view."),
+    Metric(
+        "econode_consensus_epoch",
+        "gauge",
+        _PLACE,
+        "The current epoch: the number of membership changes.",
+    ),
     Metric("econode_consensus_members", "gauge", _PLACE, "Members of the epoch (n)."),
-    Metric("econode_consensus_is_leader", "gauge", _PLACE, "1 while this node leads the view."),
+    Metric("econode_consensus_is_leader", "gauge", _PLACE, "1 while this node is the primary."),
     Metric(
         "econode_consensus_is_observing",
         "gauge",
         _PLACE,
-        "1 while this node signs nothing: it follows only, or has forgotten what it signed.",
+        "1 while this node signs nothing: it is an observer, or has lost the record of its votes.",
     ),
     Metric("econode_consensus_position", "gauge", _PLACE, "The last executed position."),
     Metric(
         "econode_consensus_certified_position",
         "gauge",
         _PLACE,
-        "Up to here a quorum's certificate is held.",
+        "The highest position for which this node has a quorum's certificate.",
     ),
     Metric("econode_consensus_checkpoint_position", "gauge", _PLACE, "The last stable checkpoint."),
     Metric(
@@ -84,7 +92,7 @@ METRICS = (
         "econode_facts_total",
         "counter",
         ("committee", "kind"),
-        "Facts since the start, by kind: docs/protocol-operations.md tells each.",
+        "Facts since the start, by kind: docs/protocol-operations.md describes each.",
     ),
     Metric(
         "econode_tasks_settled_total",
@@ -92,16 +100,14 @@ METRICS = (
         ("committee", "grade"),
         "Agreements graded since the start.",
     ),
-    Metric(
-        "econode_tasks_open", "gauge", ("committee", "stage"), "Tasks under way by their stage."
-    ),
+    Metric("econode_tasks_open", "gauge", ("committee", "stage"), "Open tasks, by stage."),
     Metric(
         "econode_account_credits",
         "gauge",
         ("committee", "bucket"),
         "Credits of this node's account.",
     ),
-    Metric("econode_account_score_ratio", "gauge", _PLACE, "Its reputation, from 0 to 1."),
+    Metric("econode_account_score_ratio", "gauge", _PLACE, "This node's reputation, from 0 to 1."),
     Metric(
         "econode_account_pending_operations",
         "gauge",
@@ -114,7 +120,7 @@ METRICS = (
         ("committee", "bucket"),
         "Credits of the whole committee by bucket; they add up to `minted`.",
     ),
-    Metric("econode_link_up", "gauge", _PEER, "1 while the link to a peer stands."),
+    Metric("econode_link_up", "gauge", _PEER, "1 while the peer is connected."),
     Metric("econode_link_rtt_seconds", "gauge", _PEER, "Round trip of the last ping."),
     Metric("econode_link_frames_total", "counter", ("peer", "direction"), "Frames in and out."),
     Metric("econode_link_bytes_total", "counter", ("peer", "direction"), "Bytes in and out."),
@@ -125,19 +131,29 @@ METRICS = (
         "Frames that were not sent because a queue was full.",
     ),
     Metric("econode_link_queued_bytes", "gauge", _PEER, "Bytes that wait to be sent."),
-    Metric("econode_gossip_drops_total", "counter", ("reason",), "Gossip lost on this side."),
-    Metric("econode_faults_total", "counter", (), "Messages refused that no honest peer sends."),
+    Metric(
+        "econode_gossip_drops_total",
+        "counter",
+        ("reason",),
+        "Gossip messages dropped by this node.",
+    ),
+    Metric("econode_faults_total", "counter", (), "Messages refused as protocol violations."),
     Metric("econode_alarms", "gauge", (), "Alarms that `econode status` shows."),
     Metric(
         "econode_anomalies",
         "gauge",
         ("committee", "kind"),
-        "Anomalies as of the last look, every 30 s: docs/anomalies.md tells each.",
+        "Anomalies found by the last scan, which runs every 30 s: docs/anomalies.md describes"
+        " each.",
     ),
     Metric("econode_actor_groups", "gauge", (), "Groups of actors that this node has a copy of."),
-    Metric("econode_actor_groups_held", "gauge", (), "Those of them that it runs."),
-    Metric("econode_actor_backlog", "gauge", (), "Calls and mail that wait for actors here."),
-    Metric("econode_actor_messages_total", "counter", (), "Messages that actors ran here."),
+    Metric("econode_actor_groups_held", "gauge", (), "Groups of actors that this node runs."),
+    Metric(
+        "econode_actor_backlog", "gauge", (), "Calls and messages queued for actors on this node."
+    ),
+    Metric(
+        "econode_actor_messages_total", "counter", (), "Messages that actors handled on this node."
+    ),
     Metric("econode_blobs_bytes", "gauge", (), "Bytes of blobs that are stored."),
     Metric("econode_ledger_bytes", "gauge", (), "Size of ledger.sqlite3."),
     Metric("econode_disk_free_bytes", "gauge", (), "Free bytes of the disk that the home is on."),
@@ -145,8 +161,8 @@ METRICS = (
         "econode_disk_left_seconds",
         "gauge",
         (),
-        "Until that disk is full, if it goes on as in the last six hours; +Inf while it does"
-        " not fill up, and in the first half hour after a start.",
+        "Time until that disk is full at the rate of the last six hours; +Inf if it is not filling"
+        " up, and in the first half hour after a start.",
     ),
 )
 _BY_NAME = {metric.name: metric for metric in METRICS}

@@ -40,17 +40,17 @@ FETCH_SECONDS_MAX = 10.0
 """The wait for the others' result, to show it beside this node's."""
 
 _BURNING: dict[type[Fact], str] = {
-    facts.Awarded: "its sealed bid for task {} was not opened in time",
-    facts.Unsold: "its sealed bid for task {} was not opened in time",
+    facts.Awarded: "its sealed bid for task {} was not revealed in time",
+    facts.Unsold: "its sealed bid for task {} was not revealed in time",
     facts.Settled: "its run of task {} failed, was late or gave no accepted result",
-    facts.AuctionEnded: "its sealed bid in auction {} was not opened in time",
+    facts.AuctionEnded: "its sealed bid in auction {} was not revealed in time",
     facts.TermEnded: "as the holder of variable {} it set no value, or missed its target",
 }
 _KINDS: tuple[type[Fact], ...] = (*_BURNING, facts.Outvoted, facts.Slashed, facts.Paused)
 _OUTVOTED = Failed(Reason.CRASHED, "it rejects inputs for which others get results")
 _NEW_HOME = (
-    "A ban is for good. To sell again, join with a new home (`econode join`) and move the free "
-    "credits there (`econode stake pay`)"
+    "A ban is permanent. To sell again, join with a new home (`econode join`) and move the free"
+    " credits there (`econode stake pay`)"
 )
 
 
@@ -153,7 +153,10 @@ class Penalties(Woken):
         if slashed is not None and slashed.task is not None:
             cause = f"an outvoted result in task {slashed.task.hex()[:12]} (`econode task show`)"
         elif slashed is not None:
-            cause = "contradicting votes, as two nodes with one key sign (`econode evidence list`)"
+            cause = (
+                "contradicting votes, as happens when two nodes share a key (`econode evidence"
+                " list`)"
+            )
         bond = "its bond" if slashed is None else f"its bond of {slashed.amount} credits"
         return (
             f"this account is banned{self._where} for {cause}: {bond} burned, and it can neither "
@@ -183,9 +186,9 @@ class Penalties(Woken):
                 return self._explain_ban()
             case facts.Paused(agent=self._me):
                 return (
-                    f"{account} was paused, because its node missed the deadline of a bid, a "
-                    "heartbeat or a result. The node offers again by itself; if this recurs, check "
-                    "its load, clock and links with `econode doctor`"
+                    f"{account} was paused, because its node missed the deadline of a bid, a"
+                    " heartbeat or a result. The node resumes its offers automatically; if this"
+                    " recurs, check its load, clock and connections with `econode doctor`"
                 )
             case facts.Outvoted(party=self._me):
                 return (
@@ -197,9 +200,9 @@ class Penalties(Woken):
         if not burned or type(fact) not in _BURNING:
             return None
         return (
-            f"{account} was fined {burned} credits of a deposit: "
-            f"{_BURNING[type(fact)].format(subject)}. It goes on selling; node.log tells what went "
-            "wrong. Stop a node with Ctrl-C or SIGTERM, so that it hands back its work"
+            f"{account} was fined {burned} credits of a deposit:"
+            f" {_BURNING[type(fact)].format(subject)}. It continues to sell; node.log shows what"
+            " went wrong. Stop a node with Ctrl-C or SIGTERM, so that it hands back its work"
         )
 
     async def _recall(self) -> None:

@@ -27,9 +27,9 @@ def open_sender(peer_id: str) -> "SpanSender | None":
     protocol = _read(*PROTOCOLS).lower() or PROTOCOL
     try:
         if "otlp" not in exporters:
-            raise ValueError(f"OTEL_TRACES_EXPORTER is {named}, and nodes have otlp alone")
+            raise ValueError(f"OTEL_TRACES_EXPORTER is {named}, but only otlp is supported")
         if protocol != PROTOCOL:
-            raise ValueError(f"{PROTOCOLS[1]} is {protocol}, and nodes speak {PROTOCOL} alone")
+            raise ValueError(f"{PROTOCOLS[1]} is {protocol}, but only {PROTOCOL} is supported")
         from node.watch.span_sender import SpanSender
 
         return SpanSender(peer_id)

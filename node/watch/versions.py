@@ -74,11 +74,11 @@ def explain_outdated(place: Place) -> Problem | None:
         return None
     return Problem(
         "program-too-old",
-        f"committee {place.name} follows version {needed} of the semantics after position "
-        f"{committee.start}, and this program ({get_version()}) executes versions up to "
-        f"{SUPPORTED}: it keeps and serves what it has, and takes no part",
-        remedy=f"install {_name_release(state, needed)} and start it: it goes on from there, "
-        "nothing is lost",
+        f"committee {place.name} follows version {needed} of the rules after position"
+        f" {committee.start}, but this program ({get_version()}) supports versions up to"
+        f" {SUPPORTED}: it still serves its data, but takes no part",
+        remedy=f"install {_name_release(state, needed)} and start it: the node resumes, and"
+        " nothing is lost",
         status=503,
     )
 

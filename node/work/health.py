@@ -57,7 +57,7 @@ class Health:
         self._states = {id_: _State() for id_ in self._specs}
         self.on_change: list[Callable[[], None]] = []
         for id_, spec in self._specs.items():
-            first = "not looked for yet" if spec.kind == "http" else find_flaw(spec.target, folder)
+            first = "not checked yet" if spec.kind == "http" else find_flaw(spec.target, folder)
             if first:
                 self._states[id_].obstacle = first
                 if spec.kind != "http":

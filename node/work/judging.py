@@ -47,5 +47,5 @@ async def run_judge(
         return outcome
     score = parse_score(outcome.output)
     if score is None:
-        return Failed(Reason.CRASHED, f"the judge's answer is no number of 0 to {SCORE_MAX}")
+        return Failed(Reason.CRASHED, f"the judge's answer is not a number from 0 to {SCORE_MAX}")
     return score
