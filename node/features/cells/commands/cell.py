@@ -1,0 +1,268 @@
+"""econode cell get, set, delete, list, watch, allow, deny: small named values that a committee
+orders."""
+
+import os
+import re
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from node.commands.common import (
+    MAIN,
+    CommitteeOption,
+    HomeOption,
+    JsonOption,
+    hint,
+    make_app,
+    open_client,
+    parse_duration,
+    render_pairs,
+    render_table,
+    shorten,
+    show,
+)
+from node.commands.reading import read_peer
+from node.problem import not_found
+from node.text.quantities import render_duration
+
+if TYPE_CHECKING:
+    from node.features.cells.schemas import Cell
+
+REVISION_MAX = (1 << 63) - 1
+
+app = make_app("A replicated store of small named values.")
+
+CellArgument = Annotated[
+    str,
+    typer.Argument(
+        metavar="NAME",
+        help="The cell: NAME for this node's, or PEERID/NAME for another account's.",
+        parser=str,
+    ),
+]
+ExpectOption = Annotated[
+    int | None,
+    typer.Option(
+        min=0,
+        max=REVISION_MAX,
+        help="Only if the cell has this revision; 0 means that it must not exist yet.",
+    ),
+]
+WriterArgument = Annotated[
+    str, typer.Argument(metavar="PEERID", help="The writer's account.", parser=read_peer)
+]
+
+
+def split_name(text: str) -> tuple[str | None, str]:
+    """The owner, where one is named, and the cell's name. A usage error for what is none."""
+    first, slash, rest = text.partition("/")
+    is_foreign = slash and first.startswith("12D3Koo")
+    try:
+        owner, name = (read_peer(first), rest) if is_foreign else (None, text)
+    except ValueError as error:
+        raise typer.BadParameter(str(error), param_hint="NAME") from None
+    if not re.fullmatch("[A-Za-z0-9][A-Za-z0-9._/-]{0,63}", name):
+        raise typer.BadParameter(
+            "expected a cell name (1 to 64 of A-Z a-z 0-9 . _ - /, starting with a letter or"
+            f" digit), got {name!r}",
+            param_hint="NAME",
+        )
+    return owner, name
+
+
+@app.command("set")
+def set_cell(
+    name: CellArgument,
+    value: Annotated[
+        str, typer.Argument(metavar="VALUE", help="Text, at most 4096 bytes.", parser=str)
+    ],
+    expect: ExpectOption = None,
+    lasts: Annotated[
+        str | None, typer.Option(metavar="TIME", help="Expire the value after this time. [never]")
+    ] = None,
+    committee: CommitteeOption = MAIN,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Write a cell's value.
+
+    The value is replicated to every node of the committee. It locks a deposit of 256 credits plus
+    one per byte, until it is overwritten, is deleted or expires. With --expect the write is a
+    compare-and-set: it fails if somebody else wrote first.
+
+    \b
+    Example:
+      econode cell set limits/speed 80
+      econode cell set leader "$(hostname)" --expect 0 --lasts 30s
+    """
+    owner, path = split_name(name)
+    lasts_ms = parse_duration(lasts) if lasts else 0
+    with open_client(home, committee) as client:
+        done = client.cells.write(path, os.fsencode(value), owner, expect, lasts_ms)
+    pairs = [("written", done.name), ("revision", done.revision), ("log position", done.position)]
+    show(done, json, lambda: render_pairs(pairs))
+
+
+@app.command("get")
+def get_cell(
+    name: CellArgument,
+    committee: CommitteeOption = MAIN,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Show a cell's value.
+
+    \b
+    Example:
+      econode cell get limits/speed
+    """
+    owner, path = split_name(name)
+    with open_client(home, committee) as client:
+        found = client.cells.get(path, owner)
+    if not found.revision:
+        remedy = (
+            "`econode cell list` shows this node's cells; for another account's, use PEERID/NAME"
+        )
+        raise not_found("cell", name, remedy)
+    show(found, json, lambda: render_pairs(_describe(found)))
+
+
+@app.command("delete")
+def delete_cell(
+    name: CellArgument,
+    expect: ExpectOption = None,
+    committee: CommitteeOption = MAIN,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Delete a cell and release its deposit.
+
+    \b
+    Example:
+      econode cell delete limits/speed
+    """
+    owner, path = split_name(name)
+    with open_client(home, committee) as client:
+        done = client.cells.delete(path, owner, expect)
+    pairs = [("deleted", done.name), ("log position", done.position)]
+    show(done, json, lambda: render_pairs(pairs))
+
+
+@app.command("list")
+def list_cells(
+    owner: Annotated[
+        str | None,
+        typer.Option(
+            metavar="PEERID",
+            help="The account whose cells to list. [this node's]",
+            parser=read_peer,
+        ),
+    ] = None,
+    committee: CommitteeOption = MAIN,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """List an account's cells, and the other accounts that may write them.
+
+    \b
+    Example:
+      econode cell list
+    """
+    with open_client(home, committee) as client:
+        found = client.cells.list(owner)
+    rows = [
+        (cell.name, cell.revision, shorten(cell.holder, 16), _render_left(cell), _render(cell))
+        for cell in found.cells
+    ]
+    head = ("name", "revision", "by", "lasts", "value")
+    lines = render_table(head, rows) if rows else ["no cell"]
+    lines += [f"{writer} may now write your cells" for writer in found.writers]
+    show(found, json, lambda: lines)
+
+
+@app.command("watch")
+def watch_cell(
+    name: CellArgument,
+    committee: CommitteeOption = MAIN,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Show a cell's value and every change to it, until Ctrl-C.
+
+    \b
+    Example:
+      econode cell watch limits/speed
+    """
+    owner, path = split_name(name)
+    revision = None
+    with open_client(home, committee) as client:
+        while True:
+            found = client.cells.get(path, owner, revision)
+            if found.revision != revision:
+                revision = found.revision
+                lines = [f"revision {revision}: {_render(found)}" if revision else "there is none"]
+                show(found, json, partial(list, lines))
+
+
+@app.command("allow")
+def allow_writer(
+    writer: WriterArgument,
+    committee: CommitteeOption = MAIN,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Give another account, such as your second machine's, write access to your cells.
+
+    \b
+    Example:
+      econode cell allow 12D3KooW…
+    """
+    _name_writer(writer, True, committee, home, json)
+    hint(
+        "the writer addresses your cells as PEERID/NAME, with this node's PeerId: econode id", json
+    )
+
+
+@app.command("deny")
+def deny_writer(
+    writer: WriterArgument,
+    committee: CommitteeOption = MAIN,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Revoke an account's write access to your cells.
+
+    \b
+    Example:
+      econode cell deny 12D3KooW…
+    """
+    _name_writer(writer, False, committee, home, json)
+
+
+def _name_writer(
+    writer: str, may_write: bool, committee: str, home: Path | None, json: bool
+) -> None:
+    with open_client(home, committee) as client:
+        done = client.cells.name_writer(writer, may_write)
+    pairs = [("writer", writer), ("may write", "yes" if may_write else "no")]
+    show(done, json, lambda: render_pairs([*pairs, ("log position", done.position)]))
+
+
+def _describe(cell: "Cell") -> list[tuple[str, object]]:
+    return [
+        ("value", _render(cell)),
+        ("revision", cell.revision),
+        ("owner", cell.owner),
+        ("written by", cell.holder),
+        ("lasts", _render_left(cell)),
+    ]
+
+
+def _render(cell: "Cell") -> str:
+    return f"(base64) {cell.base64}" if cell.text is None else cell.text
+
+
+def _render_left(cell: "Cell") -> str:
+    return "until deleted" if cell.left_ms is None else render_duration(cell.left_ms)

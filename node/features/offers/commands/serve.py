@@ -1,0 +1,207 @@
+"""econode serve: offers a function, a command or a URL to the network for as long as it runs."""
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from node.commands.common import HomeOption, JsonOption, open_client, open_home, show
+from node.features.tasks.commands.inputs import read_file
+from node.features.tasks.commands.verdicts import AMOUNT_MAX
+
+if TYPE_CHECKING:
+    from node.features.offers.commands.program import Kind
+
+SAMPLE = b"to be or not to be\n"
+
+FunctionArgument = Annotated[
+    str | None,
+    typer.Argument(
+        metavar="[MODULE:FUNCTION]",
+        help="A Python function, from the current folder or an installed package.",
+    ),
+]
+CommandOption = Annotated[
+    str | None,
+    typer.Option(
+        metavar="TEXT",
+        help="Serve a command that reads standard input and writes its result to standard output.",
+    ),
+]
+HttpOption = Annotated[
+    str | None,
+    typer.Option(
+        metavar="URL", help="Serve your HTTP service, which receives each input as a POST."
+    ),
+]
+McpOption = Annotated[
+    str | None,
+    typer.Option(
+        metavar="SERVER",
+        help="Command or URL of an MCP server. A tool with a single text parameter gets the input"
+        " as it is; for other tools the input is a JSON object.",
+    ),
+]
+ToolOption = Annotated[
+    str | None,
+    typer.Option(metavar="NAME", help="With --mcp: the tool to serve. [the server's only tool]"),
+]
+NameOption = Annotated[
+    str | None, typer.Option(metavar="NAME", help="The capability's name. [the function's name]")
+]
+VersionOption = Annotated[
+    str,
+    typer.Option(
+        metavar="TEXT",
+        help="The capability's version; raise it when the output for an input changes.",
+    ),
+]
+SpecificationOption = Annotated[
+    str | None,
+    typer.Option(
+        metavar="TEXT",
+        help="A description of the capability. [first line of the function's docstring]",
+    ),
+]
+PriceOption = Annotated[
+    int | None,
+    typer.Option(min=0, max=AMOUNT_MAX, help="Price per task, in credits. [from config.toml]"),
+]
+CheckedOption = Annotated[
+    str | None,
+    typer.Option(metavar="HOW", help="How results are checked: exact, judged, accepted or votes."),
+]
+AnswersOption = Annotated[
+    str,
+    typer.Option(
+        metavar="FORM",
+        help="For votes: the form of the answers, one line per question: yes,no or number:0.5 or"
+        " text.",
+        show_default=False,
+    ),
+]
+JudgeOption = Annotated[
+    str | None,
+    typer.Option(
+        metavar="TARGET",
+        help="For judged: the scorer of other agents' results, in the same form as the served"
+        " program.",
+    ),
+]
+SampleOption = Annotated[
+    Path | None, typer.Option(metavar="FILE", help="An input for a test run before offering.")
+]
+JobsOption = Annotated[int, typer.Option(min=1, max=256, help="Number of tasks to run at once.")]
+LimitOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        metavar="KEY=VALUE",
+        help="Override a key of [limits] in config.toml for this capability: wall_s=2h,"
+        " memory_bytes=8GiB.",
+    ),
+]
+
+
+def serve(
+    function: FunctionArgument = None,
+    command: CommandOption = None,
+    http: HttpOption = None,
+    mcp: McpOption = None,
+    tool: ToolOption = None,
+    name: NameOption = None,
+    version: VersionOption = "1",
+    specification: SpecificationOption = None,
+    price: PriceOption = None,
+    verification: CheckedOption = None,
+    answers: AnswersOption = "",
+    judge: JudgeOption = None,
+    sample: SampleOption = None,
+    jobs: JobsOption = 1,
+    home: HomeOption = None,
+    json: JsonOption = False,
+    limit: LimitOption = None,
+) -> None:
+    """Offer a function of yours to the network.
+
+    Serves tasks until Ctrl-C, and prints each one. The function receives the input as bytes, or as
+    text if its parameter is annotated `str`, and returns bytes or text. It is tested first, and not
+    offered if it cannot run. The node must be running.
+
+    If other agents offer the same capability as exact, they verify results by running it again.
+    Otherwise the method is accepted: the requester decides how much of the price to pay.
+    --verification selects the method; with --answers, agents vote.
+
+    \b
+    Example:
+      econode serve words:count_words --price 5
+      econode serve --command "wc -w" --name word-count
+      econode serve model:train --jobs 4 --limit wall_s=2h
+      econode serve mood:label --answers glad,sad,angry
+      econode serve --mcp "python weather.py" --tool forecast --sample city.json
+    """
+    kind, target = _choose(function, command, http, mcp)
+    _check_company(kind, name, tool, judge, verification)
+    given = SAMPLE if sample is None else read_file(sample)
+    open_client(home).close()  # whether the node runs is said before anything starts
+
+    from node.features.offers.commands.lease import lend
+    from node.features.offers.commands.limits import read_own_limits, select_for_node
+    from node.features.offers.commands.program import check_terms, open_program, try_program
+
+    check_terms(name or "function", version, verification, answers)
+    node_home = open_home(home)
+    own = read_own_limits(node_home, kind, limit or [])
+    with open_program(node_home, kind, target, jobs, judge=judge, tool=tool, own=own) as program:
+        name = name or program.name
+        check_terms(name, version, verification, answers)
+        terms: dict[str, Any] = {"name": name, "version": version, "answers": answers}
+        terms |= {"price": price, "jobs": jobs, "limits": select_for_node(own)}
+        terms |= {
+            "specification": program.specification if specification is None else specification,
+            "verification": try_program(program, given, "votes" if answers else verification),
+        }
+        document = lend(node_home, program, terms, json)
+    show(document, json, list)
+
+
+def _choose(
+    function: str | None, command: str | None, http: str | None, mcp: str | None
+) -> "tuple[Kind, str]":
+    given: dict[Kind, str | None] = {
+        "function": function,
+        "command": command,
+        "http": http,
+        "mcp": mcp,
+    }
+    found = [(kind, target) for kind, target in given.items() if target is not None]
+    if len(found) != 1:
+        raise typer.BadParameter(
+            "give one of these: module:function, --command, --http, --mcp",
+            param_hint="MODULE:FUNCTION",
+        )
+    return found[0]
+
+
+def _check_company(
+    kind: str, name: str | None, tool: str | None, judge: str | None, verification: str | None
+) -> None:
+    """Which options need, or exclude, another one."""
+    if kind in ("command", "http") and name is None:
+        raise typer.BadParameter(
+            "a command or HTTP service needs a capability name", param_hint="--name"
+        )
+    if tool is not None and kind != "mcp":
+        raise typer.BadParameter("--tool needs --mcp", param_hint="--tool")
+    if judge is not None and kind == "mcp":
+        raise typer.BadParameter(
+            "an MCP tool cannot have a judge: its results are exact or accepted",
+            param_hint="--judge",
+        )
+    if verification == "judged" and judge is None:
+        raise typer.BadParameter(
+            "judged verification needs a judge to score other agents' results", param_hint="--judge"
+        )
+
+
+def register(app: typer.Typer) -> None:
+    app.command("serve")(serve)
