@@ -1,4 +1,4 @@
-"""The schema of facts: what a committee's log says happened.
+"""The schema of facts: the events that a committee's log records.
 
 A fact is an effect of a committed operation or of agreed time. `moves` lists the credits that it
 moves, each from one bucket to another. So every fact balances, and the stake view needs nothing
@@ -123,7 +123,7 @@ class Minted(Fact, frozen=True, tag="minted"):
 
 
 class Rejected(Fact, frozen=True, tag="rejected"):
-    """An ordered operation that had no effect except its fee."""
+    """An operation was refused; it had no effect except its fee."""
 
     operation: Digest
     account: Key
@@ -132,7 +132,7 @@ class Rejected(Fact, frozen=True, tag="rejected"):
 
 
 class Offered(Fact, frozen=True, tag="offered"):
-    """What an agent offers from now on. Replaces its earlier offer."""
+    """An agent's current offer, which replaces its earlier one."""
 
     agent: Key
     capabilities: tuple[OfferedCapability, ...]
@@ -145,8 +145,8 @@ class Paused(Fact, frozen=True, tag="paused"):
 
 
 class TaskOpened(TaskFact, frozen=True, tag="task_opened"):
-    """A task with its budget in escrow. `verification` is how its result will be checked: as its
-    terms say, or `judged` if they allow that and too few members could verify it."""
+    """A task was opened, with its budget in escrow. `verification` is the method in its terms, or
+    `judged` if the terms allow that and too few members could verify it."""
 
     requester: Key
     capability: Digest
@@ -176,7 +176,7 @@ class BidCommitted(RoundFact, frozen=True, tag="bid_committed"):
 
 
 class BidsClosed(RoundFact, frozen=True, tag="bids_closed"):
-    """No further bid counts; revealing begins. `seed`, the digest of the batch that closed the
+    """Bidding closed, and revealing begins. `seed`, the digest of the batch that closed the
     bidding, breaks ties."""
 
     seed: Digest
@@ -213,20 +213,20 @@ class Awarded(RoundFact, frozen=True, tag="awarded"):
 
 class Unsold(RoundFact, frozen=True, tag="unsold"):
     """The round ended without an agreement: there was no valid bid, or the winner was banned.
-    `busy`: the task waits for an agent that has no room now, and the round does not count."""
+    `busy`: the task waits for an agent that has no capacity now, and the round does not count."""
 
     busy: Literal[True] | msgspec.UnsetType = msgspec.UNSET
 
 
 class WorkCommitted(RoundFact, frozen=True, tag="work_committed"):
-    """A party has sealed its result and is bound to it."""
+    """A party committed to its result, without revealing it."""
 
     party: Key
     commitment: Digest
 
 
 class WorkFailed(RoundFact, frozen=True, tag="work_failed"):
-    """A party says that its capability gave no result."""
+    """A party reported that its capability produced no result."""
 
     party: Key
     reason: Name
@@ -243,7 +243,7 @@ class VerifiersDrawn(RoundFact, frozen=True, tag="verifiers_drawn"):
 
 
 class WorkClosed(RoundFact, frozen=True, tag="work_closed"):
-    """No further commitment counts; revealing begins."""
+    """The time for committing to results ended, and revealing begins."""
 
     deadline_ms: TimeMs
 
@@ -257,7 +257,7 @@ class WorkRevealed(RoundFact, frozen=True, tag="work_revealed"):
 
 
 class Accepted(RoundFact, frozen=True, tag="accepted"):
-    """Enough distinct parties hold the same output: it is the result."""
+    """Enough distinct parties produced the same output, which becomes the result."""
 
     output: Digest
     output_bytes: Amount
@@ -283,8 +283,8 @@ class Settled(RoundFact, frozen=True, tag="settled"):
 
 
 class TaskEnded(TaskFact, frozen=True, tag="task_ended"):
-    """The end of a task; the rest of its escrow is returned to the requester. `deserted`: it
-    failed in the queue because no agent for it was there."""
+    """A task ended; the rest of its escrow is returned to the requester. `deserted`: it failed in
+    the queue because no agent was available."""
 
     outcome: Literal["settled", "failed", "cancelled"]
     output: Digest | None
@@ -320,8 +320,8 @@ class MemberLeft(Fact, frozen=True, tag="member_left"):
 
 
 class EpochBegan(Fact, frozen=True, tag="epoch_began", omit_defaults=True):
-    """The last fact of the batch that ends an epoch: the members that order what follows this
-    position, and the version of the rules by which it is executed.
+    """The last fact of an epoch: the members and the version of the rules that apply after this
+    position.
 
     `expelled` are the members that left because they were slashed. `semantics` is not encoded if it
     is 1.
@@ -347,7 +347,7 @@ class Score(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=
 
 
 class Snapshot(Fact, frozen=True, tag="snapshot"):
-    """The reputation that the ordered rules use until the next snapshot; `root` covers all
+    """A snapshot of reputation, which the rules use until the next one; `root` covers all
     scores."""
 
     number: Amount

@@ -13,7 +13,7 @@ class Paid(Fact, frozen=True, tag="paid"):
 
 
 class PaidAll(Fact, frozen=True, tag="paid_all"):
-    """Several transfers at once: the moves say to whom, and how much."""
+    """Several transfers in one operation; the moves list the recipients and amounts."""
 
     account: Key
 
@@ -26,7 +26,7 @@ class Bonded(Fact, frozen=True, tag="bonded"):
 
 
 class UnbondingBegan(Fact, frozen=True, tag="unbonding_began"):
-    """A part of a bond is being taken back: it becomes free at `due_ms` and can be slashed until
+    """A withdrawal of part of a bond began: it becomes free at `due_ms` and can be slashed until
     then."""
 
     account: Key

@@ -89,7 +89,7 @@ class AuctionTerms(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_o
 
 
 class BundleBid(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """A price for these lots together. A bidder wins one of its bundles at most (XOR)."""
+    """A price for a bundle of lots. A bidder wins at most one of its bundles (XOR)."""
 
     lots: LotIndexes
     price: Positive
@@ -120,7 +120,8 @@ class AuctionAward(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_
 
 
 class AuctionBegan(AuctionFact, frozen=True, tag="auction_began"):
-    """An auction with these terms. `weights_ppm` are those of the bidders that the terms list."""
+    """An auction opened with these terms. `weights_ppm` are the weights of the bidders that the
+    terms list."""
 
     opener: Key
     terms: AuctionTerms
@@ -137,7 +138,7 @@ class AuctionBidCommitted(AuctionFact, frozen=True, tag="auction_bid_committed")
 
 
 class AuctionBidsClosed(AuctionFact, frozen=True, tag="auction_bids_closed"):
-    """No further bid counts; revealing begins. `seed` is the digest of the batch that closed the
+    """Bidding closed, and revealing begins. `seed` is the digest of the batch that closed the
     bidding."""
 
     seed: Digest
@@ -159,8 +160,8 @@ class BidPlaced(AuctionFact, frozen=True, tag="bid_placed"):
 
 
 class AuctionEnded(AuctionFact, frozen=True, tag="auction_ended"):
-    """The result with everything that it follows from: anybody can compute `awards` again from this
-    fact alone (`protocols/auction/verify.py`).
+    """An auction's result and all its inputs: anybody can recompute `awards` from this fact alone
+    (`protocols/auction/verify.py`).
 
     `silent` are the bidders that did not reveal their sealed bids: their deposits burn. `gap_ppm`
     is how far from the best the chosen bundles may be, 0 if they are proven to be the best.
@@ -189,8 +190,7 @@ class AuctionCancelled(AuctionFact, frozen=True, tag="auction_cancelled"):
 
 
 class Delivered(AuctionFact, frozen=True, tag="delivered"):
-    """The seller says that it delivered what `winner`'s award covers: as a blob, or as `note`
-    describes."""
+    """The seller reported delivering `winner`'s lots: as a blob, or as `note` describes."""
 
     winner: Key
     party: Key
@@ -199,8 +199,8 @@ class Delivered(AuctionFact, frozen=True, tag="delivered"):
 
 
 class DeliveryEnded(AuctionFact, frozen=True, tag="delivery_ended"):
-    """The end of the agreement with `winner`: the seller gets `paid` of `price`. What the payer
-    withholds burns; what was never delivered is refunded."""
+    """The agreement with `winner` ended: the seller gets `paid` of `price`. A withheld amount is
+    burned; the price of an undelivered item is refunded."""
 
     winner: Key
     outcome: Literal["accepted", "silent", "undelivered"]

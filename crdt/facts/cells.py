@@ -20,9 +20,9 @@ CellValue = Annotated[bytes, msgspec.Meta(max_length=VALUE_BYTES_MAX)]
 
 
 class CellWritten(Fact, frozen=True, tag="cell_written"):
-    """`account` writes a value into `name`, a cell of `owner`, and locks a deposit for it; the one
-    for the former value is free again. The same value by the same account keeps its `revision`.
-    `ends_ms`: the agreed time at which the cell ends, 0 for never."""
+    """`account` wrote a value to `owner`'s cell `name` and locked a deposit for it; the previous
+    value's deposit is released. Rewriting the same value from the same account keeps the
+    `revision`. `ends_ms` is the agreed time at which the cell expires, 0 for never."""
 
     account: Key
     owner: Key
@@ -33,7 +33,7 @@ class CellWritten(Fact, frozen=True, tag="cell_written"):
 
 
 class CellEnded(Fact, frozen=True, tag="cell_ended"):
-    """A cell is gone: `account` deleted it, or without one its time was over."""
+    """A cell was deleted by `account`, or expired if there is no account."""
 
     account: Key | None
     owner: Key
@@ -42,7 +42,7 @@ class CellEnded(Fact, frozen=True, tag="cell_ended"):
 
 
 class WriterNamed(Fact, frozen=True, tag="writer_named"):
-    """`account` lets `writer` write its cells, or from now on no longer."""
+    """`account` granted or revoked `writer`'s write access to its cells."""
 
     account: Key
     writer: Key

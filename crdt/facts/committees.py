@@ -1,4 +1,4 @@
-"""Facts about further committees and the credits that are transferred between them."""
+"""Facts about forming committees, and about transfers between them."""
 
 from typing import Literal
 
@@ -8,8 +8,8 @@ from identity.schema import U63, Amount, CommitteeId, Digest, Key, Name, TimeMs
 
 
 class CommitteeProposed(Fact, frozen=True, tag="committee_proposed"):
-    """A further committee was proposed: its members have until the deadline to consent, each
-    with `bond` and `free` credits."""
+    """A new committee was proposed: its members have until the deadline to consent, each with
+    `bond` and `free` credits."""
 
     committee: CommitteeId
     account: Key
@@ -93,7 +93,8 @@ class Imported(Fact, frozen=True, tag="imported"):
 
 
 class BorderRenewed(Fact, frozen=True, tag="border_renewed"):
-    """Another committee's members are known as of `time_ms` of its agreed time."""
+    """A bridge was renewed: the other committee's members are known as of its agreed time
+    `time_ms`."""
 
     committee: CommitteeId
     epoch: U63

@@ -11,8 +11,9 @@ class Charged(Fact, frozen=True, tag="charged"):
 
 
 class FeesShared(Fact, frozen=True, tag="fees_shared"):
-    """The treasury was shared among these members, `share` credits each. `returned` of it had
-    burned: only a fixed part of all credits may stay burned, and the excess is shared too."""
+    """The treasury was shared among these members, `share` credits each. `returned` is the part
+    that came from burned credits: only a fixed fraction of all credits may stay burned, and the
+    excess is shared too."""
 
     members: tuple[Key, ...]
     share: Amount

@@ -20,7 +20,7 @@ Price = Annotated[int, msgspec.Meta(ge=0)]
 
 
 class PricePosted(MarketFact, frozen=True, tag="price_posted"):
-    """The price of a capability from now on, and the numbers it follows from.
+    """A capability's new posted price, and the numbers used to compute it.
 
     `agreements` counts those in force at the start of the interval or awarded in it; the offering
     agents had room for `capacity`. `intervals` have passed since the last computation; for all but
@@ -49,14 +49,14 @@ class MarketHalted(MarketFact, frozen=True, tag="market_halted"):
 
 
 class MarketReopened(MarketFact, frozen=True, tag="market_reopened"):
-    """The halt is over. `tasks` were waiting; the same batch opens the auctions of as many of them
-    as agents have room for."""
+    """A market halt ended. `tasks` were waiting; the same batch opens auctions for as many of them
+    as agents have capacity for."""
 
     tasks: Amount
 
 
 class VariableTerms(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
-    """What a variable is, and what its holders are paid for. Durations are agreed time.
+    """The definition of a variable, and how its holders are rewarded. Durations are agreed time.
 
     - `choices`: names of the values; a value is the index of one of them. If empty, a value is one
       of `low`, `low` + `step`, ... up to `high`.
@@ -118,7 +118,7 @@ class TermBegan(VariableFact, frozen=True, tag="term_began"):
 
 
 class VariableSet(VariableFact, frozen=True, tag="variable_set"):
-    """The holder set the value."""
+    """The holder set the variable's value."""
 
     round: Positive
     holder: Mentioned
@@ -126,7 +126,7 @@ class VariableSet(VariableFact, frozen=True, tag="variable_set"):
 
 
 class ReportsAsked(VariableFact, frozen=True, tag="reports_asked"):
-    """The term is over. Until the deadline members seal what they measured."""
+    """A variable's term ended. Members commit to their measurements until the deadline."""
 
     round: Positive
     deadline_ms: TimeMs
@@ -139,7 +139,7 @@ class ReportCommitted(VariableFact, frozen=True, tag="report_committed"):
 
 
 class ReportsClosed(VariableFact, frozen=True, tag="reports_closed"):
-    """No further report counts. Until the deadline the sealed ones are revealed."""
+    """Reporting closed. The committed reports are revealed until the deadline."""
 
     round: Positive
     deadline_ms: TimeMs

@@ -1,12 +1,12 @@
-"""Facts about members whom others vote about (`protocols/economy/members/votes.py`)."""
+"""Facts about votes to remove or replace members (`protocols/economy/members/votes.py`)."""
 
 from crdt.moves import Fact
 from identity.schema import Key
 
 
 class MemberVoted(Fact, frozen=True, tag="member_voted"):
-    """Member `account` votes that `successor` takes the place of `member`; None: nobody does, it is
-    removed; `member` itself: it stays, and a former vote is taken back."""
+    """Member `account` voted to replace `member` with `successor`. None votes to remove the member;
+    `member` itself withdraws an earlier vote."""
 
     account: Key
     member: Key
@@ -14,8 +14,8 @@ class MemberVoted(Fact, frozen=True, tag="member_voted"):
 
 
 class AccountSucceeded(Fact, frozen=True, tag="account_succeeded"):
-    """`successor` gets the credits of an account that was closed when it took its place as a
-    member; again whenever credits arrive there later."""
+    """`successor` received the credits of the closed account whose seat it took over. This recurs
+    whenever more credits arrive in that account."""
 
     account: Key
     successor: Key

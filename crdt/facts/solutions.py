@@ -1,4 +1,5 @@
-"""Facts about the search for the best set of bundles, if the ordered code could not finish it.
+"""Facts about the search for the best set of bundles, when the committee could not solve an auction
+exactly.
 
 (`auctions.py` has the auctions themselves.)
 """
@@ -53,8 +54,8 @@ Winners = Annotated[tuple[ChosenBundle, ...], msgspec.Meta(max_length=WINNERS_MA
 
 
 class SolutionAwaited(AuctionFact, frozen=True, tag="solution_awaited"):
-    """The bids are revealed, and these winners may be `gap_ppm` from the best. Until the deadline
-    anybody may submit better ones."""
+    """The bids are revealed, and these winners may be up to `gap_ppm` from the optimum. Anybody may
+    submit better ones until the deadline."""
 
     winners: Winners
     gap_ppm: Amount

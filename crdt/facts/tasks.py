@@ -108,8 +108,9 @@ class Progressed(RoundFact, frozen=True, tag="progressed"):
 
 
 class DeliveryBegan(RoundFact, frozen=True, tag="delivery_began"):
-    """The executor sealed a result that nobody else will compute. It must now reveal it and prove
-    that f+1 members hold the bytes. `seed` is the digest that decided whether there is an audit."""
+    """The executor committed to a result that nobody else will compute. It must now reveal it and
+    prove that f+1 members have stored the bytes. `seed` is the digest that decided whether there is
+    an audit."""
 
     seed: Digest
     deadline_ms: TimeMs
@@ -157,16 +158,16 @@ class AgreementCancelled(RoundFact, frozen=True, tag="agreement_cancelled"):
 
 
 class KeyGiven(RoundFact, frozen=True, tag="key_given"):
-    """The requester gave `reader`, the executor or who checks its result, the key to the sealed
-    input. What it makes of it is due at `deadline_ms`."""
+    """The requester gave the key of the encrypted input to `reader`, the executor or a verifier.
+    The reader's result is due at `deadline_ms`."""
 
     reader: Key
     deadline_ms: TimeMs
 
 
 class KeyWithheld(RoundFact, frozen=True, tag="key_withheld"):
-    """Agents that had to read the sealed input could not, for which its requester answers: the
-    executor gets its whole price, and the task ends."""
+    """Agents could not decrypt the input, which is the requester's responsibility: the executor
+    gets its full price, and the task ends."""
 
     executor: Key
     paid: Amount
@@ -174,8 +175,8 @@ class KeyWithheld(RoundFact, frozen=True, tag="key_withheld"):
 
 class InputRejected(RoundFact, frozen=True, tag="input_rejected"):
     """The capability rejected the task's input with `code`, and the task ends. `checked`: enough
-    members, the `parties`, found the same, and the runs are paid. Otherwise only the executor says
-    so, and nobody is paid."""
+    members, the `parties`, confirmed the rejection, and the runs are paid. Otherwise only the
+    executor reported it, and nobody is paid."""
 
     code: Name
     parties: tuple[Key, ...]
@@ -183,8 +184,8 @@ class InputRejected(RoundFact, frozen=True, tag="input_rejected"):
 
 
 class Outvoted(RoundFact, frozen=True, tag="outvoted"):
-    """`party` opened `output`, but enough members agree on `result`; `fine` credits burn. `strike`:
-    its offer of the capability is withdrawn by this fact."""
+    """`party` revealed `output`, but enough members agree on `result`; `fine` credits burn.
+    `strike`: its offer of the capability is withdrawn by this fact."""
 
     party: Key
     capability: Digest

@@ -1,4 +1,4 @@
-"""Facts about the versions of the ordered semantics (`protocols/economy/members/upgrades.py`)."""
+"""Facts about versions of the rules (`protocols/economy/members/upgrades.py`)."""
 
 from typing import Annotated
 
@@ -15,7 +15,7 @@ Program = Annotated[str, msgspec.Meta(max_length=64)]
 
 
 class SemanticsAnnounced(Fact, frozen=True, tag="semantics_announced"):
-    """A member's program executes every version up to `semantics`."""
+    """A member announced that its program supports every version up to `semantics`."""
 
     account: Key
     semantics: Semantics

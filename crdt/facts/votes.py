@@ -29,8 +29,8 @@ Weights = Literal["equal", "reputation", "skill"]
 
 
 class AnswerForm(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
-    """What answers a capability gives: one of `options`, a decimal number, or a short text. Numbers
-    agree that differ by `tolerance` millionths at most."""
+    """The form of a capability's answers: one of `options`, a decimal number, or a short text.
+    Numbers count as equal if they differ by at most `tolerance` millionths."""
 
     kind: AnswerKind
     options: Annotated[
@@ -65,15 +65,15 @@ class VoteTerms(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class AnswersOpened(RoundFact, frozen=True, tag="answers_opened"):
-    """An agent opened its answers."""
+    """An agent revealed its answers."""
 
     party: Key
     answers: Answers
 
 
 class VoteSeat(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """An agent whose answers count: its weight by reputation, the share of its answers with which
-    the others agree beyond chance, and what it is paid for that."""
+    """A voter whose answers count: its reputation weight, the share of its answers with which the
+    others agree (corrected for chance), and its payment."""
 
     party: Key
     weight_ppm: Amount
@@ -82,8 +82,8 @@ class VoteSeat(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fiel
 
 
 class AnswersCounted(RoundFact, frozen=True, tag="answers_counted"):
-    """What all opened answers say together, and who is paid for them: it follows from the task's
-    terms, those answers and the weights alone (`protocols/votes/verify.py`).
+    """The outcome of a vote, and who is paid. It can be recomputed from the task's terms, the
+    revealed answers and the weights alone (`protocols/votes/verify.py`).
 
     `sure_ppm` is the mean share of all weight that stands behind an answer. `result` are the
     answers as text, one a line, and `output` is its digest. `invited`: the requester chose who may

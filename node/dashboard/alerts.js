@@ -12,23 +12,23 @@ export function listAlerts(store) {
   const warn = (text, to) => ({ bad: false, text, to });
   const found = status.alarms.map((text) => bad(text, "evidence"));
   if (store.state !== "live" && store.state !== "connecting") {
-    found.unshift(bad(`There is no news: ${store.state}. What is shown here may be old.`, "consensus"));
+    found.unshift(bad(`No updates: ${store.state}. This page may be out of date.`, "consensus"));
   }
   for (const border of status.frozen_borders) {
-    found.push(bad(["The border to committee ", foreign(border),
-      " is frozen: it was proven to contradict itself."], "evidence"));
+    found.push(bad(["The bridge to committee ", foreign(border),
+      " is frozen: that committee signed conflicting logs."], "evidence"));
   }
   if (!stake.conserved) found.push(bad("Credits are not conserved: the sum of all buckets is off.", "accounts"));
   const up = members.members.filter((member) => member.connected).length;
   if (up < members.q) {
-    found.push(bad(`${up} of ${members.n} members are linked, ${members.q} are a quorum: nothing is decided ` +
+    found.push(bad(`${up} of ${members.n} members are connected, a quorum needs ${members.q}: nothing is decided ` +
       "as far as this node can see.", "consensus"));
   } else if (up < members.n) {
     const down = members.members.filter((member) => !member.connected);
     found.push(warn(`Not linked: ${down.map((member) => shortPeer(member.peer_id)).join(", ")}.`, "consensus"));
   }
   if (status.roles.includes("observing")) {
-    found.push(warn("This member only observes: it may have forgotten some of what it signed.", "consensus"));
+    found.push(warn("This member only observes: it may have lost the record of some of its votes.", "consensus"));
   }
   for (const text of status.warnings ?? []) found.push(warn(text, "accounts"));
   const lag = status.position - status.certified_position;
@@ -43,7 +43,7 @@ export function listAlerts(store) {
   }
   const accused = store.evidence.filter((item) => item.state === "seen" || item.state === "ordered");
   for (const item of accused) {
-    found.push(warn(`${shortPeer(item.offender)} was caught in an offence: ${item.kind.replaceAll("_", " ")}.`,
+    found.push(warn(`${shortPeer(item.offender)} committed an offence: ${item.kind.replaceAll("_", " ")}.`,
       `evidence/${item.id}`));
   }
   return found;

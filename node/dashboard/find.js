@@ -47,8 +47,8 @@ export async function findView(store, text) {
     location.replace(`#/${found[0][0]}`);
     return [h("h1", {}, "Found")];
   }
-  return [h("h1", {}, "Found for “", foreign(wanted), "”"), found.length
+  return [h("h1", {}, "Results for “", foreign(wanted), "”"), found.length
     ? h("ul", {}, found.map(([route, words]) => h("li", {}, link(route, words))))
-    : h("p", {}, "Nothing in this committee. Give four or more first digits of an id, a PeerId or its end, a " +
+    : h("p", {}, "Nothing in this committee. Search for the first four or more digits of an id, a PeerId or its end, a " +
       "name, or the number of an entry.")];
 }

@@ -41,7 +41,7 @@ function chooseView(name, argument) {
 }
 
 function missing() {
-  return [h("h1", {}, "There is no such view"), h("p", {}, h("code", {}, location.hash), " ",
+  return [h("h1", {}, "Page not found"), h("p", {}, h("code", {}, location.hash), " ",
     link("", "Network"))];
 }
 
@@ -54,7 +54,7 @@ async function draw(entered = null) {
   try {
     elements = await chooseView(name, rest[0])(store, ...rest);
   } catch (error) {
-    elements = [h("h1", {}, "That cannot be shown"), h("p", { class: "bad" }, error.message),
+    elements = [h("h1", {}, "This page cannot be shown"), h("p", { class: "bad" }, error.message),
       h("p", {}, error.problem?.remedy ?? "")];
   }
   if (mine !== drawing) return;
@@ -94,7 +94,7 @@ async function open(committee) {
 function askToken(reason) {
   document.body.classList.remove("open");
   const input = h("input", { id: "token", type: "password", autocomplete: "off", required: true });
-  content.replaceChildren(h("h1", {}, "Which node is yours?"),
+  content.replaceChildren(h("h1", {}, "Enter the API token"),
     h("p", { class: reason ? "bad" : "soft" }, reason),
     h("form", { onsubmit: (event) => {
       event.preventDefault();
@@ -102,7 +102,7 @@ function askToken(reason) {
       begin();
     } }, h("p", {}, h("label", { for: "token" }, "The content of the file api.token in the node's home: "),
       input, " ", h("button", {}, "Open")),
-    h("p", { class: "soft" }, "Or let the node print an address that holds it: ",
+    h("p", { class: "soft" }, "Or print a URL that includes the token: ",
       h("code", {}, "econode dashboard"))));
   input.focus();
 }

@@ -23,7 +23,7 @@ export function networkGraph(store) {
   const places = new Map([...ring(members, others.length ? INNER * 0.85 : INNER),
     ...ring(others, OUTER)]);
   const graph = s("svg", { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, role: "group",
-    "aria-label": "Peers and links" });
+    "aria-label": "Peers and connections" });
   graph.append(...peers.filter((peer) => peer.peer_id !== status.peer_id)
     .map((peer) => line(places.get(status.peer_id), places.get(peer.peer_id), peer)));
   for (const [peer, place] of places) {
@@ -53,7 +53,7 @@ function line(from, to, peer) {
 }
 
 function node(peer, place, isMember, its, standing, status) {
-  const roles = [peer === status.primary ? "leader" : "", peer === status.peer_id ? "this node" : ""]
+  const roles = [peer === status.primary ? "primary" : "", peer === status.peer_id ? "this node" : ""]
     .filter(Boolean);
   const [dx, dy] = place.to;
   const radius = isMember ? 15 : 9;
@@ -85,5 +85,5 @@ function legend(standing) {
 function describe({ status, members, peers }) {
   const up = peers.filter((peer) => peer.connected).length;
   return `View ${status.view} of epoch ${status.epoch}: ${shortPeer(status.primary)} leads ` +
-    `${members.n} members. ${up} of ${peers.length} links of this node are up.`;
+    `${members.n} members. ${up} of ${peers.length} connections of this node are up.`;
 }

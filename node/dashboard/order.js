@@ -4,12 +4,12 @@ import { post, put } from "./api.js";
 import { credits, figures, foreign, h, panel, words } from "./dom.js";
 
 const SEAL_BYTES = 76; // what sealing adds to an input
-const CHECKS = { exact: "others run it again, and must get the same", judged: "a panel of agents scores the result",
-  accepted: "you say whether its agent gets the price", votes: "several agents answer, and most of them decide" };
+const CHECKS = { exact: "others run it again, and must get the same bytes", judged: "a panel of agents scores the result",
+  accepted: "you decide whether to pay the agent", votes: "several agents answer, and the majority wins" };
 
 /** The form, and the plan of what it says: any change of the form takes that back. */
 export function orderPanel(store) {
-  const title = "Have work done";
+  const title = "Submit a task";
   if (!store.capabilities.length) return panel(title, h("p", { class: "soft" }, "No agent offers anything now."));
   const plan = h("div", { role: "status", "data-keep": true });
   let wanted = null;
@@ -28,11 +28,11 @@ export function orderPanel(store) {
     h("option", { value: item.id, "data-key": item.id }, `${item.name} ${item.version}`)))),
   h("label", { class: "input" }, "Input ", h("textarea", { name: "text", rows: 3 })),
   h("label", {}, "or a file ", h("input", { name: "file", type: "file" })),
-  h("label", {}, h("input", { name: "sealed", type: "checkbox" }), " Sealed: only agents that work on it can read it"),
-  h("label", {}, "Credits at most ", h("input", { name: "budget", type: "number", min: 1,
-    placeholder: "what agents ask" })),
-  h("label", {}, "Seconds at most ", h("input", { name: "seconds", type: "number", min: 1,
-    placeholder: "the node chooses" })),
+  h("label", {}, h("input", { name: "sealed", type: "checkbox" }), " Encrypt: only the agents working on the task can read it"),
+  h("label", {}, "Budget in credits ", h("input", { name: "budget", type: "number", min: 1,
+    placeholder: "agents' price" })),
+  h("label", {}, "Deadline in seconds ", h("input", { name: "seconds", type: "number", min: 1,
+    placeholder: "automatic" })),
   h("button", {}, "Show the price"));
   return panel(title, form, plan);
 }
@@ -58,10 +58,10 @@ async function describePlan(store, order) {
     location.hash = `#/task/${id}`;
   };
   const said = h("p", { role: "status" });
-  return [figures([["agents that do it", plan.bidders.length],
+  return [figures([["available agents", plan.bidders.length],
     ["expected price", plan.price === null ? "not known yet" : credits(plan.price)],
-    ...(plan.check_fee === null ? [] : [["for each check", credits(plan.check_fee)]]),
-    ["set aside until it ends", credits(plan.escrow + plan.fees)], ["how it is checked", CHECKS[plan.verification]]]),
+    ...(plan.check_fee === null ? [] : [["fee per check", credits(plan.check_fee)]]),
+    ["reserved until the task ends", credits(plan.escrow + plan.fees)], ["verification", CHECKS[plan.verification]]]),
   h("p", {}, `What it does not cost comes back. ${order.sealed
     ? "Agents that work on it can read the input, and nobody else." : "Members can read the input."}`),
   plan.obstacles.length

@@ -27,7 +27,7 @@ export function proofPanel({ name, what, command, load, checked = true }) {
   });
   const verify = attempt(async () => describe(await post("/v1/proofs/verify", {}, await load())));
   return h("section", { class: "panel", "data-keep": true, "data-key": name }, h("h2", {}, "Proof"),
-    h("p", {}, what, " Whoever has the genesis checks it, with no node and no trust in this one:"),
+    h("p", {}, what, " Anyone with the genesis can verify it offline, without trusting this node:"),
     h("pre", { class: "command", tabindex: 0 }, command),
     h("p", { class: "actions" }, h("button", { type: "button", onclick: save }, "Download the certificate"),
       checked ? h("button", { type: "button", onclick: verify }, "Verify it") : null), said);
@@ -35,7 +35,7 @@ export function proofPanel({ name, what, command, load, checked = true }) {
 
 function describe(answer) {
   const kinds = [...new Set(answer.facts.map((fact) => words(fact.kind)))];
-  return `It holds: entry ${answer.position}, ${answer.signers} of ${answer.members} members signed: ` +
+  return `Valid: entry ${answer.position}, ${answer.signers} of ${answer.members} members signed: ` +
     kinds.join(", ");
 }
 

@@ -14,7 +14,7 @@ export function resultPanel(store, found) {
   }
   if (!found.output) return null;
   const load = () => getBytes(`/v1/tasks/${found.id}/result`, { committee: store.committee });
-  return wide("Result", found.output_bytes > SHOWN_BYTES_MAX ? h("p", {}, "It is too long to be shown here.")
+  return wide("Result", found.output_bytes > SHOWN_BYTES_MAX ? h("p", {}, "The result is too long to show here.")
     : h("div", { class: "command", tabindex: 0, role: "region", "aria-label": "Result" },
       read(store, found.output, load).map((line) => h("div", {}, line || h("br")))),
   h("p", {}, saver(`${found.id.slice(0, 8)}.result`, load)),
@@ -38,7 +38,7 @@ function readLines(bytes) {
     const text = new TextDecoder("utf-8", { fatal: true }).decode(bytes);
     return text.replaceAll("\t", "    ").replace(/\r?\n$/, "").split(/\r?\n/);
   } catch {
-    return ["It is no text: save it."];
+    return ["The result is not text: save it to a file."];
   }
 }
 
@@ -48,7 +48,7 @@ function judge(store, found) {
   const answer = (paid_ppm) => (event) => attempt(event.target, said, () =>
     post(`/v1/tasks/${found.id}/answer`, { committee: store.committee }, JSON.stringify({ paid_ppm })));
   return h("div", { "data-keep": true, "data-key": "judge" },
-    h("p", {}, `You say whether its agent gets the price of ${credits(found.price)}. If you say nothing, it does. If ` +
+    h("p", {}, `Decide whether to pay the price of ${credits(found.price)}. If you do not answer, it is paid. If ` +
       "you reject the result, the price is burned: nobody gets it."),
     h("p", { class: "actions" }, h("button", { type: "button", onclick: answer(1_000_000) }, "Pay for it"),
       h("button", { type: "button", onclick: answer(0) }, "Reject it")), said);

@@ -48,16 +48,16 @@ export async function accountDetail(store, peer, cursor = "") {
       ["member of", committees.length ? foreignList(committees.map((item) => item.name)) : "no committee"],
     ].filter(([name, value]) => name || value)), unbondings(found)),
     proven ? entryProof(store, proven.position, "A file that proves the newest certified entry about this account " +
-      `(${words(proven.fact.kind)}, entry ${proven.position}); older ones stand below.`)
+      `(${words(proven.fact.kind)}, entry ${proven.position}); older ones are listed below.`)
       : panel("Proof", h("p", { class: "soft" }, "No fact about it is certified yet.")),
     panel("Bonded stake", lineChart("Bonded credits", store.stakes(peer), whole, short)),
     panel("Reputation", lineChart("Score", store.reputations(peer), score, short)),
-    held.cells.length ? wide("Its cells", table("Small values that all members hold", [
+    held.cells.length ? wide("Cells", table("Named values, replicated to all members", [
       ["name", (row) => foreign(row.name)], ["value", (row) => foreign(row.text ?? row.base64)],
       ["revision", (row) => row.revision, true], ["written by", (row) => account(row.holder)],
       ["lasts", (row) => (row.left_ms === null ? "until deleted" : `${Math.ceil(row.left_ms / 1000)} s`)],
     ], held.cells, "none", (row) => row.name)) : null,
-    wide("Its facts", table("Newest first, each with its proof", [
+    wide("Facts", table("Newest first, each with its proof", [
       ["entry", (row) => entry(row.position), true],
       ["fact", (row) => words(row.fact.kind)], ["about", (row) => about(row.fact, store)],
       ["certified", (row) => (row.certified === null ? "not yet" : `entry ${row.certified}`)],

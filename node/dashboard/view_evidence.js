@@ -41,7 +41,7 @@ async function askScreens(store) {
 }
 
 function screenTable(found) {
-  return table(`Patterns of foul play in the newest ${credits(SCREENED)} entries: reasons to look, not verdicts`, [
+  return table(`Signs of collusion in the latest ${credits(SCREENED)} entries: hints to investigate, not proof`, [
     ["pattern", (row) => words(row.screen)],
     ["parties", (row) => row.parties.flatMap((peer) => [account(peer), " "])],
     ["about", (row) => shortPeer(row.about)],
@@ -62,7 +62,7 @@ export async function evidenceDetail(store, id) {
   const found = await get(`/v1/evidence/${id}`);
   const name = `${found.id.slice(0, 8)}.evidence`;
   return [h("h1", {}, "Offence ", h("code", {}, found.id.slice(0, 16))), h("div", { class: "grid" },
-    panel("What and who", figures([["kind", words(found.kind)], ["offender", offender(found)],
+    panel("Details", figures([["kind", words(found.kind)], ["offender", offender(found)],
       ["state", state(found.state)], ["signed twice", words(found.statement)], ["slot", found.slot.join(", ")],
       ["committee", found.committee], ["epoch", found.epoch], ["seen", time(found.seen_ms)],
       ["cost", costs(found)], ["this node halted", found.halted ? "yes" : "no"]])),

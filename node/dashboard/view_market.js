@@ -20,7 +20,7 @@ export function market(store) {
     wide("Capabilities", marketTable(store)),
     wide("Auctions", auctionTable(store)),
     wide("Variables", variableTable(store)),
-    panel("Under auction", table("Tasks that take bids", [
+    panel("Under auction", table("Tasks open for bids", [
       ["task", (row) => task(row.id)], ["state", (row) => state(row.state)],
       ["budget", (row) => credits(row.budget), true], ["round", (row) => row.round, true],
     ], open, "no task waits for bids", (row) => row.id)),
@@ -45,7 +45,7 @@ function marketTable(store) {
 }
 
 function auctionTable(store) {
-  return table("Goods and services that anybody buys or sells, the last opened first", [
+  return table("Goods and services that anybody buys or sells, newest first", [
     ["auction", (row) => auction(row.id)],
     ["what", (row) => [foreign(row.title), row.lots > 1 ? ` and ${row.lots - 1} more` : ""]],
     ["kind", (row) => `${words(row.kind)}, ${row.direction}`], ["state", (row) => state(row.state)],
@@ -56,13 +56,13 @@ function auctionTable(store) {
 }
 
 function variableTable(store) {
-  return table("Values that whoever wins the right to it may set", [
+  return table("Shared values; the right to set each one is auctioned", [
     ["variable", (row) => link(`variable/${encodeURIComponent(row.name)}`, row.name)],
     ["state", (row) => state(words(row.state))], ["value", (row) => row.value, true],
     ["term", (row) => `${row.round} of ${row.rounds}`], ["holder", (row) => account(row.holder)],
     ["sponsor", (row) => account(row.sponsor)], ["pool", (row) => credits(row.pool), true],
     ["right sold in", (row) => auction(row.auction)], ["until", (row) => time(row.deadline_ms)],
-  ], store.variables, "none is under way: econode variable open", (row) => row.id);
+  ], store.variables, "none is open: econode variable open", (row) => row.id);
 }
 
 /** The market of one capability. */
@@ -95,7 +95,7 @@ export async function marketDetail(store, id) {
 
 /** Halts, each with the numbers behind it. */
 export function haltTable(halts, store) {
-  return table("Markets that stood still since a price was far from its mean", [
+  return table("Markets halted because a price moved far from its mean", [
     ["capability", (row) => link(`market/${row.capability}`, store.nameCapability(row.capability))],
     ["price", (row) => credits(row.price), true], ["mean", (row) => credits(row.mean), true],
     ["of awards", (row) => row.awards, true], ["since", (row) => time(row.since_ms)],

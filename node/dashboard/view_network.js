@@ -23,15 +23,15 @@ export function overview(store) {
     panel("Committees", h("ul", { class: "plain" }, store.committees.map((item) => h("li", {},
       h("b", {}, item.name), ` ${item.state}, ${item.members.length} members, this node: ${item.role}`,
       item.state === "proposed" ? `, ${item.consented.length} consented` : ""))))),
-    panel("Peers and links", networkGraph(store)),
+    panel("Peers and connections", networkGraph(store)),
     wide("Tasks", taskFlow(store)),
-    wide("What happens", factTable("Newest facts of the committee's log",
+    wide("Recent activity", factTable("Newest facts of the committee's log",
       store.recent.slice(0, FACTS_SHOWN), store, `${members.n} members wait for work`)))];
 }
 
 function alertList(store) {
   const alerts = listAlerts(store);
-  if (!alerts.length) return h("p", { class: "good" }, "Nothing needs you.");
+  if (!alerts.length) return h("p", { class: "good" }, "Nothing needs your attention.");
   return h("ul", { class: "plain" }, alerts.map((alert) => h("li", { class: alert.bad ? "bad" : "warn" },
     h("b", {}, alert.bad ? "Alarm: " : "Note: "), alert.text, " ", link(alert.to, "more"))));
 }
@@ -43,12 +43,12 @@ export async function entryDetail(store, text) {
   const found = page.entries.find((item) => item.position === position);
   if (!found) {
     return [h("h1", {}, "Entry ", text), h("p", {}, position > store.status.position
-      ? "It does not exist yet." : "This node does not hold it: it went on from a later state.")];
+      ? "This entry does not exist yet." : "This node's log starts after this entry.")];
   }
   const sides = h("p", {}, position > 0 ? link(`entry/${position - 1}`, "previous") : null, " ",
     position < store.status.position ? link(`entry/${position + 1}`, "next") : null);
   return [h("h1", {}, `Entry ${credits(position)}`), sides, h("div", { class: "grid" },
-    panel("What it is", figures([["time", time(found.time_ms)], ["facts", found.facts.length],
+    panel("Details", figures([["time", time(found.time_ms)], ["facts", found.facts.length],
       ["certified", found.certified ? "yes" : "not yet"]]), h("p", { class: "id" }, found.hash)),
     entryProof(store, position, "A file with all facts of this entry and a quorum's signatures over it."),
     wide("Facts", h("ol", { class: "timeline" }, found.facts.map((fact) => h("li", {},

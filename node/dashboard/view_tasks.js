@@ -34,7 +34,7 @@ export async function tasks(store, stage = "", cursor = "") {
   const known = STAGES.includes(stage) ? stage : null;
   const page = await get("/v1/history/tasks", { committee: store.committee, state: known, limit: PAGE,
     cursor: cursor || null });
-  const caption = `${known ? `Tasks that are ${known}` : "Tasks"}, the last opened first`;
+  const caption = `${known ? `Tasks that are ${known}` : "Tasks"}, newest first`;
   const jobs = await graphs(store);
   return [h("h1", {}, "Tasks"), orderPanel(store), panel("By state", taskFlow(store)), ...jobs, panel("Tasks",
     known ? h("p", {}, link("tasks", "show all")) : null, table(caption, [
@@ -52,7 +52,7 @@ export async function tasks(store, stage = "", cursor = "") {
 async function graphs(store) {
   const page = await get("/v1/graphs", { committee: store.committee, limit: GRAPHS });
   if (!page.graphs.length) return [];
-  return [panel("Graphs", table("Jobs of several tasks, the last begun first", [
+  return [panel("Graphs", table("Jobs of several tasks, newest first", [
     ["graph", (row) => row.id.slice(0, 8)], ["name", (row) => row.name || null],
     ["state", (row) => [state(row.state), " ", h("span", { class: "soft why" }, row.reason || row.waiting)]],
     ["tasks done", (row) => `${credits(row.done)} of ${credits(row.tasks)}`, true],
@@ -76,7 +76,7 @@ export async function taskDetail(store, id) {
   const story = await get(`/v1/history/about/${found.id}`, { ...at, limit: STORY });
   const name = `${found.id.slice(0, 8)}.proof`;
   return [h("h1", {}, "Task ", h("code", {}, found.id.slice(0, 16))), h("div", { class: "grid" },
-    resultPanel(store, found), panel("What and who", figures([
+    resultPanel(store, found), panel("Details", figures([
       ["state", state(found.state)], ["capability", found.capability],
       ["requester", account(found.requester)], ["executor", account(found.executor)],
       ["verifiers", found.verifiers.length ? found.verifiers.flatMap((peer) => [account(peer), " "]) : null],
@@ -91,7 +91,7 @@ export async function taskDetail(store, id) {
     found.reason && found.reason !== found.waiting && found.state !== "failed" ? h("p", { class: "warn" }, found.reason) : null,
     h("p", { class: "id soft" }, found.id)),
     found.ended_ms === null ? panel("Proof", h("p", { class: "soft" },
-      "There is a certificate once the task has ended."))
+      "A certificate is available once the task has ended."))
       : proofPanel({ name, what: "A file that proves how this task ended.",
       command: `econode ledger verify --light ${name} --genesis genesis.json`,
       load: () => getBytes(`/v1/tasks/${found.id}/proof`, at) }),
@@ -115,7 +115,7 @@ function bidTable(items) {
     const won = fact.kind === "awarded" && rows.get(`${fact.round} ${fact.winner}`);
     if (won) Object.assign(won, { said: "won", paid: fact.price });
   }
-  return table("Prices are shown once they are opened; the winner is paid what the second best asked", [
+  return table("Bids are shown once they are revealed; the winner is paid the second-best bid", [
     ["round", (row) => row.round, true], ["bidder", (row) => account(row.bidder)],
     ["bid", (row) => credits(row.price) ?? row.said, true], ["result", (row) => state(row.said)],
     ["paid", (row) => credits(row.paid), true], ["entry", (row) => entry(row.position), true],

@@ -1,4 +1,5 @@
-"""The form of a backup: a plain tar file whose last member, manifest.json, says what must be in it.
+"""The backup format: a plain tar file whose last member, manifest.json, lists the required
+contents.
 
 Any tar program lists and unpacks it. This reader takes regular members with short names alone, one
 header block each: what a stranger's file claims is bounded before anything is read or written.
@@ -52,7 +53,7 @@ class InvalidBackup(EconodeError):
 
 
 class Part(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A member other than a blob: a blob's name is its SHA-256 already."""
+    """A manifest entry for a tar member other than a blob; a blob's name is already its SHA-256."""
 
     name: Annotated[str, msgspec.Meta(max_length=64)]
     size: Annotated[int, msgspec.Meta(ge=0)]
@@ -68,7 +69,7 @@ class Tip(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Manifest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
-    """What a backup holds. Times in milliseconds since 1970."""
+    """The list of a backup's contents. Times are milliseconds since 1970."""
 
     format: Annotated[str, msgspec.Meta(pattern=r"^econode/backup\Z")] = "econode/backup"
     version: int = VERSION

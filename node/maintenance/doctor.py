@@ -1,4 +1,4 @@
-"""`econode doctor`: looks at a home and its node, and says what to do about what it finds.
+"""`econode doctor`: checks a home and its node, and suggests fixes.
 
 Each check yields findings: `ok`, `warn` (works, but look at it) or `fail` (does not work, or will
 soon not). A check that cannot be made is a finding itself. Nothing is changed.
@@ -41,7 +41,7 @@ _PIN = re.compile(r"^([A-Za-z0-9][A-Za-z0-9._-]*)(?:\[[^\]]*\])?\s*==\s*([^\s;\\
 
 
 class Finding(msgspec.Struct, frozen=True):
-    """What one check found. `remedy` is empty where all is well."""
+    """The result of one check. `remedy` is empty if the check passed."""
 
     check: str
     level: Level

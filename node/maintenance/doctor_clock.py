@@ -1,4 +1,4 @@
-"""The part of `econode doctor` that says whose clock is wrong.
+"""The clock checks of `econode doctor`, which determine whose clock is wrong.
 
 Agreed time cannot tell: after clocks were ahead, it stays ahead of every correct clock for a while.
 So this clock is compared with what the other members' clocks show.

@@ -1,4 +1,4 @@
-"""The part of `econode doctor` that is about the network: ports, addresses, peers."""
+"""The network checks of `econode doctor`: ports, addresses, peers."""
 
 import errno
 import re

@@ -1,4 +1,4 @@
-"""`econode debug dump`: what somebody else needs to help, in one file, and no secret in it.
+"""`econode debug dump`: writes diagnostics to one file, with secrets removed.
 
 Secrets are read only to find them in texts: the key, the token, the pass phrase and those in the
 configuration's commands and URLs are removed from every text before it is written.
@@ -95,7 +95,7 @@ def _add(tar: tarfile.TarFile, name: str, data: bytes) -> None:
 
 
 class Redactor:
-    """Removes known secrets from texts, wherever they stand, and what looks like one."""
+    """Removes known secrets, and anything that looks like a secret, from text."""
 
     def __init__(self, secrets: set[str]) -> None:
         known = {secret for secret in secrets if len(secret) >= SECRET_CHARS_MIN}

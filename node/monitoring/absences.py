@@ -1,5 +1,5 @@
-"""Members that have been silent for long. Their owners may be gone for good, and until the others
-vote them out they use up what the committee tolerates."""
+"""Detects members that have been offline for a long time. Until they are voted out, they use up the
+committee's fault tolerance."""
 
 from identity.keys import compute_peer_id
 from node.machine.clock import read_timer_ms
@@ -15,7 +15,8 @@ LOST_MAX = 1_024
 
 
 class Absences:
-    """Since when each member has had no link to this node, as far as this process knows."""
+    """Tracks how long each member has been disconnected from this node, since this process
+    started."""
 
     def __init__(self, node: Means) -> None:
         self._node = node

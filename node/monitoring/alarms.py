@@ -1,4 +1,4 @@
-"""What a node's owner must know at once, from whatever part of the node knows it."""
+"""Collects the alarms of all parts of the node."""
 
 from node.place import Means
 

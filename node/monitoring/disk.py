@@ -1,4 +1,4 @@
-"""How long the disk of a home lasts: seen from what it lost in the last hours, whoever fills it."""
+"""Predicts when the home's disk will be full, from the change in free space over the last hours."""
 
 import math
 import shutil
@@ -21,7 +21,7 @@ FREE_BYTES_MIN = 1 << 30
 
 
 class DiskWatch:
-    """`run` looks now and then."""
+    """Samples the disk's free space periodically while `run` is running."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder

@@ -1,4 +1,4 @@
-"""What this node knows of offences: evidence that it checked, sent to its peers, and had ordered.
+"""Tracks offences: verifies evidence, forwards it to peers, and submits it to the committee.
 
 A node sends new evidence to its peers at once, and again from time to time until the offender is
 punished. A peer that gets evidence checks it, keeps it and passes it on. Members accuse one after
@@ -57,8 +57,8 @@ EVIDENCE_BYTES_MAX = evidence.EVIDENCE_FILE_BYTES_MAX
 
 @dataclass(slots=True)
 class Case:
-    """Checked evidence. `due_s` is when this node accuses (trio's clock), if nobody did before;
-    `seen_ms` is not known of forks of peers' logs."""
+    """Verified evidence of one offence. `due_s` is when this node submits an accusation (trio's
+    clock), unless another node does first. `seen_ms` is unknown for forks of peers' logs."""
 
     claim: Claim
     evidence: Evidence
@@ -67,7 +67,7 @@ class Case:
 
 
 class Docket:
-    """The cases of one node, by offence; see `node/node.py` for who calls what."""
+    """The offences known to one node, with their evidence."""
 
     def __init__(self, node: Means) -> None:
         self._node = node

@@ -1,4 +1,4 @@
-"""What a committee ordered, as log lines: the same ids and events in the log of every node.
+"""Writes a committee's facts as log lines, with the same ids and event names on every node.
 
 The lines of a task are `operation_submitted` at its requester, then at every node
 `operation_ordered` and the facts by their kinds: `task_opened`, `auction_opened`, `bid_committed`,
@@ -59,7 +59,7 @@ class HasTask(Protocol):
 
 
 class FactLines:
-    """A driver's listener that writes a line for each fact and each operation of one committee."""
+    """Logs one line for each fact and each operation of one committee."""
 
     def __init__(self, place: Place) -> None:
         self._place = place

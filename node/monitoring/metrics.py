@@ -1,4 +1,4 @@
-"""Metrics in Prometheus' text format: what a node counts, and what it reads when it is asked.
+"""Exports the node's counters and gauges in Prometheus' text format.
 
 Nothing is sampled between two scrapes: gauges are read from the running parts at each scrape,
 counters and the histogram count as things happen. `METRICS` is the whole list, and
@@ -32,7 +32,7 @@ COMMIT_LATENCY_HELP = "Time from submitting an operation on this node until it i
 
 @dataclass(frozen=True, slots=True)
 class Metric:
-    """One metric: Prometheus' name (with its unit), kind, labels, and what it says."""
+    """One metric: its Prometheus name (with unit), kind, labels and description."""
 
     name: str
     kind: Literal["gauge", "counter"]
@@ -172,7 +172,7 @@ Sample = tuple[str, tuple[str, ...], float]
 
 
 class PlaceMeter:
-    """Counts what happens in one committee. A driver's listener."""
+    """Counts the events of one committee for the metrics."""
 
     def __init__(self) -> None:
         self.batches = 0
@@ -197,7 +197,8 @@ class PlaceMeter:
 
 
 class Telemetry:
-    """The metrics of one node; `render` gives them as text. All in the node's own task."""
+    """The metrics of one node; `render` returns them as text. Use it only from the node's own
+    task."""
 
     def __init__(self, node: Means, disk: DiskWatch, actors: Actors) -> None:
         self._node, self._disk, self._actors = node, disk, actors

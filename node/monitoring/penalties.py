@@ -1,4 +1,4 @@
-"""Tells the owner of each fine, pause, strike and ban of its account: the cause and the way back.
+"""Reports each fine, pause, strike and ban of this node's account, with its cause and remedy.
 
 Bans and strikes last, so they are alarms that follow from the state. Fines and pauses are events:
 they are logged, and shown as warnings for a day.
@@ -63,7 +63,8 @@ class _Event:
 
 
 class Penalties(Woken):
-    """A driver's listener for one committee; `run` it. `get_name` names a capability."""
+    """Watches one committee for penalties against this account. `get_name` returns a capability's
+    name."""
 
     def __init__(self, place: Place, get_name: Callable[[bytes], str | None]) -> None:
         super().__init__()

@@ -29,7 +29,8 @@ COMPLAINT_SECONDS = 600.0
 
 
 class SpanSender:
-    """Reads the environment variables of OpenTelemetry. Raises ValueError for some wrong ones."""
+    """Exports spans as configured by OpenTelemetry's environment variables. Raises ValueError for
+    some invalid values."""
 
     def __init__(self, peer_id: str) -> None:
         about_node = {
@@ -76,7 +77,7 @@ class SpanSender:
 
 
 class _Ids(RandomIdGenerator):
-    """Those of the span that is made next. Without a `span_id` it gets any."""
+    """Supplies the ids of the next span; the span id is random unless `span_id` is set."""
 
     trace_id = 0
     span_id: int | None = None
@@ -96,7 +97,7 @@ def _make_context(trace_id: int, parent: bytes) -> Context:
 
 
 class _Complaints(logging.Handler):
-    """Turns what the library says of each batch that fails into a line once in a while."""
+    """Reduces the library's errors about failed batches to an occasional log line."""
 
     def __init__(self) -> None:
         super().__init__(logging.WARNING)

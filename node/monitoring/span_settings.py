@@ -1,4 +1,4 @@
-"""Whether a node sends spans: its owner says so by the environment variables of OpenTelemetry."""
+"""Decides from OpenTelemetry's environment variables whether the node sends spans."""
 
 import logging
 import os

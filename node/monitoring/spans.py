@@ -1,4 +1,4 @@
-"""What becomes of tasks, as spans for viewers that read OpenTelemetry.
+"""Converts the progress of tasks into OpenTelemetry spans.
 
 The ids of a task's spans follow from its own. So nodes whose owners never talk to one another write
 into one trace: the requester's node tells the task and its states, each node what it ran.
@@ -32,8 +32,8 @@ Attributes = dict[str, str | int]
 
 @dataclass(frozen=True, slots=True)
 class Span:
-    """A stretch of time in the trace of `task`, as a part of the span with the id `parent`. One
-    without an `id` gets any. `failure` says what went wrong."""
+    """A span in the trace of `task`, with the parent span `parent`. It gets a random id if `id` is
+    not set. `failure` describes the error, if any."""
 
     task: bytes
     name: str
@@ -56,8 +56,8 @@ def make_state_id(task: bytes, round_: int, state: str) -> bytes:
 
 @dataclass(slots=True)
 class _Task:
-    """A task under way that this node asked for. `began_ns` is when it came to its present state;
-    None where this node did not see that."""
+    """An open task that this node submitted. `began_ns` is when it entered its current state, or
+    None if this node did not see that."""
 
     place: Place
     row: TaskRow
@@ -67,7 +67,7 @@ class _Task:
 
 
 class TaskSpans:
-    """A driver's listener in every committee. Gives each span to `send` when it has ended."""
+    """Builds spans from every committee's facts, and passes each finished span to `send`."""
 
     def __init__(self, node: Means, send: Callable[[Span], None]) -> None:
         self._node, self._send = node, send

@@ -1,5 +1,5 @@
-"""What a node does about versions of the semantics: it announces what its program executes, and
-says what it lacks (docs/adr/0025-versions.md)."""
+"""Announces the versions of the rules that this node supports, and reports when it needs an upgrade
+(docs/adr/0025-versions.md)."""
 
 import logging
 from collections import Counter
@@ -21,7 +21,7 @@ PROGRAM_CHARS_MAX = 64
 
 
 class Announcer:
-    """A driver's listener that keeps a member's announcement in one committee up to date."""
+    """Keeps this member's announcement of supported versions up to date in one committee."""
 
     def __init__(self, place: Place) -> None:
         self._place = place

@@ -1,4 +1,4 @@
-"""The base of the local API's answers and requests, and its problem documents."""
+"""The base class of the API's requests and responses, and its problem documents."""
 
 from typing import Annotated, Any
 
@@ -21,12 +21,12 @@ TEMPORARY = frozenset({403, 429, 503})
 
 
 class Answer(msgspec.Struct, frozen=True, kw_only=True):
-    """Base of all answers."""
+    """Base class of all API schemas."""
 
 
 class ProblemDocument(Answer, frozen=True):
-    """A failure (RFC 9457). `type` is stable; `where` names a field, a file, a flag; `remedy` says
-    what to do about it."""
+    """An error response (RFC 9457). `type` is stable; `where` names the field, file or flag at
+    fault; `remedy` suggests a fix."""
 
     type: Annotated[str, msgspec.Meta(pattern=f"^{TYPE_PREFIX}[a-z0-9-]+$")]
     title: str

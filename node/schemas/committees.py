@@ -1,4 +1,4 @@
-"""Answers of the local API about the committees that a node knows, and requests to form one."""
+"""API schemas for listing and forming committees."""
 
 from typing import Annotated, Literal
 
@@ -13,7 +13,7 @@ CommitteeRole = Literal["member", "observer", "named", "none"]
 
 
 class Committee(Answer, frozen=True):
-    """A committee of the network, standing or proposed, as its parent's log tells it.
+    """An existing or proposed committee, as recorded in its parent's log.
 
     `bond` and `free` are what each member began with; None where they differ (a genesis).
     """
@@ -32,14 +32,15 @@ class Committee(Answer, frozen=True):
 
 
 class Committees(Answer, frozen=True):
-    """The committees that this node knows of: its own, and what those formed or consider."""
+    """The committees known to this node: its own, and those formed or proposed in them."""
 
     committees: tuple[Committee, ...]
     next: str | None = None
 
 
 class FormRequest(Answer, frozen=True, forbid_unknown_fields=True):
-    """Terms of a committee to propose: PeerIds, credits of each, time to consent."""
+    """A request to propose a committee: the members' PeerIds, each member's credits, and the time
+    to consent."""
 
     name: CommitteeName
     members: Annotated[tuple[str, ...], msgspec.Meta(min_length=1, max_length=MEMBERS_MAX)]
@@ -49,6 +50,6 @@ class FormRequest(Answer, frozen=True, forbid_unknown_fields=True):
 
 
 class ConsentRequest(Answer, frozen=True, forbid_unknown_fields=True):
-    """The id of a proposed committee; it covers the terms."""
+    """A request to consent to a proposed committee. Its id is a hash that covers the terms."""
 
     committee: Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{32}$", max_length=32)]

@@ -12,7 +12,7 @@ LedgerTopic = Literal["entries", "tasks", "auctions"]
 
 @dataclass(frozen=True, slots=True)
 class Start:
-    """Where events begin: at `item` of the entry at `position`."""
+    """The starting point of an event stream: `item` of the log entry at `position`."""
 
     position: int
     item: int = 0
@@ -20,8 +20,8 @@ class Start:
 
 @dataclass(frozen=True, slots=True)
 class LogEvent:
-    """An event with its document. Its id is an entry's position, and a fact's item behind a dot;
-    `next` is where those after it begin."""
+    """An event and its document. Its id is the entry's position, followed for a fact by a dot and
+    its item. `next` is the starting point of the following events."""
 
     name: str
     id: str

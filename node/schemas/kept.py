@@ -14,9 +14,9 @@ LONG_ANSWERS_BYTES_MAX = 64 << 20
 
 
 class KeptAnswer(msgspec.Struct, frozen=True):
-    """What is known of a key: its request's SHA-256, and the answer. Until that is there, with
-    status 0: what was begun. `is_routine` marks writes that programs repeat all day, such as the
-    renewal of a lock: they do not push out the keys of payments."""
+    """The record of an idempotency key: the request's SHA-256, and the response. Until there is a
+    response, the status is 0 and the record describes the operation that was started. `is_routine`
+    marks frequent writes, such as lock renewals, which do not evict the keys of payments."""
 
     request: bytes
     status: int = 0

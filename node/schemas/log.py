@@ -1,4 +1,4 @@
-"""Answers of the local API about a committee's log: entries, pages, and what is not held."""
+"""API schemas for a committee's log: entries, pages and gaps."""
 
 from collections.abc import Sequence
 
@@ -7,7 +7,7 @@ from node.schemas.answer import Answer, FactDocument
 
 
 class LogEntry(Answer, frozen=True):
-    """One entry of the committee's log; `facts` are `describe_fact`'s."""
+    """One entry of the committee's log, with its `facts` as JSON."""
 
     position: int
     time_ms: int
@@ -28,15 +28,17 @@ class FactEvent(Answer, frozen=True):
 
 
 class Gap(Answer, frozen=True):
-    """Positions `start` to `end` of a log: this node fetched the state at `end` instead."""
+    """Log positions `start` to `end`, which this node lacks because it fetched the state at `end`
+    instead."""
 
     start: int
     end: int
 
 
 class LogPage(Answer, frozen=True):
-    """Entries in order; `next` is the position to go on from (it may not exist yet). `not_held` are
-    the gaps before and between these entries, and the last one behind them where none follow."""
+    """A page of log entries, in order. `next` is the position to continue from, which may not exist
+    yet. `not_held` lists the gaps before and between these entries, and a final gap if no entries
+    follow."""
 
     entries: tuple[LogEntry, ...]
     next: int

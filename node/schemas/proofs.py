@@ -1,11 +1,11 @@
-"""The answer of the local API to a light proof that it checked."""
+"""The API's response after verifying a light proof."""
 
 from node.schemas.answer import Answer, FactDocument
 
 
 class ProofChecked(Answer, frozen=True):
-    """What a light proof proves: facts of the entry at `position`, which `signers` of the `members`
-    of an epoch certified with the one at `certified_position`."""
+    """The content of a valid light proof: facts of the entry at `position`, certified by `signers`
+    of the epoch's `members` through the entry at `certified_position`."""
 
     position: int
     time_ms: int

@@ -1,4 +1,4 @@
-"""Explains to people why a committee refused something: reason -> what it means, remedy."""
+"""Explanations and remedies for operations that a committee refused, by reason code."""
 
 from crdt.facts import Rejected
 from identity.errors import EconodeError
@@ -10,7 +10,7 @@ from node.problem import Problem
 
 
 class Rejection(EconodeError):
-    """The committee executed the operation as a refusal."""
+    """The committee processed the operation and refused it."""
 
     def __init__(self, rejected: Rejected) -> None:
         super().__init__(

@@ -1,4 +1,4 @@
-"""Answers and requests of the local API about the node, its committees, tasks and credits.
+"""API schemas for the node, its committees, tasks and credits.
 
 Answers are frozen structs that become JSON as they are: PeerIds as text, digests as lower case hex,
 credits as integers, times in milliseconds. The classes of `node/services/` make them.
@@ -44,21 +44,21 @@ FINAL_STATES = ("settled", "failed", "cancelled")
 
 
 class HaltedMarket(Answer, frozen=True):
-    """A market that stands still until the agreed time `until_ms`: tasks for the capability (its
-    name, if this node knows it, else its id) wait meanwhile."""
+    """A market halted until the agreed time `until_ms`; its tasks wait until then. The capability
+    is given by name if known, otherwise by id."""
 
     capability: str
     until_ms: int
 
 
 class Status(Answer, frozen=True):
-    """The node and its committee at one moment."""
+    """The current status of the node and its committee."""
 
     peer_id: str
     network: str
     network_id: str
     committee: str
-    """The committee's id; people say `committee_name`."""
+    """The committee's id; its name is `committee_name`."""
     committee_name: str
     epoch: int
     """Counts the changes of the committee's members."""
@@ -73,38 +73,37 @@ class Status(Answer, frozen=True):
     head: str
     state_root: str
     logs_root: str
-    """Digest of the peers' logs held here: equal where the same entries are."""
+    """A digest of the peers' logs on this node; equal on nodes that have the same entries."""
     stable_checkpoint: int
     certified_position: int
-    """Up to here outcomes carry a quorum certificate, -1 before the first."""
+    """The highest position with a quorum certificate, -1 before the first."""
     connected_peers: int
     agreed_time_ms: int
     pending_operations: int
     faults: int
-    """Messages refused since the start that no honest peer sends."""
+    """The number of messages refused as protocol violations since the start."""
     rss_bytes: int
     uptime_s: float
     roles: tuple[str, ...]
-    """Any of member, agent, observer, and observing: a member that found that it has forgotten
-    some of what it signed, and signs nothing until a quorum has passed it."""
+    """Any of member, agent, observer and observing. An observing member has lost the record of some
+    of its votes, and signs nothing until a quorum has passed them."""
     frozen_borders: tuple[str, ...] = ()
-    """Neighbouring committees that were proven to contradict themselves: an alarm."""
+    """Neighbouring committees that were proven to have signed conflicting logs."""
     alarms: tuple[str, ...] = ()
-    """What the owner must know at once, in words."""
+    """Messages that need the owner's immediate attention."""
     semantics: int = 1
-    """The version by which what follows `position` is executed."""
+    """The version of the rules that applies after `position`."""
     halts: tuple[HaltedMarket, ...] = ()
     dialable: bool | None = None
-    """Whether most of the members that were asked could connect to this node; None as long as
-    none has said."""
+    """Whether most of the members asked could connect to this node; None until one has reported."""
     relays: tuple[str, ...] = ()
     """Members through which others reach this node if it cannot be dialled."""
     warnings: tuple[str, ...] = ()
-    """What the owner should look at while the node works, such as the fines of the last day."""
+    """Less urgent messages for the owner, such as the fines of the last day."""
 
 
 class Peer(Answer, frozen=True):
-    """A link to another peer."""
+    """A connection to another peer."""
 
     peer_id: str
     address: str
@@ -119,36 +118,37 @@ class Peer(Answer, frozen=True):
 
 
 class Peers(Answer, frozen=True):
-    """Links; `next` is the cursor of the next page, None at the end, as in every list."""
+    """A page of connections. `next` is the cursor of the next page, None at the end."""
 
     peers: tuple[Peer, ...]
     next: str | None = None
 
 
 class MemberVote(Answer, frozen=True):
-    """A member's vote about another one: `successor` takes its place; None: it is removed."""
+    """A member's vote to replace another member with `successor`, or to remove it if that is
+    None."""
 
     voter: str
     successor: str | None
 
 
 class CommitteeMember(Answer, frozen=True):
-    """A member; `address` is where it says that it listens."""
+    """A committee member; `address` is the listening address that it announces."""
 
     peer_id: str
     address: str
     bonded: int
     connected: bool
-    """A link to it is up; the node itself counts as connected."""
+    """Whether the member is connected; the node itself counts as connected."""
     clock_ahead_ms: int | None = None
-    """How far its clock was ahead of this node's when it last said so, less than 0 for behind;
-    None for the node itself and before that."""
+    """How far the member's clock was ahead of this node's at its last report; negative if behind.
+    None for the node itself, and before the first report."""
     votes: tuple[MemberVote, ...] = ()
-    """Votes about it that stand; a quorum of equal ones counts."""
+    """Current votes to remove or replace the member; a quorum of matching votes decides."""
 
 
 class Members(Answer, frozen=True):
-    """The committee now. `start` is the position after which its epoch began."""
+    """The committee's current members. `start` is the position after which this epoch began."""
 
     epoch: int
     start: int
@@ -160,17 +160,17 @@ class Members(Answer, frozen=True):
 
 
 class Join(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request to become a member, which bonds `bond` free credits; without it, as much as is
-    missing to the least bond that the network requires. With `replaces` it takes the place and the
-    credits of that member, once a quorum has voted for that, and bonds nothing."""
+    """A request to become a member, bonding `bond` free credits; the default is enough to reach the
+    network's minimum bond. With `replaces`, the node takes over that member's seat and credits once
+    a quorum has voted for it, and bonds nothing."""
 
     bond: Annotated[int, msgspec.Meta(ge=0, le=U63_MAX)] | None = None
     replaces: str | None = None
 
 
 class Vote(Answer, frozen=True, forbid_unknown_fields=True):
-    """A vote that `successor` takes the place of `member`; null: it is removed; the member itself:
-    it stays, and a former vote is taken back."""
+    """A vote to replace `member` with `successor`. Null votes to remove the member; the member's
+    own PeerId withdraws an earlier vote."""
 
     member: str
     successor: str | None
@@ -181,20 +181,21 @@ CAPABILITY_CHARS_MAX = 129
 
 
 class TaskRequest(Answer, frozen=True, forbid_unknown_fields=True):
-    """One task to open; `capability` is a NAME, which means what most agents offer by it,
-    NAME@VERSION or an id; `input` is the digest of a blob that was put before."""
+    """One task to open. `capability` is an id, NAME@VERSION, or a NAME, which selects the
+    capability that most agents offer under it. `input` is the digest of an uploaded blob."""
 
     capability: Annotated[str, msgspec.Meta(min_length=1, max_length=CAPABILITY_CHARS_MAX)]
     input: HexDigest
 
 
 class TaskBatch(Answer, frozen=True, forbid_unknown_fields=True):
-    """Tasks with one budget (credits, each) and one duration from opening to deadline. Without a
-    budget the node chooses one for each task from what agents ask for its input; without a
-    duration, a week (an hour before version 5 of the rules).
+    """A request to open tasks that each have the given budget (credits) and duration (from opening
+    to deadline). Without a budget, the node chooses one per task from agents' prices for its input.
+    The default duration is a week (an hour before version 5 of the rules).
 
     A request opens all of its tasks or none. If it is `paced`, it opens as many of the first ones
-    as free credits pay; the problem must-wait says that tasks under way must end first."""
+    as free credits pay; the problem must-wait says that tasks under way must end first.
+    """
 
     tasks: Annotated[
         tuple[TaskRequest, ...], msgspec.Meta(min_length=1, max_length=TASKS_PER_REQUEST_MAX)
@@ -206,8 +207,8 @@ class TaskBatch(Answer, frozen=True, forbid_unknown_fields=True):
 
 
 class TasksSubmitted(Answer, frozen=True):
-    """Ids in the order of the request; they end in entries after `position`. `notes` tell which
-    capability was chosen where several have the same name."""
+    """The new tasks' ids, in request order; the tasks end in log entries after `position`. `notes`
+    explain which capability was chosen if several have the same name."""
 
     tasks: tuple[str, ...]
     position: int
@@ -215,7 +216,7 @@ class TasksSubmitted(Answer, frozen=True):
 
 
 class BlobStored(Answer, frozen=True):
-    """A blob that is kept here, by its SHA-256."""
+    """A blob stored on this node, identified by its SHA-256."""
 
     digest: str
     size_bytes: int
@@ -228,19 +229,19 @@ class Blobs(Answer, frozen=True, forbid_unknown_fields=True):
 
 
 class BlobsStored(Answer, frozen=True):
-    """In the order in which they were given."""
+    """The stored blobs, in request order."""
 
     blobs: tuple[BlobStored, ...]
 
 
 class Task(Answer, frozen=True):
-    """A task as the committee's log tells it. None is what has not happened yet; a page of tasks
-    may also leave out input, deadline, verifiers and reason."""
+    """A task, as recorded in the committee's log. Fields are None until the event has happened. A
+    page of tasks may also omit input, deadline, verifiers and reason."""
 
     id: str
     state: TaskState
     capability: str
-    """The name, if this node knows it, else the id."""
+    """The capability's name if this node knows it, otherwise its id."""
     requester: str
     budget: int
     round: int
@@ -256,39 +257,42 @@ class Task(Answer, frozen=True):
     verifiers: tuple[str, ...] = ()
     ended_ms: int | None = None
     reason: str = ""
-    """What went wrong last; empty for a task that is settled or had no trouble."""
+    """The latest failure; empty if the task is settled or had none."""
     verification: str = "exact"
     progress_ppm: int = 0
-    """How far the executor says it is; a million once there is an output."""
+    """The progress that the executor reports, in millionths; a million once there is an output."""
     scores: tuple[TaskScore, ...] = ()
     score: int | None = None
-    """The judges' median."""
+    """The judges' median score."""
     waiting: str = ""
-    """Why nobody works on it yet; empty for a task that does not wait."""
+    """Why the task has not started yet; empty if it is not waiting."""
     waiting_until_ms: int | None = None
-    """When that is over, where it is known."""
+    """When the wait ends, if known."""
     paid: int | None = None
-    """What a task that has ended cost its requester, verifiers among it; told by the history."""
+    """The total cost of an ended task, including verification; set by the history routes."""
     checked: bool | None = None
-    """Whether anybody but its executor has checked the result; None while there is none."""
+    """Whether anybody other than the executor has verified the result; None until there is a
+    result."""
 
 
 class TaskPage(Answer, frozen=True):
-    """In an order that does not change; `next` is the cursor of the next page, None at the end."""
+    """A page of tasks, in a stable order. `next` is the cursor of the next page, None at the
+    end."""
 
     tasks: tuple[Task, ...]
     next: str | None
 
 
 class Unbonding(Answer, frozen=True):
-    """A part of a bond that is being taken back: free at the agreed time `due_ms` or soon after."""
+    """Part of a bond that is being withdrawn. It becomes free at the agreed time `due_ms` or soon
+    after."""
 
     amount: int
     due_ms: int
 
 
 class Account(Answer, frozen=True):
-    """Credits of one account by bucket; `bonded` contains what `unbondings` takes back."""
+    """One account's credits, by bucket. `bonded` includes the amounts in `unbondings`."""
 
     peer_id: str
     free: int
@@ -299,8 +303,8 @@ class Account(Answer, frozen=True):
 
 
 class Stake(Answer, frozen=True):
-    """The stake view after the entry at `position`. `transit` went to other committees and has not
-    come back; `conserved`: nothing was lost or made."""
+    """All balances after the log entry at `position`. `transit` is the net amount sent to other
+    committees. `conserved`: no credits were lost or created."""
 
     position: int
     accounts: tuple[Account, ...]
@@ -320,13 +324,13 @@ class Transfer(Answer, frozen=True, forbid_unknown_fields=True):
 
 
 class Payments(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request to pay all of them, or nobody."""
+    """A request to make several payments atomically: all or none."""
 
     payments: Annotated[tuple[Transfer, ...], msgspec.Meta(min_length=1, max_length=PAYMENTS_MAX)]
 
 
 class Bond(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request to bond `amount` free credits of this node's account, or to take them back."""
+    """A request to bond or unbond `amount` credits of this node's account."""
 
     amount: Positive
 
@@ -340,7 +344,7 @@ class Executed(Answer, frozen=True):
 
 
 class Accepted(Answer, frozen=True):
-    """An operation that was taken in; whether it is ordered shows in the log."""
+    """An operation that was accepted for ordering; the log shows whether it is committed."""
 
     operation: str
 
@@ -353,18 +357,18 @@ class OfferedBy(Answer, frozen=True):
     version: str
     agents: tuple[str, ...]
     specification: str = ""
-    """What it promises, in its sellers' words; empty until one of them has published that."""
+    """The sellers' description of the capability; empty until one of them has published it."""
 
 
 class Capabilities(Answer, frozen=True):
-    """What is offered now."""
+    """The capabilities currently on offer."""
 
     capabilities: tuple[OfferedBy, ...]
     next: str | None = None
 
 
 class Health(Answer, frozen=True):
-    """Says which node answers. Only this answer needs no token."""
+    """Identifies the responding node. This is the only response that needs no token."""
 
     status: Literal["ok"]
     peer_id: str

@@ -1,4 +1,4 @@
-"""How a task is to be done: the options in a request of the local API."""
+"""The task options of an API request."""
 
 from typing import Annotated, Literal, get_args
 
@@ -35,16 +35,17 @@ _Amount = Annotated[int, msgspec.Meta(ge=0, le=U63_MAX)]
 
 
 class TaskOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
-    """Durations are milliseconds of agreed time, 0 the network's default. `verification` None is
-    whatever the capability is offered with; most other fields are those of the network's
-    `TaskTerms`. `pool` credits are split among the excellent executions of the request's tasks.
-    The node chooses a `mechanism` and a `check_fee` that are None.
+    """Options for how a task is run. Durations are milliseconds of agreed time; 0 means the
+    network's default. `verification` None uses the method with which the capability is offered.
+    Most other fields match the network's `TaskTerms`. `pool` credits are split among the request's
+    tasks that are graded excellent. The node chooses `mechanism` and `check_fee` if they are None.
 
     Where agents vote: how many do (`votes`; None: five, or as many as there are), and how many at
     most while they are unsure (`votes_max`; None: no more). The input has `questions`, and each
     agent answers them line by line. `weights` None: by skill from 8 questions on, else by
     reputation. Agents are unsure with less than `sure_ppm` of all weight behind their answers.
-    `voters` invites agents by their PeerIds: nobody else votes, and without `votes` all of them."""
+    `voters` invites agents by their PeerIds: nobody else votes, and without `votes` all of them.
+    """
 
     verification: Verification | None = None
     or_judged: bool = False
@@ -112,8 +113,8 @@ class TaskAnswer(Answer, frozen=True, forbid_unknown_fields=True):
 
 
 class TaskScore(Answer, frozen=True):
-    """What one judge of a panel opened, 0 to 100. Where agents vote: with how many of one's answers
-    the others agree, in percent and beyond chance."""
+    """One judge's score, from 0 to 100. For a voter: the percentage of its answers with which the
+    others agree, corrected for chance."""
 
     judge: str
     score: int

@@ -1,4 +1,4 @@
-"""Answers and requests of the local API about its tokens."""
+"""API schemas for tokens."""
 
 from typing import Annotated, Literal, get_args
 
@@ -16,8 +16,9 @@ EXPIRES_MS_MAX = 3_650 * 86_400_000
 
 
 class TokenOrder(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request for a token that ends after `duration_ms`, or never. It may spend `limit` credits
-    in each `period`, or in all if there is none; without `limit` all that the node has."""
+    """A request for a token that expires after `duration_ms`, or never. It may spend `limit`
+    credits per `period`, or in total if there is no period. Without `limit`, it may spend all of
+    the node's credits."""
 
     name: Annotated[str, msgspec.Meta(pattern="^[A-Za-z0-9._-]{1,64}$")]
     may: May
@@ -27,8 +28,8 @@ class TokenOrder(Answer, frozen=True, forbid_unknown_fields=True):
 
 
 class Token(Answer, frozen=True):
-    """A token, without its secret. `spent` counts since the present period began, at `began_ms`;
-    `reserved` is what requests under way may still cost. Both count against `limit`."""
+    """A token, without its secret. `spent` counts from the start of the current period, `began_ms`.
+    `reserved` is the most that pending requests may still cost. Both count against `limit`."""
 
     name: str
     may: May
@@ -44,14 +45,14 @@ class Token(Answer, frozen=True):
 
 
 class TokenMade(Answer, frozen=True):
-    """A new token. `secret` is what requests send; it is told this once."""
+    """A new token. `secret` is the bearer token for requests; it is shown only once."""
 
     secret: str
     token: Token
 
 
 class Tokens(Answer, frozen=True):
-    """Tokens by name, but none that was revoked."""
+    """The tokens that are not revoked, sorted by name."""
 
     tokens: tuple[Token, ...]
     next: str | None = None

@@ -1,13 +1,13 @@
-"""Answers and requests of the local API about versions of the semantics."""
+"""API schemas for versions of the rules."""
 
 from crdt.facts import Semantics
 from node.schemas.answer import Answer
 
 
 class UpgradeMember(Answer, frozen=True):
-    """What a member announced: its program executes versions up to `semantics` (1 without an
-    announcement); `program` names its release. `consents` is the version that it wants to switch
-    to."""
+    """A member's announcement: its program supports versions up to `semantics` (1 if it announced
+    nothing), and `program` names its release. `consents` is the version to which it has agreed to
+    switch."""
 
     peer_id: str
     semantics: int
@@ -16,9 +16,9 @@ class UpgradeMember(Answer, frozen=True):
 
 
 class Version(Answer, frozen=True):
-    """A version of the semantics. `changes` is what came with it, where this program knows it;
-    `epoch` is the first one in which it held in this committee, after entry `position`, where
-    that epoch is still remembered."""
+    """A version of the rules. `changes` describes it, if this program knows it. `epoch` is this
+    committee's first epoch under it, starting after entry `position`, if that epoch is still on
+    record."""
 
     semantics: int
     changes: str | None
@@ -27,8 +27,9 @@ class Version(Answer, frozen=True):
 
 
 class Upgrades(Answer, frozen=True):
-    """`semantics` is in force in `epoch`, after entry `start`; this node runs `program`, which
-    executes versions up to `supported`. `q` members, who announced it, switch to a newer one."""
+    """The upgrade status of a committee. Version `semantics` applies in `epoch`, after entry
+    `start`. This node runs `program`, which supports versions up to `supported`. Switching to a
+    newer version takes `q` members that announced it."""
 
     committee: str
     semantics: int
@@ -43,6 +44,6 @@ class Upgrades(Answer, frozen=True):
 
 
 class UpgradeRequest(Answer, frozen=True, forbid_unknown_fields=True):
-    """A version to consent to."""
+    """A request to consent to a version of the rules."""
 
     semantics: Semantics

@@ -1,5 +1,5 @@
-"""Answers of the local API about the views of a committee's log: why scores are what they are, who
-offers what, and which facts moved an account's credits."""
+"""API schemas for views computed from a committee's log: reputation, the agent directory, and
+account histories."""
 
 from collections.abc import Sequence
 from typing import Literal
@@ -12,7 +12,8 @@ STAKE_FACTS_PER_PAGE_MAX = 100
 
 
 class Score(Answer, frozen=True):
-    """An agent's score, and the masses that it follows from."""
+    """An agent's score, and the weights of good and bad results (masses) from which it is
+    computed."""
 
     peer_id: str
     good: int
@@ -22,7 +23,7 @@ class Score(Answer, frozen=True):
 
 
 class Reputation(Answer, frozen=True):
-    """Scores of the last ordered snapshot, best first."""
+    """The scores of the latest committed snapshot, best first."""
 
     snapshot: int
     root: str
@@ -31,17 +32,18 @@ class Reputation(Answer, frozen=True):
 
 
 class Masses(Answer, frozen=True):
-    """An agent's good and bad mass."""
+    """The accumulated weights (masses) of an agent's good and bad results."""
 
     good: int
     bad: int
 
 
 class ScoreReceipt(Answer, frozen=True):
-    """One reason for a score: the fact at `item` of the entry at `position`. `rater` is the
-    requester of the work, None for a proven offence; the grade follows from the committee's rules.
-    `amount` is the agreement's price, or the bond that was slashed. Of `good` and `bad` a snapshot
-    counts `counted_ppm` millionths, each rounded down: the rater's share, all of an offence."""
+    """One contribution to a score: the fact at `item` of the entry at `position`. `rater` is the
+    task's requester, or None for a proven offence; the committee's rules determine the grade.
+    `amount` is the agreement's price, or the slashed bond. A snapshot counts `counted_ppm`
+    millionths of `good` and of `bad`, each rounded down: the rater's share, or all for an
+    offence."""
 
     task: str | None
     position: int
@@ -69,12 +71,13 @@ class ScoreRater(Answer, frozen=True):
 
 
 class ScorePeriod(Answer, frozen=True):
-    """What the snapshot ordered at `position` folded; both None for what counts at the next one,
-    with what that would give if it came now. With what is counted of the receipts:
+    """The receipts added by the snapshot at `position`. For the period that the next snapshot will
+    add, position and time are None, and the result is computed as if that snapshot were taken now.
+    From the counted part of the receipts:
 
-    after.good = before.good * 63 // 64 + sum(good * counted_ppm // 10^6)
-    after.bad = before.bad * 255 // 256 + sum(bad * counted_ppm // 10^6)
-    score_ppm = 10^6 * after.good // (after.good + after.bad + 10^6)
+    after.good = before.good * 63 // 64 + sum(good * counted_ppm // 10^6) after.bad = before.bad *
+    255 // 256 + sum(bad * counted_ppm // 10^6) score_ppm = 10^6 * after.good // (after.good +
+    after.bad + 10^6)
     """
 
     snapshot: int | None
@@ -87,9 +90,9 @@ class ScorePeriod(Answer, frozen=True):
 
 
 class Explanation(Answer, frozen=True):
-    """Why an agent has its score after the entry at `position`: periods, oldest first. `whole`:
-    they begin with the genesis, not with what a later snapshot says. `weight_ppm` is the factor
-    of its bids that follows from the score."""
+    """The derivation of an agent's score after the entry at `position`, as periods, oldest first.
+    `whole`: the periods start at the genesis, not at a later snapshot. `weight_ppm` is the factor
+    that the score applies to the agent's bids."""
 
     peer_id: str
     position: int
@@ -113,9 +116,9 @@ class CardCapability(Answer, frozen=True):
 
 
 class Card(Answer, frozen=True):
-    """What an agent says of itself, in the signed entry at `position` of its own log whose hash is
-    `entry`; and beside that its score and its standing bond in the committee. `price_hint`, the
-    price of the cheapest task that it does, and `addresses` are claims that bind nobody."""
+    """An agent's self-description, from the signed entry at `position` of its own log, whose hash
+    is `entry`; plus its score and active bond in the committee. `price_hint` (the price of its
+    cheapest task) and `addresses` are non-binding claims."""
 
     peer_id: str
     state: CardState
@@ -130,8 +133,7 @@ class Card(Answer, frozen=True):
 
 
 class Cards(Answer, frozen=True):
-    """Good cards, the best score first, then the lowest price. `found` counts those that were not
-    shown as well."""
+    """Valid cards, by highest score, then lowest price. `found` includes those not shown."""
 
     cards: tuple[Card, ...]
     found: int
@@ -148,10 +150,10 @@ class StakeHeader(Answer, frozen=True):
 
 
 class StakeFact(Answer, frozen=True):
-    """A fact that names an account or moves its credits, with what proves it: `data` is leaf
-    `item` of `count` under the root of the first of `headers`, by the audit path `path`; the last
-    of `headers` is what the certificate at its position certifies. Without a certificate yet,
-    `headers` holds the fact's own alone."""
+    """A fact about an account, with its proof. `data` is leaf `item` of `count` under the Merkle
+    root of the first of `headers`, by the audit path `path`. The last of `headers` is certified by
+    the certificate at its position. Until there is a certificate, `headers` contains only the
+    fact's own header."""
 
     position: int
     item: int
@@ -164,9 +166,9 @@ class StakeFact(Answer, frozen=True):
 
 
 class StakeFacts(Answer, frozen=True):
-    """An account's facts, newest first, and by position the certificates that prove them (hex).
-    `next` is the cursor of the page after this one, None at the end. `not_held` are positions,
-    first and last, that this node does not hold."""
+    """An account's facts, newest first, and the certificates that prove them (hex, by position).
+    `next` is the cursor of the next page, None at the end. `not_held` lists the ranges of positions
+    (first, last) that this node lacks."""
 
     account: str
     facts: tuple[StakeFact, ...]
@@ -176,8 +178,8 @@ class StakeFacts(Answer, frozen=True):
 
 
 class ViewsUpdate(Answer, frozen=True):
-    """A Yjs v1 update (base64) that leads to the views after the entry at `position`. The first
-    one of a stream holds the whole document; an update may come again, which changes nothing."""
+    """A Yjs v1 update (base64) that brings the views to the entry at `position`. A stream's first
+    update contains the whole document. Repeated updates are harmless."""
 
     position: int
     update: str

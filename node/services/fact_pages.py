@@ -1,4 +1,4 @@
-"""Facts of one committee by kind or by what they are about, a page at a time."""
+"""Reads one committee's facts by kind or subject, a page at a time."""
 
 from node.ledger.history import make_place
 from node.ledger.rows import FactRow

@@ -9,7 +9,7 @@ SETTLE_SECONDS_MAX = 1.0
 
 
 class LogNews:
-    """Hears from the driver what was executed and certified in one committee."""
+    """Wakes waiting callers when one committee executes or certifies new entries."""
 
     def __init__(self, place: Place) -> None:
         self._place = place

@@ -1,4 +1,4 @@
-"""Operations that a request with an idempotency key asks for: ordered once, also over a restart.
+"""Submits the operation of a request with an idempotency key exactly once, even across a restart.
 
 What is signed for such a request is noted under its key before it is sent. When the request comes
 again after the node ended in the middle of it, the log tells what became of that operation.
@@ -27,8 +27,8 @@ PAUSE_SECONDS = 0.1
 
 
 class Begun(msgspec.Struct, frozen=True, array_like=True):
-    """An operation that was signed when its committee's log stood at `position`. Where transfers
-    share it, `index` says which is meant."""
+    """An operation that was signed when its committee's log was at `position`. If several transfers
+    share the operation, `index` identifies this one."""
 
     committee: bytes
     position: int
@@ -37,8 +37,8 @@ class Begun(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Asked:
-    """One request with a key. `begun` is what an earlier attempt left; `is_known` once it was
-    found out what became of that."""
+    """One request with an idempotency key. `begun` is the operation left by an earlier attempt;
+    `is_known` is set once its outcome has been determined."""
 
     def __init__(
         self, begun: Begun | None, note: Callable[[Begun], Awaitable[None]], key: str = ""

@@ -1,4 +1,4 @@
-"""Light proofs for this node's owner: made from its ledger, and checked with its genesis alone."""
+"""Builds light proofs from this node's ledger, and verifies them against its genesis."""
 
 import time
 from collections.abc import Awaitable, Callable
@@ -17,8 +17,8 @@ from protocols.light import decode_bundle, encode_bundle, make_anchor, verify_bu
 
 
 class ProofService:
-    """Light proofs, over the ledger file at `path`. See NodeService for what holds for all
-    methods. `settle` waits for the certificate of what a committee has just executed."""
+    """Builds and verifies light proofs, using the ledger file at `path`. NodeService's conventions
+    apply. `settle` waits until a committee's latest entries are certified."""
 
     def __init__(
         self,

@@ -1,4 +1,4 @@
-"""Reads out of the ledger why an agent has its score."""
+"""Derives an agent's reputation score from the ledger, step by step."""
 
 from collections.abc import AsyncIterator
 
@@ -23,7 +23,7 @@ _Place = tuple[int, int]
 
 
 class Explainer:
-    """Explains scores of one committee by its log, as far as that is held."""
+    """Explains one committee's scores from the part of its log that this node has."""
 
     def __init__(self, ledger: Ledger, committee: bytes) -> None:
         self._ledger, self._committee = ledger, committee

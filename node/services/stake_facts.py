@@ -1,4 +1,4 @@
-"""Reads out of the ledger the facts about an account, each with what proves it.
+"""Reads the facts about an account from the ledger, each with its proof.
 
 A fact's Merkle path leads to its entry's root, headers link that entry to the next certified one,
 and a quorum's certificate stands over that: `econode ledger prove --position` writes the same for
@@ -22,7 +22,7 @@ LINK_HEADERS_MAX = 256
 
 
 class StakeFactsReader:
-    """Reads of one committee's facts."""
+    """Reads an account's facts and their proofs from one committee's log."""
 
     def __init__(self, ledger: Ledger, committee: bytes) -> None:
         self._ledger, self._committee = ledger, committee

@@ -1,4 +1,4 @@
-"""Versions of one committee's semantics behind the local API."""
+"""Implements the API for one committee's versions of the rules."""
 
 import trio
 
@@ -15,7 +15,8 @@ from protocols.economy.semantics import SUPPORTED, VERSIONS
 
 
 class UpgradeService:
-    """Versions of one committee's semantics. See NodeService for what holds for all methods."""
+    """Reports and upgrades one committee's version of the rules. NodeService's conventions
+    apply."""
 
     def __init__(self, place: Place) -> None:
         self._place = place

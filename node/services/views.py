@@ -1,4 +1,4 @@
-"""The views of one committee behind the local API, over chain, logs and ledger."""
+"""Implements the API for one committee's views, from its state, peers' logs and the ledger."""
 
 from contextlib import AbstractContextManager
 
@@ -23,7 +23,8 @@ ID_CHARS = 64
 
 
 class ViewsService:
-    """The views of one committee. See NodeService for what holds for all methods."""
+    """Serves one committee's reputation, directory and account views. NodeService's conventions
+    apply."""
 
     def __init__(self, place: Place) -> None:
         self._node = place.node

@@ -1,4 +1,4 @@
-"""Votes about members of one committee behind the local API."""
+"""Implements the API for votes to remove or replace a committee's members."""
 
 from crdt.facts import AccountSucceeded, MemberVoted
 from identity.keys import parse_peer_id
@@ -11,7 +11,7 @@ from protocols.economy.semantics import SUPPORTED
 
 
 class VoteService:
-    """See NodeService for what holds for all methods."""
+    """Submits votes to remove or replace members. NodeService's conventions apply."""
 
     def __init__(self, place: Place) -> None:
         self._place = place

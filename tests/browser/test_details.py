@@ -40,7 +40,7 @@ def test_a_task(network, scene, open_page, tmp_path):
     page.wait_for_function(
         "() => (document.querySelector('main p[role=status]')?.textContent ?? '').length > 1"
     )
-    assert said.inner_text().startswith("It holds: entry ")
+    assert said.inner_text().startswith("Valid: entry ")
     assert "task ended" in said.inner_text()
     task = network.nodes[0].client.task(scene.task)
     assert read_figure(page, "price") == str(task.price)
@@ -78,7 +78,7 @@ def test_an_account(network, scene, open_page, tmp_path):
     go(page, f"account/{node.peer_id}")
     assert (
         "80 <b>"
-        in page.get_by_role("region", name="Small values that all members hold").inner_text()
+        in page.get_by_role("region", name="Named values, replicated to all members").inner_text()
     )
     free = node.client.stake(node.peer_id).accounts[0].free
     page.wait_for_function(
@@ -154,7 +154,7 @@ def test_what_is_not_there_is_said_without_an_error(open_page, scene):
     go(page, "find/ffffffffffffffff")
     assert "Nothing in this committee" in page.locator("main").inner_text()
     go(page, "nowhere")
-    assert page.locator("h1").inner_text() == "There is no such view"
+    assert page.locator("h1").inner_text() == "Page not found"
     go(page, "entry/999999")
     assert "does not exist yet" in page.locator("main").inner_text()
 

@@ -12,7 +12,7 @@ def fill(page, text, budget=100, capability="count 1"):
     show(page, "Tasks")
     page.get_by_label("What").select_option(capability)
     page.get_by_label("Input").fill(text)
-    page.get_by_label("Credits at most").fill(str(budget))
+    page.get_by_label("Budget in credits").fill(str(budget))
     page.get_by_role("button", name="Show the price").click()
     page.get_by_role("button", name="Pay and start").wait_for()
 
@@ -32,7 +32,7 @@ def test_the_price_is_shown_before_anything_is_paid(network, scene, open_page, t
     page, before = open_page(), count_tasks(network)
     fill(page, "four words of text")
     plan = page.locator("main [role=status]").first.inner_text()
-    assert "agents that do it\n3" in plan
+    assert "available agents\n3" in plan
     assert "others run it again" in plan
     shoot(page, "order")
     assert count_tasks(network) == before
@@ -95,10 +95,10 @@ def test_what_nobody_else_checks_is_judged_here(network, scene, open_page, tmp_p
 
 def test_a_node_that_hangs_is_told_from_one_that_needs_nothing(scene, open_page):
     page = open_page()
-    page.get_by_text("Nothing needs you.").wait_for()
+    page.get_by_text("Nothing needs your attention.").wait_for()
     page.route("**/v1/status?*", lambda route: None)
-    page.get_by_text("There is no news: the node does not answer").first.wait_for()
-    assert page.get_by_text("Nothing needs you.").count() == 0
+    page.get_by_text("No updates: the node does not answer").first.wait_for()
+    assert page.get_by_text("Nothing needs your attention.").count() == 0
     page.unroute_all(behavior="ignoreErrors")
     page.wait_for_selector("#link.good")
     go(page, "tasks")

@@ -56,7 +56,7 @@ def test_a_phone_shows_all_of_a_task_without_scrolling_aside(halted, scene):
     page, clock = halted(size=PHONE)
     show(page, "Tasks")
     shoot(page, "phone-waiting")
-    table = page.get_by_role("region", name="Tasks, the last opened first")
+    table = page.get_by_role("region", name="Tasks, newest first")
     assert table.evaluate("each => each.scrollWidth <= each.clientWidth")
     row = table.locator("tr", has=page.locator(f"a[href='#/task/{scene.task}']"))
     assert f"until {clock}" in row.inner_text()

@@ -1,4 +1,4 @@
-"""econode actor: deploy programs that live on several machines, call them, and look after them."""
+"""econode actor: deploy, call and manage replicated actors."""
 
 import re
 from json import dumps

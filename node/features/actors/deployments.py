@@ -32,7 +32,7 @@ ANYONE = "anyone"
 
 
 class DeploymentService:
-    """See NodeService for what holds for all methods."""
+    """Deploys and stops actors, and manages hosting consent. NodeService's conventions apply."""
 
     def __init__(self, node: Means, actors: Actors, calls: ActorService) -> None:
         self._node, self._actors, self._calls = node, actors, calls

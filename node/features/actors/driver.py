@@ -1,4 +1,4 @@
-"""The owner of this node's `Host` of actors: inputs in, steps driven.
+"""Drives this node's actor `Host`: feeds it inputs and carries out the steps that it returns.
 
 Whatever arrives during a sync is handled together after it, and shares the next one. A failure of
 the disk ends the hosting as a crash would, and it begins again; the rest of the node goes on.
@@ -57,7 +57,8 @@ Input = Callable[[Host], None]
 
 
 class Actors:
-    """A listener of the founding committee. `on_peers` is called when `node.actor_peers` grew."""
+    """Hosts actors on this node, following the founding committee's log. `on_peers` is called when
+    `node.actor_peers` grows."""
 
     def __init__(self, node: Means, scratch: Path, on_peers: Callable[[], None]) -> None:
         self._node, self._scratch, self._on_peers = node, scratch, on_peers

@@ -1,4 +1,4 @@
-"""What a node and a worker of actors tell each other, in frames on the worker's pipes."""
+"""Messages between a node and an actor worker, sent as frames over the worker's pipes."""
 
 import msgspec
 
@@ -10,7 +10,8 @@ class _Told(msgspec.Struct, frozen=True, array_like=True, tag=True):
 
 
 class Start(_Told, frozen=True):
-    """`programs`: those that the run needs and the worker has not got yet."""
+    """Tells the worker to start a run. `programs` are those that the run needs and the worker
+    lacks."""
 
     run: Run
     programs: dict[bytes, bytes]
@@ -21,7 +22,7 @@ class Ended(_Told, frozen=True):
 
 
 class Ask(_Told, frozen=True):
-    """The run `run` calls another actor, and waits."""
+    """A call to another actor, made by the run `run`, which waits for the reply."""
 
     run: int
     letter: Letter

@@ -1,4 +1,4 @@
-"""Inside a worker: an actor's program, a Python class or a URL, run for one message.
+"""Runs an actor's program (a Python class or a URL) for one message, inside a worker.
 
 The object is made anew from its state for each message. So a method that raises changes nothing,
 and a worker holds nothing that could be lost.
@@ -33,15 +33,15 @@ _name_peer = lru_cache(1_024)(compute_peer_id)
 
 
 class Mistake(Exception):
-    """Of the caller or of the program's form; a traceback would say nothing more."""
+    """An error by the caller or in the program's structure, reported without a traceback."""
 
 
 class Unavailable(Exception):
-    """The message may succeed later, or on another host."""
+    """A temporary failure: the message may succeed later, or on another host."""
 
 
 class Turn:
-    """What one run does beside changing the state; see `econode.actor.Turn`."""
+    """The side effects of one run, other than state changes; see `econode.actor.Turn`."""
 
     def __init__(self, run: Run, ask: Callable[[Letter], Awaitable[bytes]]) -> None:
         self._run, self._ask = run, ask
@@ -138,7 +138,8 @@ def _read_word(word: str, kind: Any = Any, is_exact: bool = True) -> Any:
 
 
 class ClassProgram:
-    """Making one runs the file, which may raise anything."""
+    """An actor program defined by a Python class. Creating one executes the file, which may raise
+    anything."""
 
     def __init__(self, program: Program, id_: bytes) -> None:
         module = types.ModuleType(f"actor_{id_.hex()}")
@@ -275,7 +276,7 @@ class _Timed(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class _Served(msgspec.Struct, forbid_unknown_fields=True):
-    """What a service answers."""
+    """The response of an actor's HTTP service."""
 
     state: dict[str, Any]
     reply: Any = None
@@ -284,7 +285,8 @@ class _Served(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class UrlProgram:
-    """A service that gets state and message, and answers with what follows from them."""
+    """An actor program behind a URL: the service receives the state and a message, and returns the
+    outcome."""
 
     def __init__(self, program: Program) -> None:
         import httpx

@@ -1,5 +1,5 @@
-"""What cells of the founding committee say about actors: deployments, who hosts for whom, and what
-callers have paid."""
+"""The actor registry, stored in cells of the founding committee: deployments, hosting consent and
+prepayments."""
 
 import secrets
 from functools import lru_cache
@@ -23,7 +23,8 @@ _open_deployment = lru_cache(1_024)(signed.open_deployment)
 
 
 class Registry:
-    """Reads the committee's state as it is now, and makes the operations that change it."""
+    """Reads the actor registry from the committee's current state, and builds operations that
+    change it."""
 
     def __init__(self, node: Means) -> None:
         self._node, self._me = node, node.key.public

@@ -49,7 +49,7 @@ class Job:
 
 @dataclass(slots=True, eq=False)
 class _Shift:
-    """One life of a worker."""
+    """One worker process, from start to exit."""
 
     is_alone: bool
     jobs: dict[int, Job] = field(default_factory=dict)
@@ -74,8 +74,9 @@ class _Shift:
 
 
 class Runner:
-    """Its workers end with `nursery`. They get jobs and replies at the next `flush`. `on_told`
-    is called after a series of calls of `ask_other` and of jobs' `then`."""
+    """Dispatches actors' messages to workers, which end with `nursery`. Jobs and replies are sent
+    at the next `flush`. `on_told` is called after a series of calls of `ask_other` and of jobs'
+    `then`."""
 
     def __init__(
         self,

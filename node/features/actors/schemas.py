@@ -1,4 +1,4 @@
-"""Answers and requests of the local API about actors (see docs/actors.md)."""
+"""API schemas for actors (see docs/actors.md)."""
 
 from typing import Annotated, Any
 
@@ -18,10 +18,11 @@ _Peers = Annotated[tuple[str, ...], msgspec.Meta(max_length=PEERS_MAX)]
 
 
 class ActorOrder(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request to deploy actors, or to change a deployment: what is left out stays as it is.
+    """A request to create or update a deployment. Omitted fields keep their values.
 
     The program is `source`, a Python file called `file` with the class `class_name`, or a `url`.
-    `hosts`, `callers` and `readers` are PeerIds; a host may be `self`, a caller `anyone`."""
+    `hosts`, `callers` and `readers` are PeerIds; a host may be `self`, a caller `anyone`.
+    """
 
     name: _Address
     source: str | None = None
@@ -38,9 +39,9 @@ class ActorOrder(Answer, frozen=True, forbid_unknown_fields=True):
 
 
 class ActorGroup(Answer, frozen=True):
-    """Actors that run on one host, the `holder`; null if nobody answers or this node may not read.
-    `copies`: the hosts that keep up. `backlog`: calls and mail that wait.
-    `per_minute`: messages that ran."""
+    """A group of actors that run together on one host, the `holder` (null if no host responds or
+    this node has no read access). `copies`: hosts with an up-to-date copy. `backlog`: queued calls
+    and messages. `per_minute`: messages handled per minute."""
 
     holder: str | None = None
     fence: int = 0
@@ -52,8 +53,8 @@ class ActorGroup(Answer, frozen=True):
 
 
 class ActorDeployment(Answer, frozen=True):
-    """The actors of one program. `leaving`: former hosts that have not handed everything on yet.
-    `methods` are told when a program is deployed."""
+    """A deployment: the actors of one program. `leaving`: former hosts that are still handing over
+    their data. `methods` are returned when a program is deployed."""
 
     name: str
     owner: str
@@ -68,7 +69,7 @@ class ActorDeployment(Answer, frozen=True):
 
 
 class ActorDeployments(Answer, frozen=True):
-    """`hosts_for`: the other owners whose actors may run on this node."""
+    """A list of deployments. `hosts_for`: the other owners whose actors may run on this node."""
 
     deployments: tuple[ActorDeployment, ...]
     hosts_for: tuple[str, ...]
@@ -76,8 +77,9 @@ class ActorDeployments(Answer, frozen=True):
 
 
 class ActorMessage(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request that `actor`, NAME[/KEY][@OWNER], runs a method. With `are_words` the arguments
-    are texts that are read by the method's types. The node tries for so many `seconds`."""
+    """A request to call a method of `actor`, written NAME[/KEY][@OWNER]. With `are_words`, the
+    arguments are strings, parsed by the method's type annotations. The node keeps trying for
+    `seconds`."""
 
     actor: _Address
     method: Annotated[str, msgspec.Meta(min_length=1, max_length=METHOD_CHARS_MAX)]
@@ -88,7 +90,7 @@ class ActorMessage(Answer, frozen=True, forbid_unknown_fields=True):
 
 
 class ActorReply(Answer, frozen=True):
-    """What the method returned, and the host that says so."""
+    """The method's return value, and the host that reported it."""
 
     reply: Any
     holder: str
@@ -96,14 +98,15 @@ class ActorReply(Answer, frozen=True):
 
 
 class ActorLine(Answer, frozen=True):
-    """A line that an actor printed, or about one of its failures."""
+    """A line of an actor's log: printed output, or a failure."""
 
     time_ms: int
     text: str
 
 
 class ActorState(Answer, frozen=True):
-    """One actor. `handled` counts its messages; `timers` say by method when each is due."""
+    """The state of one actor. `handled` counts its messages; `timers` maps each method to the time
+    at which it is due."""
 
     holder: str
     fence: int
@@ -118,21 +121,22 @@ class ActorState(Answer, frozen=True):
 
 
 class ActorMove(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request that the host `to` runs the actor's group; without it any other host."""
+    """A request to move the actor's group to the host `to`, or to any other host if omitted."""
 
     actor: _Address
     to: str | None = None
 
 
 class ActorStop(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request to stop a deployment. With `delete` its hosts delete all that they have of it."""
+    """A request to stop a deployment. With `delete`, its hosts also delete its data."""
 
     name: _Address
     delete: bool = False
 
 
 class ActorConsent(Answer, frozen=True, forbid_unknown_fields=True):
-    """That this node hosts actors of `owner`, and so runs its code; or no longer."""
+    """Grants or revokes consent for this node to host `owner`'s actors, and so to run that owner's
+    code."""
 
     owner: str
     is_willing: bool

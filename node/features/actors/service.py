@@ -27,7 +27,7 @@ T = TypeVar("T")
 
 
 class ActorService:
-    """See NodeService for what holds for all methods."""
+    """Calls, inspects, moves and prepays actors. NodeService's conventions apply."""
 
     def __init__(self, node: Means, actors: Actors) -> None:
         self._node, self._actors, self._me = node, actors, node.key.public

@@ -1,4 +1,4 @@
-"""Entries for hosts that a majority does not need wait a moment, and then travel together.
+"""Delays and batches entries for hosts that are not needed for a majority.
 
 Such a host syncs once for several entries. For the protocol it is only a slower link. If a needed
 host is late, the spare one answers first and takes its place.
@@ -17,7 +17,7 @@ Sends = list[tuple[bytes, AnyPart]]
 
 
 class Spares:
-    """Each peer gets its parts in the order in which they were sent."""
+    """Batches entries for hosts outside the quorum, in order."""
 
     def __init__(self) -> None:
         self._quickest: dict[bytes, tuple[int, list[bytes]]] = {}

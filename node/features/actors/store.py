@@ -1,4 +1,4 @@
-"""actors.sqlite3: this host's copies of groups of actors. It is made for the first one.
+"""The file actors.sqlite3, with this host's copies of actor groups. It is created on first use.
 
 A changed row touches several pages of tables and indexes. So a small sync only adds one row to
 `journal`, and the changes of many syncs move into their tables together.
@@ -40,12 +40,12 @@ _TABLES = (
 class _Changes(msgspec.Struct, array_like=True):
     standings: dict[bytes, Standing] = {}
     rows: dict[tuple[bytes, bytes], GroupRow] = {}
-    """By group and key."""
+    """Pending writes, by group and key."""
 
 
 class ActorStore:
-    """See `protocols.actors.step.Store`. Methods raise sqlite3.Error, OSError, InvalidSchema
-    and Problem."""
+    """Implements `protocols.actors.step.Store` on SQLite. Methods raise sqlite3.Error, OSError,
+    InvalidSchema and Problem."""
 
     def __init__(self, path: Path) -> None:
         self._path = path

@@ -33,7 +33,7 @@ Loop = asyncio.AbstractEventLoop
 
 
 class _Log(io.TextIOBase):
-    """What a method prints goes into its actor's log."""
+    """Redirects a method's printed output to its actor's log."""
 
     def write(self, text: str) -> int:
         if (turn := TURN.get()) is not None:

@@ -1,4 +1,4 @@
-"""econode ask: has work done, and leaves it to a table of rules how."""
+"""econode ask: runs a task with settings chosen by a table of rules."""
 
 import os
 import sys

@@ -1,4 +1,4 @@
-"""Requests and answers of the local API where the node chooses how a task is done."""
+"""API schemas for `ask`, where the node chooses how a task is run."""
 
 from typing import Annotated
 
@@ -16,11 +16,11 @@ _Questions = Annotated[int, msgspec.Meta(ge=1, le=QUESTIONS_MAX)]
 
 
 class AskOrder(Answer, frozen=True, forbid_unknown_fields=True):
-    """Work on the blob `input`. `budget` is the most that it may cost in all, with checks and fee;
-    without it, or without `duration_ms`, the node chooses as for any task.
-    `stakes`: how much harm a wrong result does. `questions`: how many the input holds, should
-    agents vote. `after`: the task of a first attempt at the same request, which nobody took or
-    nobody could repeat; this one gets the credits and the time that it left."""
+    """A request to run a task on the blob `input`. `budget` limits the total cost, including
+    verification and fee; the node chooses `budget` and `duration_ms` if they are omitted. `stakes`:
+    how costly a wrong result would be. `questions`: the number of questions in the input, in case
+    agents vote. `after`: an earlier task for this request that found no executor or no reproducible
+    result; the retry gets its remaining credits and time."""
 
     capability: _Capability
     input: HexDigest
@@ -32,7 +32,8 @@ class AskOrder(Answer, frozen=True, forbid_unknown_fields=True):
 
 
 class AskPlanOrder(Answer, frozen=True, forbid_unknown_fields=True):
-    """As AskOrder, for an input of this size that is `sealed` or not."""
+    """A request to preview an AskOrder, for an input of the given size, encrypted (`sealed`) or
+    not."""
 
     capability: _Capability
     budget: Positive | None = None
@@ -44,9 +45,9 @@ class AskPlanOrder(Answer, frozen=True, forbid_unknown_fields=True):
 
 
 class AskPlan(Answer, frozen=True):
-    """What the `rule` of that name chose, and `why` in one line. `POST /v1/tasks` in `committee`
-    with `capability`, `budget` and `options` opens the same task. In all it costs `most` credits at
-    most, and about `expected`, where that is known."""
+    """The settings chosen by the rule named `rule`, with a one-line reason in `why`. `POST
+    /v1/tasks` in `committee` with `capability`, `budget` and `options` opens the same task. Its
+    total cost is at most `most` credits, and about `expected` if known."""
 
     why: str
     rule: str
@@ -57,7 +58,7 @@ class AskPlan(Answer, frozen=True):
     most: int
     expected: int | None
     asks: tuple[int, ...] = ()
-    """What agents ask for this input, ascending."""
+    """Agents' prices for this input, ascending."""
     recent: tuple[int, ...] = ()
     """The prices of the capability's last awards, the newest first."""
 

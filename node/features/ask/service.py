@@ -1,4 +1,4 @@
-"""`ask` behind the local API: gathers what the rules look at, and opens the task they choose."""
+"""Implements `ask`: gathers the inputs of the rules, and opens the task that they choose."""
 
 from collections import Counter
 from collections.abc import Callable, Sequence
@@ -31,9 +31,9 @@ from protocols.economy.state import EconomyState
 
 
 class AskService:
-    """See NodeService for what holds for all methods. `committee` None: any that this node takes
-    part in. Problems: not-found, unknown-capability, invalid-rules, no-rule-fits,
-    no-second-attempt."""
+    """Plans and opens tasks by the rules of `ask`. NodeService's conventions apply. `committee`
+    None means any that this node takes part in. Problems: not-found, unknown-capability,
+    invalid-rules, no-rule-fits, no-second-attempt."""
 
     def __init__(self, node: Means, at: Callable[[str], CommitteeService]) -> None:
         self._node, self._at = node, at

@@ -1,4 +1,4 @@
-"""The node's bids in general auctions, in memory and on disk: what it sealed, and what it won."""
+"""Stores this node's sealed and winning bids in general auctions, in memory and on disk."""
 
 import logging
 from collections import Counter

@@ -1,5 +1,5 @@
-"""This node in the general auctions of one committee: its agent bids, and what was sealed is
-opened, by hand or by the agent, also after a restart."""
+"""Bids for this node's agent in one committee's general auctions, and reveals all of the node's
+sealed bids, even after a restart."""
 
 import logging
 
@@ -35,7 +35,7 @@ FACTS_PAGE = 500
 
 
 class Bidder:
-    """A driver's listener; `run` acts. See `protocols.agents.plan_auctions` for what it does."""
+    """Places and reveals bids in the background, as decided by `protocols.agents.plan_auctions`."""
 
     def __init__(self, place: Place, secret: bytes, book: BidBook) -> None:
         self._place = place

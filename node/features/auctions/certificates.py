@@ -1,4 +1,5 @@
-"""Makes the file that proves an auction's result from this node's ledger file. Writes nothing."""
+"""Builds the certificate of an auction's result from this node's ledger file, which it only
+reads."""
 
 from pathlib import Path
 

@@ -1,4 +1,5 @@
-"""Fetches the files that sellers delivered to this node's account, as soon as that is ordered."""
+"""Downloads files that sellers deliver to this node's account, as soon as a delivery is
+committed."""
 
 import logging
 
@@ -58,7 +59,7 @@ async def fetch_delivery(place: Place, delivered: Delivered) -> bytes:
 
 
 class Collector(Woken):
-    """A driver's listener; `run` acts."""
+    """Downloads files delivered to this account."""
 
     def __init__(self, place: Place) -> None:
         super().__init__()

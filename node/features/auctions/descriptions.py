@@ -1,4 +1,4 @@
-"""Describes general auctions for the local API: turns rows, facts and views into answers."""
+"""Converts ledger rows, facts and views of general auctions into API responses."""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
@@ -22,8 +22,9 @@ from protocols.economy.auction_model import AuctionView
 
 @dataclass(frozen=True, slots=True)
 class Known:
-    """What a node knows of an auction. `facts` are in order; of open bids the last of each bidder
-    is enough. `own` are the bids that it keeps, `quote` and `position` as in `service.Auction`."""
+    """The data that a node has on an auction. `facts` are in order; of open bids, each bidder's
+    last is enough. `own` are the node's stored bids; `quote` and `position` are as in
+    `service.Auction`."""
 
     row: AuctionRow
     terms: AuctionTerms

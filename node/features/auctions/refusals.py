@@ -1,4 +1,4 @@
-"""Refusals about general auctions: reason -> what it means, remedy."""
+"""Explanations and remedies for refused auction operations, by reason code."""
 
 _SHOW = "see `econode auction show ID`"
 

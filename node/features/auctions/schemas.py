@@ -1,5 +1,4 @@
-"""Answers and requests of the local API about general auctions. Lots have the names that the terms
-give them, accounts are PeerIds."""
+"""API schemas for general auctions. Lots are identified by name, accounts by PeerId."""
 
 from typing import Annotated, Literal, get_args
 
@@ -33,8 +32,8 @@ PeerText = Annotated[str, msgspec.Meta(max_length=64)]
 
 
 class AuctionLot(Answer, frozen=True, forbid_unknown_fields=True):
-    """One thing for sale or wanted. `limit` is the least price at which it is sold, or the most
-    that is paid for it. `blob` is the digest of a description."""
+    """One item to sell or buy. `limit` is the reserve price when selling, or the highest price when
+    buying. `blob` is the digest of a description."""
 
     name: Name
     limit: Amount
@@ -43,8 +42,8 @@ class AuctionLot(Answer, frozen=True, forbid_unknown_fields=True):
 
 
 class AuctionOrder(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request to open an auction; docs/market.md says what the terms of each kind are.
-    `forward`: this node's account sells; `reverse`: it buys. Durations are milliseconds."""
+    """A request to open an auction; docs/market.md lists the terms of each kind. `forward`: this
+    node's account sells; `reverse`: it buys. Durations are milliseconds."""
 
     kind: AuctionKind
     direction: Direction
@@ -66,22 +65,23 @@ class AuctionOrder(Answer, frozen=True, forbid_unknown_fields=True):
 
 
 class AuctionBundle(Answer, frozen=True, forbid_unknown_fields=True):
-    """A price for these lots together."""
+    """A price for a bundle of lots."""
 
     lots: Annotated[tuple[Name, ...], msgspec.Meta(min_length=1, max_length=LOTS_MAX)]
     price: Positive
 
 
 class AuctionBidOrder(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request to bid: `price` where there is one lot, else `bundles`, of which one is won at
-    most; neither: pass. In a dutch auction the price is accepted if it is that good or better."""
+    """A request to bid: `price` for a single lot, or `bundles`, of which at most one wins. With
+    neither, the bidder passes. In a dutch auction, `price` is the worst price to accept."""
 
     price: Positive | None = None
     bundles: Annotated[tuple[AuctionBundle, ...], msgspec.Meta(max_length=BUNDLES_MAX)] = ()
 
 
 class AuctionDeliverOrder(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request to say that what `winner` won was delivered; the only agreement needs no name."""
+    """A request to report the delivery of `winner`'s lots. `winner` may be omitted if there is only
+    one."""
 
     winner: PeerText | None = None
     blob: HexDigest | None = None
@@ -97,8 +97,8 @@ class AuctionAcceptOrder(Answer, frozen=True, forbid_unknown_fields=True):
 
 
 class AuctionBidDone(Answer, frozen=True):
-    """A bid that was ordered, in the entry at `position`. `said`: sealed, placed, accepted (a
-    dutch price) or passed. What was sealed is opened by the node."""
+    """A bid recorded in the log entry at `position`. `said` is sealed, placed, accepted (a dutch
+    price) or passed. The node reveals sealed bids automatically."""
 
     auction: str
     said: Literal["sealed", "placed", "accepted", "passed"]
@@ -107,7 +107,7 @@ class AuctionBidDone(Answer, frozen=True):
 
 
 class AuctionBid(Answer, frozen=True):
-    """A bid as everybody sees it; `bundles` is None while it is sealed."""
+    """The public view of a bid; `bundles` is None while it is sealed."""
 
     bidder: str
     weight_ppm: int
@@ -115,8 +115,9 @@ class AuctionBid(Answer, frozen=True):
 
 
 class AuctionAward(Answer, frozen=True):
-    """`winner` gets these lots for `price`, or provides them for it. `delivery`: none (paid at the
-    result), due, delivered, or how it ended: accepted, silent (paid in full), undelivered."""
+    """The lots that `winner` buys or supplies for `price`. `delivery` is none (paid when the
+    auction ended), due, delivered, or the outcome: accepted, silent (no answer, so paid in full) or
+    undelivered."""
 
     winner: str
     lots: tuple[str, ...]
@@ -128,9 +129,9 @@ class AuctionAward(Answer, frozen=True):
 
 
 class AuctionSummary(Answer, frozen=True):
-    """An auction as the committee's log tells it. `title` names the first of its `lots`; `price` is
-    the best open bid, then what all winners together pay (are paid). `paid` is what sellers got in
-    the end; the history tells it."""
+    """A summary of an auction. `title` is the name of the first of its `lots`. `price` is the best
+    open bid, and later the total price of all winners. `paid` is the amount that sellers finally
+    received; it is set by the history routes."""
 
     id: str
     state: AuctionState
@@ -149,16 +150,17 @@ class AuctionSummary(Answer, frozen=True):
 
 
 class AuctionPage(Answer, frozen=True):
-    """In an order that does not change; `next` is the cursor of the next page, None at the end."""
+    """A page of auctions, in a stable order. `next` is the cursor of the next page, None at the
+    end."""
 
     auctions: tuple[AuctionSummary, ...]
     next: str | None
 
 
 class Auction(Answer, frozen=True):
-    """All of an auction. `quote` is the price that a bid of this node's account must have now, in
-    an english auction, or would accept in a dutch one. `own` is what this node sealed and nobody
-    else knows yet. `waiting` has the word. `gap_ppm`: how far from the best the result may be."""
+    """Full details of an auction. `quote`: the price that this account must bid now (english) or
+    would accept (dutch). `own`: this node's unrevealed bid. `waiting`: accounts that must act next.
+    `gap_ppm`: how far the result may be from the optimum."""
 
     summary: AuctionSummary
     terms: AuctionOrder
@@ -172,7 +174,7 @@ class Auction(Answer, frozen=True):
     awards: tuple[AuctionAward, ...]
     gap_ppm: int | None
     position: int | None
-    """Of the entry with the result."""
+    """The log position of the result."""
 
 
 class AuctionOpened(Answer, frozen=True):
@@ -184,8 +186,8 @@ class AuctionOpened(Answer, frozen=True):
 
 
 class TaskPlanOrder(Answer, frozen=True, forbid_unknown_fields=True):
-    """Asks what `count` tasks of a capability would cost and need, each with an input of
-    `input_bytes`. The node chooses a budget or a duration that is left out."""
+    """A request to estimate `count` tasks of a capability, each with an input of `input_bytes`. The
+    node chooses the budget and duration if they are omitted."""
 
     capability: Annotated[str, msgspec.Meta(min_length=1, max_length=129)]
     count: Annotated[int, msgspec.Meta(ge=1, le=PLANNED_MAX)]
@@ -196,7 +198,8 @@ class TaskPlanOrder(Answer, frozen=True, forbid_unknown_fields=True):
 
 
 class TaskPlan(Answer, frozen=True):
-    """The plan as of the entry at `position`: see `protocols/agents/task_plan.py`."""
+    """The estimated auction and cost of tasks, as of log `position`; see
+    `protocols/agents/task_plan.py`."""
 
     position: int
     capability: str
@@ -223,15 +226,16 @@ class TaskPlan(Answer, frozen=True):
     verification: Verification = "exact"
     """How results are checked."""
     budget: int = 0
-    """Of each task: the one that was named, or the node's choice. So is `duration_ms`."""
+    """Each task's budget, as requested or as chosen by the node; likewise `duration_ms`."""
     duration_ms: int = 0
     asks: tuple[int, ...] = ()
-    """What agents ask for such an input, ascending."""
+    """Agents' prices for an input of this size, ascending."""
     recent: tuple[int, ...] = ()
     """The prices of the capability's last awards, the newest first."""
     check_fee: int | None = None
-    """What each verifier or judge is paid; None where there are none."""
+    """The fee of each verifier or judge; None if there are none."""
     verifiers_min: int | None = None
-    """How many of them are paid for each result if all agree and the executor is a member."""
+    """The number of verifiers or judges paid per result, if all agree and the executor is a
+    member."""
     verifiers_max: int | None = None
-    """The same if the executor may be any of the bidders."""
+    """The number paid per result if the executor may be any of the bidders."""

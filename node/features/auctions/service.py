@@ -1,4 +1,4 @@
-"""General auctions of one committee behind the local API.
+"""Implements the API for one committee's general auctions.
 
 What the committee would refuse at the cost of a fee is refused here before anything is sent, as far
 as this node's state shows it.
@@ -62,9 +62,9 @@ SPREAD_SECONDS_MAX = 10.0
 
 
 class AuctionService:
-    """General auctions of one committee. See NodeService for what holds for all methods. Problems
-    of all that name an auction: not-found, ambiguous, and those that change something:
-    auction-closed, and the reasons in docs/protocol-operations.md with - for _."""
+    """Opens, bids in and reads one committee's general auctions. NodeService's conventions apply.
+    Problems of methods that name an auction: not-found, ambiguous. Methods that change something
+    add auction-closed, and the reasons in docs/protocol-operations.md with - for _."""
 
     def __init__(self, place: Place, bidder: Bidder, news: LogNews) -> None:
         self._place, self._node = place, place.node

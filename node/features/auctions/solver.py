@@ -1,4 +1,4 @@
-"""This member's solver: better winners for auctions that ordered code did not finish.
+"""Searches for better winners of combinatorial auctions that the committee could not solve exactly.
 
 Whenever such an auction waits in the committed state, the search runs in a worker process, one at a
 time, and what it found is submitted if it is better than what stands there by then. Members take
@@ -33,7 +33,8 @@ TRIED_MAX = 1_024
 
 
 class Solver(Woken):
-    """Searches for the node's own key, in one committee, while it is a member."""
+    """Searches for better winners in one committee and submits them, while this node is a
+    member."""
 
     def __init__(self, place: Place) -> None:
         super().__init__()

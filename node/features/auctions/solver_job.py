@@ -1,4 +1,4 @@
-"""What the solver's worker process runs: an auction's bids in, the best winners it finds out.
+"""The solver worker's job: takes an auction's bids and returns the best winners that it finds.
 
 Greedy first, CP-SAT where it is installed, then our own branch and bound from the better of both,
 with far more work than ordered code may do; the certificate is ours in any case.
@@ -21,7 +21,8 @@ FOUND_BYTES_MAX = 512 * 1024
 
 
 class Job(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """`work_max` in tableau cells; `use_cp_sat` where it is installed."""
+    """The input of a search. `work_max` is in tableau cells; `use_cp_sat` uses CP-SAT if
+    installed."""
 
     auction: bytes
     seed: bytes
@@ -32,7 +33,8 @@ class Job(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Found(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The winners, how far from the best they may be, what shows it, and whether CP-SAT helped."""
+    """The result of a search: the winners, their gap to the optimum, its proof, and whether CP-SAT
+    helped."""
 
     winners: tuple[ChosenBundle, ...]
     gap_ppm: int

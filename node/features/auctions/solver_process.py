@@ -1,4 +1,4 @@
-"""One search for winners in a worker process: limits on memory, CPU and time, killed at the end."""
+"""Runs one search for winners in a worker process, with limits on memory, CPU and time."""
 
 from pathlib import Path
 from secrets import token_hex
@@ -19,7 +19,7 @@ _TARGET = "node.features.auctions.solver_job:solve"
 
 
 class SolverFailed(EconodeError):
-    """The worker died, took too long or answered nonsense."""
+    """The worker died, timed out or returned an invalid result."""
 
 
 async def solve_apart(job: Job, scratch: Path) -> Found:

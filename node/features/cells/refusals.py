@@ -1,4 +1,4 @@
-"""Refusals about cells: reason -> what it means, remedy."""
+"""Explanations and remedies for refused cell operations, by reason code."""
 
 EXPLAINED = {
     "not_a_writer": (

@@ -1,12 +1,12 @@
-"""Answers and requests of the local API about cells (see docs/cells.md)."""
+"""API schemas for cells (see docs/cells.md)."""
 
 from node.schemas.answer import Answer
 
 
 class Cell(Answer, frozen=True):
-    """What `name`, a cell of `owner`, holds: `base64`, and `text` where that is UTF-8. `revision`
-    is 0 and the rest null where there is none. `holder` wrote it; `left_ms`: how long it lasts yet,
-    in agreed time; null: until it is deleted."""
+    """The value of `owner`'s cell `name`, as `base64`, and as `text` if it is UTF-8. If the cell
+    does not exist, `revision` is 0 and the rest is null. `holder` is the account that wrote it.
+    `left_ms` is the agreed time until it expires, or null if it never does."""
 
     owner: str
     name: str
@@ -18,7 +18,7 @@ class Cell(Answer, frozen=True):
 
 
 class Cells(Answer, frozen=True):
-    """Cells of an owner, by name, and who may write them beside it."""
+    """An owner's cells, sorted by name, and the other accounts that may write them."""
 
     owner: str
     cells: tuple[Cell, ...]
@@ -27,15 +27,15 @@ class Cells(Answer, frozen=True):
 
 
 class CellWriter(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request that `writer` may write this node's cells, or no longer."""
+    """A request to grant or revoke `writer`'s write access to this node's cells."""
 
     writer: str
     may_write: bool
 
 
 class CellWritten(Answer, frozen=True):
-    """The change is executed, by the entry at `position`. `revision` is the new one, or the last
-    of what was deleted."""
+    """A change to a cell, recorded in the log entry at `position`. `revision` is the new revision,
+    or the last one of a deleted cell."""
 
     owner: str
     name: str

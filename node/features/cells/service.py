@@ -1,4 +1,4 @@
-"""Cells of one committee behind the local API."""
+"""Implements the API for one committee's cells."""
 
 import base64
 from collections.abc import Iterable
@@ -23,7 +23,8 @@ from protocols.economy.semantics import WORK_SINCE
 
 
 class CellService:
-    """See NodeService for what holds for all methods. An owner of None is this node."""
+    """Reads, writes and watches cells. An owner of None means this node. NodeService's conventions
+    apply."""
 
     def __init__(self, place: Place, news: LogNews) -> None:
         self._place, self._news = place, news

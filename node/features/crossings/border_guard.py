@@ -1,4 +1,4 @@
-"""Checks what other committees are said to have certified.
+"""Checks certificates imported from other committees for conflicts.
 
 An import shows a certificate of the other committee. A node that also holds that committee's log
 compares the two: only a quorum of liars can certify different heads at one position. That is
@@ -36,7 +36,8 @@ _TOLD_OF_IMPORTS = (Imported, BorderRenewed, Rejected)
 
 
 class BorderGuard:
-    """A driver's listener in every committee; `run` compares. `places` is the node's, by id."""
+    """Watches every committee's imports for conflicting certificates. `places` are the node's, by
+    committee id."""
 
     def __init__(self, places: dict[bytes, Place], ledger: Ledger, docket: Docket) -> None:
         self._places, self._ledger, self._docket = places, ledger, docket

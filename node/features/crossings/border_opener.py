@@ -1,4 +1,5 @@
-"""Reopens a stale border by this node's own statement (`protocols/economy/members/reopenings.py`).
+"""Reopens a stale bridge by attesting to the other committee's members
+(`protocols/economy/members/reopenings.py`).
 
 The node states what its own copy of the neighbour's log shows. It does so only on request: after a
 long absence its peers may have shown it a false log, and only people can know whom to trust.

@@ -1,4 +1,4 @@
-"""Carries credits over borders: orders the imports of what other committees exported.
+"""Completes cross-committee transfers by submitting imports for other committees' exports.
 
 A node that takes part in both sides of a border, or follows one of them, sees in the two states
 which transfers wait, so a restart loses nothing. The sender of a transfer goes first, then the
@@ -50,8 +50,8 @@ RENEW_SHARE = 3
 
 @dataclass(slots=True)
 class _Task:
-    """What waits at one border. `number` is the first transfer that waits, 0 for none; `since` is
-    when this node first saw that, `senders` are the accounts that those transfers come from."""
+    """The pending work at one bridge. `number` is the first pending transfer, 0 for none; `since`
+    is when this node first saw it; `senders` are the accounts that sent the pending transfers."""
 
     number: int = 0
     since: float = 0.0
@@ -63,7 +63,8 @@ class _Task:
 
 
 class Carrier:
-    """A driver's listener in every committee; `run` carries. `places` is the node's, by id."""
+    """Imports pending transfers and renews bridges in every committee. `places` are the node's, by
+    committee id."""
 
     def __init__(self, places: dict[bytes, Place]) -> None:
         self._places = places

@@ -1,4 +1,4 @@
-"""Tasks in one committee that are paid with credits from another: a saga of ordered steps.
+"""Funds tasks in one committee with credits from another, as a saga of committed steps.
 
 Credits leave `source`, arrive in `target`, pay the tasks there, and what is left goes back. Each
 step is an operation of this node's account or something that others do; the node notes a signed
@@ -49,11 +49,11 @@ PREPARE_PAUSE_SECONDS = 0.2
 
 
 class _Failed(EconodeError):
-    """The step cannot be done; its message is the reason."""
+    """A funding step failed; the message gives the reason."""
 
 
 class Funder:
-    """A driver's listener in every committee; `run` takes the steps."""
+    """Runs the steps of each cross-committee funding in the background."""
 
     def __init__(self, node: Means) -> None:
         self._node = node

@@ -1,4 +1,4 @@
-"""Sends home what an account earned in other committees, where config.toml names a home.
+"""Sends credits earned in other committees to the home committee set in config.toml.
 
 It sends the free credits beyond `[committees] keep_free` from each neighbour of the home committee.
 This depends on the state alone, so a restart loses nothing.
@@ -25,7 +25,7 @@ FEES_MIN = 20
 
 
 class Homing:
-    """`run` sends. Does nothing for a node without a home."""
+    """Sends earnings to the committee named in `[committees] home`, if any."""
 
     def __init__(self, node: Means, funder: Funder) -> None:
         self._node, self._funder = node, funder

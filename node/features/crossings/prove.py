@@ -1,4 +1,4 @@
-"""Makes what an `Import` carries from this node's ledger file: see
+"""Builds the proof for an `Import` from this node's ledger file; see
 `protocols/economy/members/borders.py`.
 
 A border follows the epochs of the other committee, so a proof begins with the epoch that it knows

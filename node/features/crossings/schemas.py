@@ -1,4 +1,4 @@
-"""Answers and requests of the local API about credits that cross between committees."""
+"""API schemas for cross-committee transfers."""
 
 from typing import Annotated, Literal
 
@@ -24,7 +24,7 @@ Stage = Literal[
 
 
 class Crossing(Answer, frozen=True):
-    """A transfer to another committee, as this node sees both. `operation` is its id.
+    """A transfer to another committee, with its progress on both sides. `operation` is its id.
 
     `exported`: it has left `source`; `certified`: a quorum has signed that; `imported`: it has
     arrived. Positions are those of the two logs; None: not there yet, or too long ago.
@@ -43,10 +43,11 @@ class Crossing(Answer, frozen=True):
 
 
 class Border(Answer, frozen=True):
-    """What a committee knows of a neighbour. `sent` and `arrived` count transfers there and back.
+    """The state of the bridge to a neighbouring committee. `sent` and `arrived` count outgoing and
+    incoming transfers.
 
-    `known_ms` is the neighbour's agreed time of what is known of its members; nothing from there
-    is believed `unbonding_ms` later. `frozen`: it was proven to contradict itself.
+    `known_ms` is the neighbour's agreed time of what is known of its members; nothing from there is
+    believed `unbonding_ms` later. `frozen`: it was proven to contradict itself.
     """
 
     committee: str
@@ -60,7 +61,7 @@ class Border(Answer, frozen=True):
 
 
 class Crossings(Answer, frozen=True):
-    """The borders of one committee, and the pending transfers over them."""
+    """A committee's bridges, and the transfers pending on them."""
 
     borders: tuple[Border, ...]
     crossings: tuple[Crossing, ...]
@@ -68,8 +69,9 @@ class Crossings(Answer, frozen=True):
 
 
 class Reopening(Answer, frozen=True):
-    """This node said in the log of `committee` who the members of `neighbour` are, in its `epoch`.
-    The border is `open` once `needed` members have said the same; `words` have spoken so far."""
+    """This node's attestation, in the log of `committee`, of the members of `neighbour` in its
+    `epoch`. The bridge is `open` once `needed` members have attested alike; `words` is how many
+    have so far."""
 
     committee: str
     neighbour: str
@@ -80,13 +82,13 @@ class Reopening(Answer, frozen=True):
 
 
 class Reopened(Answer, frozen=True):
-    """What became of the two directions of a border, as far as they were closed."""
+    """The outcome of reopening a bridge, for each direction that was closed."""
 
     borders: tuple[Reopening, ...]
 
 
 class ReopenRequest(Answer, frozen=True, forbid_unknown_fields=True):
-    """The neighbouring committee (name or id) whose border is to be opened again."""
+    """A request to reopen the bridge to a neighbouring committee (name or id)."""
 
     neighbour: Annotated[str, msgspec.Meta(max_length=COMMITTEE_NAME_MAX)]
 
@@ -123,7 +125,7 @@ class Funding(Answer, frozen=True):
 
 
 class Fundings(Answer, frozen=True):
-    """The last ones, the oldest first."""
+    """The most recent fundings, oldest first."""
 
     fundings: tuple[Funding, ...]
     next: str | None = None
@@ -139,4 +141,4 @@ class FundingRequest(Answer, frozen=True, forbid_unknown_fields=True):
     budget: Positive | None = None
     duration_ms: Positive | None = None
     options: TaskOptions = PLAIN
-    """Without a pool."""
+    """The tasks' options; a bonus pool is not allowed."""

@@ -1,4 +1,4 @@
-"""Credits between committees behind the local API: over two places' states."""
+"""Implements the API for cross-committee transfers, from the states of both committees."""
 
 from contextlib import aclosing
 
@@ -34,8 +34,8 @@ from protocols.economy.operations.operation import Export
 
 
 class CrossingService:
-    """Credits of one committee that cross to others. See NodeService for what holds for all
-    methods."""
+    """Sends and tracks one committee's transfers to other committees. NodeService's conventions
+    apply."""
 
     def __init__(self, place: Place, funder: Funder) -> None:
         self._place, self._funder = place, funder

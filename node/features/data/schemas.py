@@ -1,5 +1,4 @@
-"""Answers of the local API about application data: values in peers' logs (see
-docs/application-data.md)."""
+"""API schemas for application data: values in peers' logs (see docs/application-data.md)."""
 
 from collections.abc import Iterable, Iterator
 
@@ -12,7 +11,7 @@ KEYS_PER_PAGE_MAX = 500
 
 
 class DataWritten(Answer, frozen=True):
-    """A change stands in this node's own log, in the entry at `position`."""
+    """A change recorded in this node's own log, in the entry at `position`."""
 
     peer_id: str
     namespace: str
@@ -21,9 +20,10 @@ class DataWritten(Answer, frozen=True):
 
 
 class DataValue(Answer, frozen=True):
-    """What `peer_id` says under a key, by the entry at `position` of its log; `time_ms` is that
-    entry's time, which its author claims. `text` is the value where it is UTF-8, else None.
-    Frozen: the author forked its log later, and nothing that it says from there on counts."""
+    """The value that `peer_id` published under a key, in the entry at `position` of its log.
+    `time_ms` is the entry's time as claimed by its author. `text` is the value if it is UTF-8, else
+    None. Frozen means that the author later forked its log, and its entries from there on are
+    ignored."""
 
     peer_id: str
     namespace: str
@@ -62,9 +62,9 @@ class DataKeys(Answer, frozen=True):
 
 
 class DataChange(Answer, frozen=True):
-    """One event of a watch. First comes a change for each value that is there, then one with
-    `ready` and nothing else; from then on a change for whatever becomes of the key, with `value`
-    None where it was removed. Of changes that come faster than they are read the last is shown."""
+    """One event of a watch. The stream starts with one event per existing value, then one with only
+    `ready`, then one per change; `value` is None for a removal. If changes arrive faster than they
+    are read, only the latest is sent."""
 
     peer_id: str | None = None
     value: DataValue | None = None

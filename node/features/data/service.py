@@ -1,4 +1,4 @@
-"""Application data behind the local API, over peers' logs."""
+"""Implements the API for application data, which is stored in peers' logs."""
 
 import base64
 from collections.abc import Iterable, Iterator
@@ -25,14 +25,14 @@ CHANGES_PER_READ = 16
 
 
 class DataLogs(PeerLogs, Protocol):
-    """What is needed of `node.replication.peer_logs.Logs`."""
+    """The part of `node.replication.peer_logs.Logs` that the data service uses."""
 
     async def write(self, item: Item) -> int: ...
 
 
 class DataService:
-    """Application data. See NodeService for what holds for all methods. `me` is the key of this
-    node's own log."""
+    """Publishes and reads application data. `me` is the key of this node's own log. NodeService's
+    conventions apply."""
 
     def __init__(self, logs: DataLogs, me: bytes) -> None:
         self._logs, self._me = logs, me
@@ -157,8 +157,8 @@ class DataService:
 
 
 class DataWatch:
-    """A watch of one key. Remembers which authors changed, not what they wrote: at most one of each
-    waits, however slowly it is read."""
+    """A watch on one key. It queues the authors that changed, not their values, so a slow reader
+    has at most one pending change per author."""
 
     def __init__(
         self, data: DataService, place: Place, watched: bytes | None, authors: Iterable[bytes]

@@ -1,4 +1,4 @@
-"""econode evidence list, show, submit, verify: proven offences, here and in files."""
+"""econode evidence list, show, submit, verify: proofs of offences, on this node and in files."""
 
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any

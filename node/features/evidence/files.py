@@ -1,4 +1,4 @@
-"""Files of evidence: read with a bound, and checked without a node."""
+"""Reads evidence files, with a size limit, and verifies them offline."""
 
 from pathlib import Path
 from typing import Any

@@ -1,4 +1,4 @@
-"""Answers of the local API about evidence."""
+"""API schemas for evidence."""
 
 from typing import Literal
 
@@ -14,9 +14,9 @@ that epoch, so it proves nothing to the committee any more."""
 
 
 class Punishment(Answer, frozen=True):
-    """What became of an offence. In committee `committee` the bond `amount` was burned by the entry
-    at `position`, where this node holds that entry; a peer's log is frozen at `position`; a border
-    to the forked committee is frozen."""
+    """The penalty for an offence, which is one of: the bond `amount` was burned in `committee`, by
+    the entry at `position` if this node has that entry; a peer's log is frozen at `position`; the
+    bridge to a forked committee is frozen."""
 
     what: Literal["slashed", "frozen-log", "frozen-border"]
     committee: str
@@ -25,8 +25,9 @@ class Punishment(Answer, frozen=True):
 
 
 class EvidenceItem(Answer, frozen=True):
-    """One proven offence. `offender` is a PeerId, or the name of a committee; `statement` is what
-    was signed twice, and `slot` what for: the position last, before it the view if there is one."""
+    """One proven offence. `offender` is a PeerId or a committee's name. `statement` is the kind of
+    statement that was signed twice, and `slot` identifies it: the view, if any, then the
+    position."""
 
     id: str
     kind: EvidenceKind
@@ -39,13 +40,13 @@ class EvidenceItem(Answer, frozen=True):
     seen_ms: int | None
     punished: tuple[Punishment, ...] = ()
     halted: bool = False
-    """Of two certificates: this node takes no part in that committee any more."""
+    """For conflicting certificates: this node no longer takes part in that committee."""
     double_signers: tuple[str, ...] = ()
-    """Of two certificates: the members that signed both."""
+    """For conflicting certificates: the members that signed both."""
 
 
 class EvidenceList(Answer, frozen=True):
-    """The newest first. `total` counts those that are not listed as well."""
+    """Known offences, newest first. `total` includes those that are not listed."""
 
     evidence: tuple[EvidenceItem, ...]
     total: int

@@ -1,4 +1,4 @@
-"""Evidence for this node's owner: what is known, as a file, and what the owner submits."""
+"""Implements the API for evidence: listing it, exporting it as files, and submitting it."""
 
 from collections.abc import Sequence
 
@@ -24,7 +24,7 @@ SLASHES_READ_MAX = 1_000
 
 
 class EvidenceService:
-    """Evidence that this node knows of. See NodeService for what holds for all methods."""
+    """Lists, exports and submits evidence. NodeService's conventions apply."""
 
     def __init__(self, node: Node) -> None:
         self._node = node

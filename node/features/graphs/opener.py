@@ -1,4 +1,4 @@
-"""Opens tasks of graphs: makes their inputs, has members hold them, and pays once."""
+"""Opens a graph's tasks: builds their inputs, stores them with members, and pays exactly once."""
 
 import contextlib
 from collections.abc import Callable, Iterable, Sequence
@@ -39,7 +39,7 @@ ACCEPT_MS = 60_000
 
 
 class TaskOpener:
-    """`wake` is called when something has changed."""
+    """Opens the tasks of a graph that are ready to run. `wake` is called after each change."""
 
     def __init__(self, node: Means, grants: GrantBook, wake: Callable[[], None]) -> None:
         self._node, self._grants, self._wake = node, grants, wake

@@ -1,4 +1,4 @@
-"""Takes the results of a graph's tasks, and says what a requester must say of them meanwhile."""
+"""Collects the results of a graph's tasks, and sends the requester's answers for them."""
 
 from collections.abc import Callable
 from contextlib import suppress
@@ -31,7 +31,7 @@ TAKEN_BACK_UNTIL = ("queued", "bid_commit", "bid_reveal", "lease")
 
 
 class ResultTaker:
-    """`wake` is called when something has changed."""
+    """Collects the results of a graph's tasks. `wake` is called after each change."""
 
     def __init__(
         self, node: Means, wake: Callable[[], None], grants: GrantBook | None = None

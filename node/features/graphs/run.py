@@ -1,4 +1,4 @@
-"""One graph under way: its state in memory and on disk, and the blobs that it needs."""
+"""One running graph: its state in memory and on disk, and the blobs that it needs."""
 
 import contextlib
 from collections.abc import Iterable

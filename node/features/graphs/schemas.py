@@ -1,4 +1,4 @@
-"""Answers and requests of the local API about graphs of tasks."""
+"""API schemas for graphs of tasks."""
 
 from typing import Annotated, Any
 
@@ -20,16 +20,16 @@ GraphDocument = Annotated[
 
 
 class GraphOrder(Answer, frozen=True, forbid_unknown_fields=True):
-    """A graph to walk, and the `files` behind each path or pattern that it names. Their contents
-    were put before."""
+    """A request to run a graph. `files` lists the files for each path or pattern that the graph
+    names; upload their contents first."""
 
     graph: GraphDocument
     files: dict[str, tuple[File, ...]] = msgspec.field(default_factory=dict)
 
 
 class GraphTask(Answer, frozen=True):
-    """One task of a step. `id` is that of its last attempt, `tries` counts them, `paid` is what
-    they have cost. taken: it is being opened."""
+    """One task of a step. `id` identifies its latest attempt, `tries` counts the attempts, and
+    `paid` is their total cost. The state `taken` means that it is being opened."""
 
     state: ItemState
     tries: int
@@ -41,18 +41,19 @@ class GraphTask(Answer, frozen=True):
 
 
 class GraphStep(Answer, frozen=True):
-    """A step, and the steps that it takes from. `tasks` is empty until their number is known."""
+    """A step, and the steps that it depends on. `tasks` is empty until their number is known."""
 
     name: str
     capability: str
     sources: tuple[str, ...]
     tasks: tuple[GraphTask, ...]
     verification: str = "exact"
-    """How its results are checked; those that are `accepted` are unchecked."""
+    """How the step's results are verified; `accepted` results are not verified."""
 
 
 class GraphShown(Answer, frozen=True):
-    """How far a graph is. `paid` and what is under way, `held`, never pass the `budget` together.
+    """The progress of a graph. `paid` plus `held` (reserved for running tasks) never exceeds
+    `budget`.
 
     stopping: nothing more is begun, for the `reason`, and what is under way ends. `waiting`: why
     the next tasks cannot be opened now.
@@ -66,18 +67,18 @@ class GraphShown(Answer, frozen=True):
     paid: int
     held: int
     tasks: int
-    """Known so far."""
+    """The number of tasks known so far."""
     done: int
     created_ms: int
     ended_ms: int | None
     reason: str = ""
     waiting: str = ""
     steps: Annotated[tuple[GraphStep, ...], msgspec.Meta(max_length=STEPS_MAX)] = ()
-    """Each behind those that it takes from; a list leaves them out."""
+    """The steps, each after those that it depends on; omitted in lists of graphs."""
 
 
 class Graphs(Answer, frozen=True):
-    """The newest first."""
+    """A list of graphs, newest first."""
 
     graphs: tuple[GraphShown, ...]
     next: str | None = None

@@ -1,4 +1,4 @@
-"""Graphs of tasks behind the local API."""
+"""Implements the API for graphs of tasks."""
 
 from collections.abc import Callable
 from functools import partial
@@ -44,8 +44,8 @@ CHECKED_LATER = ("insufficient_credits", "too_many_tasks")
 
 
 class GraphService:
-    """The graphs of this node's owner in one committee. See NodeService for what holds for all
-    methods."""
+    """Starts, shows and cancels this node's graphs in one committee. NodeService's conventions
+    apply."""
 
     def __init__(self, place: Place, walker: Walker) -> None:
         self._place, self._walker = place, walker

@@ -1,4 +1,4 @@
-"""Walks graphs of tasks: opens what is ready, takes results, and goes on after a restart.
+"""Runs graphs of tasks: opens ready tasks, collects results, and resumes after a restart.
 
 A signed operation is noted before it is sent, as fundings do: after a restart the log tells what
 became of it, so no task is opened twice. protocols/graphs/walk.py decides which tasks may be
@@ -39,7 +39,7 @@ PATIENCE_SECONDS = 600.0
 
 
 class Walker:
-    """A driver's listener in every committee; `run` walks."""
+    """Advances this node's graphs in every committee, in the background."""
 
     def __init__(self, node: Means, grants: GrantBook) -> None:
         self._node = node

@@ -1,5 +1,4 @@
-"""Answers of the local API about the past: newest tasks and auctions, and the story of one
-thing."""
+"""API schemas for history: recent tasks and auctions, and the facts about one subject."""
 
 from typing import Any, Literal
 
@@ -15,9 +14,9 @@ FoundKind = Literal["task", "auction", "variable", "account"]
 
 
 class TaskHistory(Answer, frozen=True):
-    """Tasks whose opening this node's ledger holds, the last opened first. `counts` are of all
-    tasks that it knows, or with `mine` of all its own, by state; `next` is the cursor of the page
-    after this one, None at the end."""
+    """The tasks whose opening is in this node's ledger, newest first. `counts` gives the number of
+    all known tasks by state, or of this node's with `mine`. `next` is the cursor of the next page,
+    None at the end."""
 
     counts: dict[str, int]
     tasks: tuple[Task, ...]
@@ -25,7 +24,7 @@ class TaskHistory(Answer, frozen=True):
 
 
 class AuctionHistory(Answer, frozen=True):
-    """The same of general auctions."""
+    """A page of general auctions, newest first, with `counts` and `next` as in TaskHistory."""
 
     counts: dict[str, int]
     auctions: tuple[AuctionSummary, ...]
@@ -53,13 +52,13 @@ class Story(Answer, frozen=True):
 
 
 class FoundThing(Answer, frozen=True):
-    """A thing that a search found; an account's id is its PeerId, a variable's its name."""
+    """One search result. An account's id is its PeerId, and a variable's id is its name."""
 
     kind: FoundKind
     id: str
 
 
 class Found(Answer, frozen=True):
-    """At most FOUND_MAX of each kind."""
+    """Search results, at most FOUND_MAX of each kind."""
 
     found: tuple[FoundThing, ...]

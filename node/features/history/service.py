@@ -1,4 +1,4 @@
-"""The past of one committee behind the local API, over the ledger."""
+"""Implements the API for one committee's history, from the ledger."""
 
 from collections.abc import Collection
 from functools import partial
@@ -26,8 +26,8 @@ from node.services.proofs import ProofService
 
 
 class HistoryService:
-    """The past of one committee. See NodeService for what holds for all methods. Pages have at
-    most HISTORY_PER_PAGE_MAX items; a cursor is the `next` of the page before."""
+    """Reads one committee's history. NodeService's conventions apply. Pages have at most
+    HISTORY_PER_PAGE_MAX items; a cursor is the `next` of the previous page."""
 
     def __init__(self, place: Place, waits: Waits, proofs: ProofService) -> None:
         self._place, self._node, self._waits, self._proofs = place, place.node, waits, proofs

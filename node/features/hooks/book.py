@@ -1,4 +1,4 @@
-"""All hooks: added and removed by the owner, who alone says where this node sends events."""
+"""The list of webhooks. Only the node's owner can add and remove them."""
 
 import contextlib
 import logging
@@ -32,7 +32,8 @@ SECRET_BYTES = 32
 
 
 class HookBook:
-    """See `open_hooks`. Events are sent while `run` runs."""
+    """Manages the node's webhooks, and delivers events while `run` is running. Created by
+    `open_hooks`."""
 
     def __init__(self, store: HookStore, path: Path) -> None:
         """Raises Problem."""

@@ -1,4 +1,4 @@
-"""econode hook add, list, remove: where this node sends events."""
+"""econode hook add, list, remove: manage webhooks."""
 
 from enum import StrEnum
 from typing import Annotated
@@ -23,7 +23,7 @@ app = make_app("Send events to your URLs (webhooks).")
 
 
 class Topic(StrEnum):
-    """As `node.schemas.events` has them, which takes long to import."""
+    """The event topics, copied from `node.schemas.events`, which is slow to import."""
 
     TASKS = "tasks"
     AUCTIONS = "auctions"

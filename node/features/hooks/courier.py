@@ -1,4 +1,4 @@
-"""Brings one hook its events, in order, each one until it is taken.
+"""Delivers events to one webhook in order, retrying each until it is accepted.
 
 Events wait in the log alone: after a failure they are read again.
 """
@@ -35,7 +35,7 @@ END_S_MAX = 2.0
 
 
 class Log(Protocol):
-    """A committee's."""
+    """The part of a committee's log interface that a courier reads."""
 
     def get_id(self) -> bytes: ...
 
@@ -47,7 +47,7 @@ FindLog = Callable[[str], Log]
 
 
 class Courier:
-    """`note` writes down how far the target is. `run` it once."""
+    """Delivers events to one target. `note` saves the target's progress. Call `run` only once."""
 
     def __init__(self, target: Target, note: Callable[[Target], Awaitable[None]]) -> None:
         self.target = target

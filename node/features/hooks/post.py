@@ -1,4 +1,4 @@
-"""One event as a signed HTTP request (Standard Webhooks 1.0)."""
+"""Sends one event as a signed HTTP request (Standard Webhooks 1.0)."""
 
 import base64
 import hmac
@@ -32,8 +32,8 @@ RETRY_AFTER_S_MAX = 3_600.0
 
 
 class NotTaken(EconodeError):
-    """The receiver did not say that it has the event; the message says why. `status` is its
-    response's, 0 without one; `wait_s` is what its Retry-After asks for."""
+    """The receiver did not acknowledge the event; the message gives the reason. `status` is the
+    response's status, or 0 without a response; `wait_s` is its Retry-After delay."""
 
     def __init__(self, reason: str, status: int = 0, wait_s: float = 0.0) -> None:
         super().__init__(reason)
@@ -41,7 +41,7 @@ class NotTaken(EconodeError):
 
 
 class Post:
-    """Sends to one URL and nowhere else, over one connection. To be entered."""
+    """A context manager that posts events to exactly one URL, over one connection."""
 
     def __init__(self, url: str, secret: bytes) -> None:
         self._url, self._secret = httpx.URL(url), secret

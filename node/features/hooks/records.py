@@ -1,4 +1,4 @@
-"""What the node remembers of a hook."""
+"""The stored record of a webhook."""
 
 import msgspec
 
@@ -6,7 +6,7 @@ from node.schemas.events import LedgerTopic
 
 
 class Target(msgspec.Struct, kw_only=True):
-    """A URL that the owner allowed, and how far its events are taken."""
+    """A webhook's URL and its delivery progress."""
 
     name: str
     url: str

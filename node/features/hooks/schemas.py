@@ -1,4 +1,4 @@
-"""Answers and requests of the local API about hooks."""
+"""API schemas for webhooks."""
 
 from typing import Annotated
 
@@ -11,8 +11,8 @@ URL_CHARS_MAX = 2_000
 
 
 class HookOrder(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request to send all events of some topics to an http or https URL, beginning with the next
-    one. Without a name the hook is called after the URL's host."""
+    """A request to send all future events of some topics to an http or https URL. The name defaults
+    to the URL's host."""
 
     url: Annotated[str, msgspec.Meta(min_length=1, max_length=URL_CHARS_MAX)]
     topics: Annotated[tuple[LedgerTopic, ...], msgspec.Meta(min_length=1, max_length=3)]
@@ -20,9 +20,9 @@ class HookOrder(Answer, frozen=True, forbid_unknown_fields=True):
 
 
 class Hook(Answer, frozen=True):
-    """Where events go, without what is secret in the URL. All up to the entry at `position` are
-    taken; `failure` says why the last attempt that failed did so, at `failed_ms`. `failing`: no
-    attempt succeeds now."""
+    """A webhook, with secrets removed from its URL. Events up to the log entry at `position` have
+    been delivered. `failure` is the reason for the last failed attempt, made at `failed_ms`.
+    `failing`: deliveries are currently failing."""
 
     name: str
     url: str
@@ -37,14 +37,14 @@ class Hook(Answer, frozen=True):
 
 
 class HookMade(Answer, frozen=True):
-    """A new hook. `secret` is what its requests are signed with; it is told this once."""
+    """A new webhook. `secret` is the key that signs its requests; it is shown only once."""
 
     secret: str
     hook: Hook
 
 
 class Hooks(Answer, frozen=True):
-    """Hooks by name."""
+    """The webhooks, sorted by name."""
 
     hooks: tuple[Hook, ...]
     next: str | None = None

@@ -1,4 +1,4 @@
-"""The file hooks.sqlite3: where events go, and how far they are taken. No event is kept in it."""
+"""The file hooks.sqlite3, with the webhooks and their delivery progress. It stores no events."""
 
 import sqlite3
 from pathlib import Path
@@ -27,7 +27,7 @@ _TABLE = """CREATE TABLE hooks (
 
 
 class HookStore:
-    """An open file. Its columns are the fields of Target, in that order."""
+    """An open hooks.sqlite3. Its columns are the fields of Target, in order."""
 
     def __init__(self, path: Path) -> None:
         """Open or create it. Raises Problem."""

@@ -1,4 +1,4 @@
-"""All invitations of this node, and the way back of credits that nobody took.
+"""Keeps this node's invitations, and reclaims their unclaimed credits.
 
 Each has an account of its own in the founding committee, whose key the line holds.
 """
@@ -43,7 +43,7 @@ def derive_key(key: PrivateKey, id_: str) -> PrivateKey:
 
 
 class InvitationBook:
-    """`run` takes back what has expired."""
+    """Keeps this node's invitations; `run` reclaims the credits of expired ones."""
 
     def __init__(self, node: Means) -> None:
         self._node = node

@@ -1,4 +1,4 @@
-"""Moves the credits of an invitation to the account of the node that joins by it.
+"""Moves an invitation's credits to the account of the joining node.
 
 Whoever has the line signs for its account. A second node would leave a log and a card of that
 account with all peers, so this follows the founding committee and does nothing else.

@@ -16,7 +16,7 @@ FILE_BYTES_MAX = 1 << 20
 
 
 class Kept(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """What the node remembers of an invitation. `returned` is what it took back."""
+    """The stored record of an invitation. `returned` is the amount reclaimed."""
 
     id: Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{32}$")]
     credits: Positive

@@ -1,4 +1,4 @@
-"""Founds a network among nodes that start at the same time, each at an address that all know.
+"""Creates a network from nodes that start together and know each other's addresses.
 
 Until a founder's node runs, it tells who it is to whoever asks at that address. Each founder asks
 all others. The genesis follows from their answers alone, so it is the same everywhere. A founder
@@ -30,7 +30,7 @@ LINE_BYTES_MAX = 1_024
 
 
 class Founder(msgspec.Struct, frozen=True):
-    """What a founder tells: `network` is the id of the genesis that it has written, if any."""
+    """A founder's announcement. `network` is the id of the genesis that it has written, if any."""
 
     peer: str
     made_ms: TimeMs
@@ -65,7 +65,8 @@ def read_founder(answer: bytes) -> Founder | None:
 
 
 class Meeting:
-    """One founder's side; `run` ends once the home has the genesis that all founders have."""
+    """One founder's side of the founding protocol; `run` returns once all founders have the same
+    genesis."""
 
     def __init__(
         self, home: Home, founders: Founders, own: str, tell: Callable[[str], None]

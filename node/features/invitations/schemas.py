@@ -1,4 +1,4 @@
-"""Answers and requests of the local API about invitations."""
+"""API schemas for invitations."""
 
 from typing import Annotated, Literal
 
@@ -12,17 +12,18 @@ State = Literal["unpaid", "open", "used", "expired", "returned"]
 
 
 class InvitationOrder(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request to pay credits to whoever has the line, which holds for `duration_ms`."""
+    """A request to create an invitation that carries credits and is valid for `duration_ms`."""
 
     credits: Positive
     duration_ms: Annotated[int, msgspec.Meta(ge=1, le=DURATION_MS_MAX)]
 
 
 class Invitation(Answer, frozen=True):
-    """An invitation, without its line. `left` is what nobody has taken yet.
+    """An invitation, without its secret line. `left` is the amount still unclaimed.
 
     `state`: `unpaid` while the credits are not there, `open` until somebody takes them, then
-    `used`; `expired` while the rest is on its way back to this node, then `returned`."""
+    `used`; `expired` while the rest is on its way back to this node, then `returned`.
+    """
 
     id: str
     state: State
@@ -34,7 +35,7 @@ class Invitation(Answer, frozen=True):
 
 
 class InvitationLine(Answer, frozen=True):
-    """An invitation with its line. Whoever has that can take the credits."""
+    """An invitation with its secret line. Anyone who has the line can claim the credits."""
 
     line: str
     invitation: Invitation

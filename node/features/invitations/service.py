@@ -1,4 +1,4 @@
-"""Makes invitations: pays the credits, and writes the line."""
+"""Creates invitations: pays the credits, and builds the line to share."""
 
 import hashlib
 import secrets

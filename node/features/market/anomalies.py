@@ -1,5 +1,5 @@
-"""Keeps the anomalies and screens of one committee up to date: looks at the ledger's new entries
-from time to time, at a bounded cost, in a thread."""
+"""Updates one committee's anomalies and collusion screens by periodically scanning new ledger
+entries, in a thread and at a bounded cost."""
 
 import logging
 from collections import Counter
@@ -31,8 +31,8 @@ TOLD_MAX = 4_096
 
 
 class AnomalyDesk:
-    """What is unusual in a committee. `anomalies` and `evidence` (of the screens) stand for the
-    entries from `first` to `last`, `skipped` of which were left out."""
+    """The current findings for a committee. `anomalies` and `evidence` (from the screens) cover the
+    entries from `first` to `last`, of which `skipped` were not scanned."""
 
     def __init__(self, place: Place) -> None:
         self._place = place

@@ -1,4 +1,4 @@
-"""Each kind of anomaly with the rule that finds it, in words, for people and for the docs."""
+"""Descriptions of each kind of anomaly and its detection rule, for users and the docs."""
 
 from typing import NamedTuple, get_args
 
@@ -14,7 +14,7 @@ _NEWEST = f"median of the newest {watch.NEWEST}"
 
 
 class Rule(NamedTuple):
-    """What finds a kind of anomaly, and what honest subjects may do to be named."""
+    """The rule that detects a kind of anomaly, and harmless causes that can trigger it."""
 
     what: str
     alike: str

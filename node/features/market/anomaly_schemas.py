@@ -1,13 +1,13 @@
-"""Answers of the local API about anomalies."""
+"""API schemas for anomalies."""
 
 from node.schemas.answer import Answer
 
 
 class AnomalyFound(Answer, frozen=True):
-    """A reason to look, not a verdict: `subjects` (PeerIds; none for the committee itself) show
-    `observed` where `low` to `high` is usual, over `count` observations; `unit` is ppm, ms or
-    credits. `capability` is a name or an id. A screen's has its `numbers` instead, and `rule` says
-    of each what it compares."""
+    """An anomaly: a hint to investigate, not proof. `subjects` (PeerIds; empty for the committee
+    itself) show the value `observed`, where `low` to `high` is usual, over `count` observations.
+    `unit` is ppm, ms or credits. `capability` is a name or an id. A finding of a collusion screen
+    has `numbers` instead. `rule` describes the comparison."""
 
     kind: str
     subjects: tuple[str, ...]
@@ -23,8 +23,8 @@ class AnomalyFound(Answer, frozen=True):
 
 
 class Anomalies(Answer, frozen=True):
-    """What is unusual in the entries from `first` to `last`, of which `skipped` were left out
-    because too many came at once."""
+    """The anomalies in the log entries from `first` to `last`. `skipped` entries were not scanned,
+    because too many arrived at once."""
 
     first: int
     last: int

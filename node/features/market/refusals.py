@@ -1,4 +1,5 @@
-"""Refusals about variables and about too many bids: reason -> what it means, remedy."""
+"""Explanations and remedies for refused variable operations and rate-limited bids, by reason
+code."""
 
 _LOOK = "see `econode variable show NAME`"
 

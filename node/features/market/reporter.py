@@ -1,5 +1,4 @@
-"""This node's reports on variables in one committee: what it sealed is opened when it is time,
-also after a restart."""
+"""Reveals this node's committed reports on variables when they are due, even after a restart."""
 
 import hashlib
 import logging
@@ -32,7 +31,7 @@ OPEN_MAX = 1_000
 
 
 class Reporter(Woken):
-    """A driver's listener; `run` acts."""
+    """Stores this node's reports on one committee's variables, and reveals them when due."""
 
     def __init__(self, place: Place) -> None:
         super().__init__()

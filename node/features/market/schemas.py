@@ -1,5 +1,5 @@
-"""Answers and requests of the local API about markets and variables. Capabilities are named by
-their ids, and by name where somebody offers them."""
+"""API schemas for markets and variables. Capabilities are identified by id, and also by name while
+somebody offers them."""
 
 import hashlib
 from typing import Annotated, Literal
@@ -16,10 +16,11 @@ VariableState = Literal["auction", "term", "report", "report_reveal", "closed"]
 
 
 class MarketPrice(Answer, frozen=True):
-    """The market of a capability. `price` is posted, None before the first award; `mean` is that
-    of the `awards` that a halt is measured against. `agents` may be invited now. `asks` are
-    their prices for a small input, ascending; `recent` those of the last awards, the newest first;
-    `check_fee` is what a node would pay each verifier or judge, None where there are none."""
+    """The market of a capability. `price` is the posted price, None before the first award. `mean`
+    is the mean price of the last `awards`, the reference for halts. `agents` can currently be
+    invited to bid. `asks` are their prices for a small input, ascending; `recent` are the latest
+    award prices, newest first. `check_fee` is the fee that a node would pay each verifier or judge,
+    None if there are none."""
 
     capability: str
     name: str | None
@@ -34,7 +35,7 @@ class MarketPrice(Answer, frozen=True):
 
 
 class MarketPrices(Answer, frozen=True):
-    """Each capability that is offered or was awarded, by name."""
+    """The markets of all capabilities that are offered or were awarded, sorted by name."""
 
     agreed_time_ms: int
     prices: tuple[MarketPrice, ...]
@@ -42,7 +43,7 @@ class MarketPrices(Answer, frozen=True):
 
 
 class PricePoint(Answer, frozen=True):
-    """A posted price, in the entry at `position`, and the numbers it follows from."""
+    """A price posted in the log entry at `position`, and the numbers used to compute it."""
 
     position: int
     time_ms: int
@@ -64,7 +65,8 @@ class PriceHistory(Answer, frozen=True):
 
 
 class MarketHalt(Answer, frozen=True):
-    """A halt, in the entry at `position`. `price` was off the `mean` of `awards`."""
+    """A market halt, recorded at `position`, because `price` was too far from the `mean` of
+    `awards`."""
 
     capability: str
     name: str | None
@@ -86,8 +88,8 @@ class MarketHalts(Answer, frozen=True):
 
 
 class ScreenEvidence(Answer, frozen=True):
-    """What a screen says of `parties`, `about` a capability or an opener, with its numbers. It is
-    a reason to look, not a verdict."""
+    """A collusion screen's finding on `parties`, with its numbers. `about` is a capability or an
+    auction's opener. It is a hint to investigate, not proof."""
 
     screen: Literal["cover_bids", "rotation", "shill", "wash_trading"]
     parties: tuple[str, ...]
@@ -97,7 +99,7 @@ class ScreenEvidence(Answer, frozen=True):
 
 
 class Screened(Answer, frozen=True):
-    """What the screens say of the entries from `first` to `last`."""
+    """The findings of the collusion screens for the log entries from `first` to `last`."""
 
     first: int
     last: int
@@ -106,8 +108,9 @@ class Screened(Answer, frozen=True):
 
 
 class VariableSummary(Answer, frozen=True):
-    """A variable. `auction` is the one of the present round's right; `deadline_ms` is when the
-    stage ends, None in an auction and after the end."""
+    """A summary of a variable. `auction` sells the right to set it in the current round.
+    `deadline_ms` is the end of the current stage; None during an auction and after the last
+    term."""
 
     id: str
     name: str
@@ -123,14 +126,15 @@ class VariableSummary(Answer, frozen=True):
 
 
 class Variables(Answer, frozen=True):
-    """Variables under way, in the order they were opened."""
+    """The open variables, oldest first."""
 
     variables: tuple[VariableSummary, ...]
     next: str | None = None
 
 
 class Variable(Answer, frozen=True):
-    """All of a variable. `reported` sealed a report on the present term."""
+    """Full details of a variable. `reported` lists the members that have committed to a report on
+    the current term."""
 
     summary: VariableSummary
     terms: VariableTerms
@@ -148,7 +152,7 @@ class VariableEvent(Answer, frozen=True):
 
 
 class VariableHistory(Answer, frozen=True):
-    """What happened to a variable, the oldest first."""
+    """The events of a variable, oldest first."""
 
     id: str
     name: str
@@ -157,8 +161,8 @@ class VariableHistory(Answer, frozen=True):
 
 
 class VariableDone(Answer, frozen=True):
-    """What was done to a variable, in the entry at `position`. A `sealed` report is done once it
-    is opened: `reported`. `auction` is where the right to a variable just opened is sold."""
+    """The outcome of an operation on a variable, recorded at `position`. A report is `sealed` at
+    first, and `reported` once revealed. For a new variable, `auction` sells the right to set it."""
 
     id: str
     name: str
@@ -176,8 +180,8 @@ class VariableValue(Answer, frozen=True, forbid_unknown_fields=True):
 
 
 class VariableReport(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request to report on a term: how far the objective was reached, in millionths. The same
-    request seals the report, and opens it when the time has come."""
+    """A request to report how well a term met its objective, in millionths. The first request
+    commits to the report; repeating it reveals the report once that is due."""
 
     objective_ppm: Annotated[int, msgspec.Meta(ge=0, le=PPM)]
 

@@ -1,4 +1,4 @@
-"""Markets of one committee behind the local API: prices, halts, screens and anomalies."""
+"""Implements the API for one committee's prices, halts, screens and anomalies."""
 
 import contextlib
 
@@ -29,8 +29,8 @@ PREFIX_MIN = 4
 
 
 class MarketService:
-    """Markets of one committee. See NodeService for what holds for all methods. `capability` is a
-    name or an id. Problems of all that name one: not-found, ambiguous."""
+    """Reads one committee's markets. NodeService's conventions apply. `capability` is a name or an
+    id; methods that take one raise the problems not-found and ambiguous."""
 
     def __init__(self, place: Place, desk: AnomalyDesk) -> None:
         self._place, self._node, self._desk = place, place.node, desk

@@ -1,4 +1,4 @@
-"""Variables of one committee behind the local API: their rights, values and reports."""
+"""Implements the API for one committee's variables: their rights, values and reports."""
 
 import trio
 
@@ -22,9 +22,9 @@ from protocols.economy.operations.variables import CommitReport, OpenVariable, S
 
 
 class VariableService:
-    """Variables of one committee. See NodeService for what holds for all methods. `variable` is a
-    name or the first digits of an id. Problems of all that name one: not-found, ambiguous; of those
-    that change something: the reasons in docs/protocol-operations.md with - for _."""
+    """Opens, sets and reads one committee's variables. NodeService's conventions apply. `variable`
+    is a name or an id prefix; methods that take one raise the problems not-found and ambiguous.
+    Methods that change something add the reasons in docs/protocol-operations.md with - for _."""
 
     def __init__(self, place: Place, reporter: Reporter) -> None:
         self._place, self._node, self._reporter = place, place.node, reporter

@@ -1,5 +1,4 @@
-"""Requests and answers of the local API about capabilities that other programs of the owner lend
-their node."""
+"""API schemas for capabilities that the owner's programs serve through the node."""
 
 from typing import Annotated
 
@@ -16,7 +15,7 @@ _Size = Annotated[int, msgspec.Meta(ge=1, le=64 << 20)]
 
 
 class OfferLimits(Answer, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
-    """The limits that the node enforces for a lent capability; None: as in config.toml."""
+    """The limits that the node enforces for a served capability; None uses config.toml."""
 
     wall_s: Annotated[float, msgspec.Meta(gt=0, le=30 * 86_400)] | None = None
     input_bytes_max: _Size | None = None
@@ -24,15 +23,16 @@ class OfferLimits(Answer, frozen=True, forbid_unknown_fields=True, omit_defaults
 
 
 class OfferSample(Answer, frozen=True, forbid_unknown_fields=True):
-    """SHA-256, in hex, of the input that a program was tried with and of its result. The node
-    publishes them for an `exact` offer, and compares them with those of other offers."""
+    """The SHA-256, in hex, of a program's test input and of its result. For an `exact` offer, the
+    node publishes them and compares them with those of other offers."""
 
     input: _Digest
     output: _Digest
 
 
 class OfferRequest(Answer, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
-    """Offers what a program on this machine does, until `lease_ms` after the last such request.
+    """A request to offer a local program as a capability. The offer expires `lease_ms` after the
+    last such request.
 
     The node sends each input as a POST to / on `port` of 127.0.0.1, with HTTP basic authentication
     (user `node`, password `secret`), and takes the body of the answer as the result. `judges`: the
@@ -57,12 +57,11 @@ class OfferRequest(Answer, frozen=True, forbid_unknown_fields=True, omit_default
 
 
 class Offer(Answer, frozen=True):
-    """A capability that a program lends. `price` is for each task, `price_per_kib` and
-    `price_per_mib` come on top for its input. `committees` have ordered the offer; `under_way`
-    tasks may still need the program when it was withdrawn. `obstacle`: why it gets no work now.
-    `limits` are those in force. `on_trial`: the node is repeating recent checked tasks with it,
-    and offers it only if the results are equal. `warning`: its sample's result differs from those
-    of other offers."""
+    """A capability served by a program. `price` is per task, plus `price_per_kib` and
+    `price_per_mib` for its input. `committees` have recorded the offer. `under_way` tasks may still
+    need the program after the offer is withdrawn. `obstacle`: why it gets no work now. `limits`:
+    the effective limits. `on_trial`: the node is testing it on recent verified tasks, and offers it
+    only if the results match. `warning`: its sample's result differs from those of other offers."""
 
     name: str
     version: str
@@ -84,20 +83,21 @@ class Offer(Answer, frozen=True):
 
 
 class Offers(Answer, frozen=True):
-    """What programs lend this node now."""
+    """The capabilities that programs currently serve through this node."""
 
     offers: tuple[Offer, ...]
     next: str | None = None
 
 
 class ReofferRequest(Answer, frozen=True, forbid_unknown_fields=True):
-    """`risk_bond` must be true: the next outvoted result costs the bond and the seat."""
+    """A request to offer a capability again after a strike. `risk_bond` must be true: the next
+    outvoted result costs the bond and the seat."""
 
     risk_bond: bool = False
 
 
 class Reoffered(Answer, frozen=True):
-    """A capability that `committees` offer again after a strike, and what that risks."""
+    """A capability offered again in `committees` after a strike, with a description of the risk."""
 
     name: str
     committees: tuple[str, ...]

@@ -1,4 +1,4 @@
-"""Capabilities that other programs of the owner lend this node, behind the local API."""
+"""Implements the API for capabilities that the owner's programs serve through this node."""
 
 from collections.abc import Sequence
 from dataclasses import replace

@@ -1,4 +1,4 @@
-"""Finds the capability id that a committee orders from the name that a person gives.
+"""Resolves the capability name that a user gives to a capability id.
 
 A name belongs to nobody: any agent may offer something else under it, by mistake or on purpose. So
 a name means what most agents offer by it; for another capability, give the version or the id.
@@ -22,7 +22,8 @@ _BUILT_IN_IDS = frozenset(make_spec(item).id for item in BUILT_IN.values())
 
 @dataclass(frozen=True, slots=True)
 class Chosen:
-    """`note` tells a person of the choice, where there was one."""
+    """The capability that a name resolved to. `note` explains the choice if the name was
+    ambiguous."""
 
     id: bytes
     verification: Verification
@@ -33,7 +34,7 @@ class Chosen:
 
 @dataclass(frozen=True, slots=True)
 class _Claim:
-    """A capability as these agents describe it."""
+    """A capability, with the agents that describe it identically."""
 
     item: OfferedCapability
     agents: list[bytes]

@@ -1,4 +1,4 @@
-"""A task as the local API shows it, from its row."""
+"""Converts a task's ledger row into an API response."""
 
 from crdt.facts.market import PPM
 from crdt.tasks import TaskRow

@@ -55,7 +55,8 @@ _REMEDIES = {
 
 @dataclass(frozen=True, slots=True)
 class _Cause:
-    """`agent` failed in `round`. `headline` says so and ends with `word`, the log's reason."""
+    """The failure of `agent` in `round`. `headline` describes it and ends with `word`, the reason
+    in the log."""
 
     agent: bytes
     round: int
@@ -64,7 +65,7 @@ class _Cause:
 
 
 class Failures(Woken):
-    """A driver's listener for one committee; `run` it."""
+    """Collects explanations of one committee's failed tasks, in the background."""
 
     def __init__(self, place: Place, reports: RunReports) -> None:
         super().__init__()

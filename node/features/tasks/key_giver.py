@@ -1,4 +1,4 @@
-"""Gives agents the keys to this node's sealed inputs, as soon as they are to read them."""
+"""Sends agents the keys to this node's encrypted inputs when they need to read them."""
 
 import logging
 
@@ -24,7 +24,7 @@ LOOK_SECONDS = 5.0
 
 
 class KeyGiver(Woken):
-    """Follows from the state alone, so a node that was restarted goes on."""
+    """Sends input keys to the agents of this node's tasks; resumes after a restart."""
 
     def __init__(self, place: Place) -> None:
         super().__init__()

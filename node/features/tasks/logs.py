@@ -1,4 +1,4 @@
-"""The standard error and progress of this node's tasks, behind the local API."""
+"""Implements the API for the standard error and progress of this node's tasks."""
 
 import codecs
 from typing import cast

@@ -1,4 +1,4 @@
-"""Refusals about the terms of tasks: reason -> what it means, remedy."""
+"""Explanations and remedies for refused task terms, by reason code."""
 
 _HEARTBEAT = "give another --heartbeat, or none"
 

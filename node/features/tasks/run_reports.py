@@ -1,4 +1,4 @@
-"""This node's side of task logs: what it reports of its own runs, and how it gets others'."""
+"""Serves the logs of this node's task runs, and fetches those of other agents."""
 
 from node.place import Means
 from node.replication.task_logs import TaskLogs
@@ -6,7 +6,7 @@ from protocols.task_logs import FAILURE_CHARS_MAX, TEXT_BYTES_MAX, RunReport, Wa
 
 
 class RunReports:
-    """`links` carries the questions and answers."""
+    """Exchanges task logs with other nodes; `links` carries the requests and responses."""
 
     def __init__(self, node: Means) -> None:
         self._node = node

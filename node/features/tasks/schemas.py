@@ -5,7 +5,8 @@ from node.schemas.task_options import TaskState
 
 
 class TaskLog(Answer, frozen=True):
-    """What the executor of a task reports; nobody checks it. `agent` is None until there is one.
+    """The unverified output that a task's executor reports. `agent` is None until there is an
+    executor.
 
     `text` is a piece of its standard error, with control characters escaped. Ask again with `agent`
     and `offset` for what follows; `more`: that is there already. `skipped`: bytes before `text`

@@ -1,4 +1,4 @@
-"""Turns the owner's task requests into what a committee orders."""
+"""Converts the owner's task requests into operations for a committee."""
 
 from collections.abc import Sequence
 

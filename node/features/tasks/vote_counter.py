@@ -1,5 +1,5 @@
-"""Votes on this node's tasks: reads the sealed answers, has more agents vote while they are unsure,
-and keeps what they say together.
+"""Counts votes on this node's tasks: reads the answers, adds voters while the outcome is unclear,
+and stores the combined result.
 
 Every agent whose answers the others agree with keeps it, too, so that anybody can fetch it.
 """
@@ -25,7 +25,7 @@ LOOK_SECONDS = 5.0
 
 
 class Teller(Woken):
-    """Follows from the state alone, so a node that was restarted goes on."""
+    """Counts votes on this node's tasks; resumes after a restart."""
 
     def __init__(self, place: Place) -> None:
         super().__init__()

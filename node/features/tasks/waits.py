@@ -26,7 +26,7 @@ NO_BID = "no bid that counts"
 
 
 class Waits:
-    """What one committee's market says of its queued tasks, read once for each entry of its log."""
+    """The reasons why one committee's queued tasks wait, computed once per log entry."""
 
     def __init__(
         self,

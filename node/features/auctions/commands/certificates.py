@@ -1,4 +1,4 @@
-"""econode auction certificate, verify: results as files that prove themselves."""
+"""econode auction certificate, verify: write and check proofs of auction results."""
 
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any

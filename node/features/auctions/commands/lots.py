@@ -1,4 +1,4 @@
-"""How lots are written: --lot NAME[:LIMIT] to open them, --bundle NAME[,NAME]:PRICE to bid.
+"""Parses --lot NAME[:LIMIT] (to open an auction) and --bundle NAME[,NAME]:PRICE (to bid).
 
 The number behind the last colon is the limit; a name may hold colons before it. Several lots are
 several --lot. What could be read in two ways is refused with both spellings.

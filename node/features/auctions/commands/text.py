@@ -1,4 +1,4 @@
-"""Auctions as lines for people."""
+"""Formats auctions for the terminal."""
 
 import time
 from collections.abc import Sequence

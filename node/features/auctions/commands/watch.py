@@ -1,4 +1,4 @@
-"""econode auction watch: an auction, live."""
+"""econode auction watch: follows an auction live."""
 
 import json as json_module
 import sys
@@ -94,7 +94,7 @@ def _has_ended(found: "Auction", to_result: bool) -> bool:
 
 
 class _Lines:
-    """Lines for a file or a pipe, each at once."""
+    """Prints each update as a line at once, for a file or a pipe."""
 
     def show(self, found: "Auction") -> None:
         for line in render_auction(found):
@@ -124,7 +124,7 @@ class _JsonLines(_Lines):
 
 
 class _Panel(_Lines):
-    """One picture on a terminal that changes in place; the last one stays."""
+    """Redraws one panel in place on a terminal, and leaves the last one on screen."""
 
     def __init__(self, found: "Auction") -> None:
         from rich.console import Console

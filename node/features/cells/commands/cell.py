@@ -1,5 +1,5 @@
-"""econode cell get, set, delete, list, watch, allow, deny: small named values that a committee
-orders."""
+"""econode cell get, set, delete, list, watch, allow, deny: small named values replicated by a
+committee."""
 
 import os
 import re

@@ -1,4 +1,4 @@
-"""econode elect, once, barrier, count: what programs on several machines do with a cell."""
+"""econode elect, once, barrier, count: coordination between machines, built on cells."""
 
 import contextlib
 import signal

@@ -1,4 +1,4 @@
-"""econode invite, invite list, invite remove: credits for a newcomer, in one line."""
+"""econode invite, invite list, invite remove: create and manage invitations."""
 
 from typing import TYPE_CHECKING, Annotated
 

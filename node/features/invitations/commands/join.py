@@ -1,4 +1,4 @@
-"""econode join: from an invitation's line to a running node."""
+"""econode join: sets up and starts a node from an invitation."""
 
 import logging
 import sys

@@ -1,4 +1,4 @@
-"""econode join without a line: the networks that can be joined from here, and how."""
+"""econode join without an invitation: lists the networks found nearby, and how to join them."""
 
 from collections import Counter
 

@@ -1,5 +1,4 @@
-"""What a newcomer asks of its own node as soon as that runs: a bond to sell work, or a seat in the
-committee."""
+"""Sets up a new node's roles once it runs: a bond to sell work, or a seat in the committee."""
 
 import contextlib
 import threading

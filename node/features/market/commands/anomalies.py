@@ -1,4 +1,4 @@
-"""econode anomalies: what is unlike the rest, with the numbers behind it."""
+"""econode anomalies: shows unusual behaviour, with the supporting numbers."""
 
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING

@@ -1,4 +1,4 @@
-"""econode market prices, halts, screens: what the market says, and what to look at."""
+"""econode market prices, halts, screens: shows prices, halts and signs of collusion."""
 
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Annotated

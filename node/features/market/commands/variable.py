@@ -1,4 +1,5 @@
-"""econode variable open, list, show, set, report, history: quantities that agents tune."""
+"""econode variable open, list, show, set, report, history: shared values, set by the winner of an
+auction."""
 
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any

@@ -1,5 +1,5 @@
-"""Keeps a program lent to the node of a home until Ctrl-C, also when that is started again, and
-shows each task as it is done."""
+"""Keeps a served program registered with its node until Ctrl-C, even across node restarts, and
+prints each finished task."""
 
 import signal
 import time
@@ -48,8 +48,8 @@ def lend(home: Home, program: Program, terms: dict[str, Any], as_json: bool) -> 
 
 
 class _Lease:
-    """What is asked of the node, again and again. `offer` is how it described it last; None while
-    it is away."""
+    """An offer request that is renewed periodically. `offer` is the node's last response; None
+    while the node is unreachable."""
 
     def __init__(self, home: Home, host: Host, wanted: OfferRequest, as_json: bool) -> None:
         self._home, self._host, self._wanted, self._as_json = home, host, wanted, as_json

@@ -1,5 +1,5 @@
-"""What does the work of `econode serve`: a function in processes of its own; or a command or a URL,
-which the node's own executor runs in a thread, with the limits of config.toml."""
+"""The program that `econode serve` runs: a function in its own processes, or a command or URL run
+by the node's executor in a thread, with the limits of config.toml."""
 
 import hashlib
 import logging
@@ -37,7 +37,7 @@ _IN_FOLDER = 'cd "$1" && shift && exec "$@"'
 
 @dataclass(frozen=True, slots=True)
 class Program:
-    """`name` and `specification` are what a function says of itself."""
+    """A program to serve. `name` and `specification` are the defaults taken from a function."""
 
     run: Run
     judge: Run | None

@@ -1,4 +1,5 @@
-"""Remembers the tasks of a submission that waits for results, until it has shown them.
+"""Records the tasks of a submission until their results are shown, so that an interrupted command
+can resume.
 
 The same command, given after an interruption, collects those tasks and submits only the other
 files. The note in the home has one line for each task: the mark of its input, and its id.
@@ -26,7 +27,7 @@ _LINE = re.compile(r"^([0-9a-f]{64}) ([0-9a-f]{64})$", re.MULTILINE)
 
 
 class Batch:
-    """The tasks of `files`. Without a `note` nothing is remembered."""
+    """The tasks submitted for `files`. Without a `note`, nothing is saved."""
 
     def __init__(self, files: Sequence[Path], note: Path | None = None) -> None:
         self.files, self._note = files, note

@@ -1,4 +1,4 @@
-"""What `econode task` says and does about tasks that are paid from another committee."""
+"""Submits and shows tasks that are funded from another committee, for `econode task`."""
 
 import time
 from typing import TYPE_CHECKING, Any

@@ -124,8 +124,8 @@ def _check(file: Path) -> None:
 
 @dataclass(slots=True)
 class Sent:
-    """What went through: the first `count` files, as tasks or as the fundings that will open them;
-    and what ended it before the others."""
+    """The progress of a submission: the first `count` files were submitted, as tasks or as fundings
+    that will open them. Also records the error that stopped the rest."""
 
     count: int = 0
     ids: list[str] = field(default_factory=list)

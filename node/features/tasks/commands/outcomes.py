@@ -27,7 +27,7 @@ _AGENT = re.compile(r" \(agent 12D3\w+(\)|; )")
 
 
 class Saved:
-    """Where the results of a submission go: one file for each input, below the folder of --out."""
+    """The destination of a submission's results: one file per input, under the --out folder."""
 
     def __init__(
         self,

@@ -1,4 +1,4 @@
-"""How far tasks are, as the facts of a committee's log tell it one after the other."""
+"""Tracks the progress of tasks from the facts of a committee's log."""
 
 from collections import Counter
 from collections.abc import Iterable, Mapping
@@ -25,8 +25,8 @@ def read_state(fact: Mapping[str, Any]) -> str | None:
 
 
 class Phases:
-    """The states of these tasks. Those that have ended are left out, and those that were delivered,
-    which only wait for their requester's word."""
+    """The current states of some tasks, omitting those that have ended or only await their
+    requester's answer."""
 
     def __init__(self, tasks: Iterable[str]) -> None:
         self._states = dict.fromkeys(tasks, "opened")

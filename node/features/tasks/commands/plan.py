@@ -1,4 +1,4 @@
-"""econode task plan: what tasks would come to, before any credits move."""
+"""econode task plan: estimates the cost of tasks without submitting them."""
 
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any

@@ -1,4 +1,4 @@
-"""What `econode task submit` says of prices: before it pays, and when nobody took the tasks."""
+"""Price messages of `econode task submit`: before paying, and when no agent took the tasks."""
 
 from collections.abc import Sequence
 from typing import TYPE_CHECKING

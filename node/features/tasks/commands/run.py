@@ -1,4 +1,4 @@
-"""econode run: has a Python script or a WASI module of one's own run by others."""
+"""econode run: runs a Python script or a WASI module on the network."""
 
 import sys
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""econode task plan, submit, list, show, result: give work and take its results."""
+"""econode task plan, submit, list, show, result: submit tasks and fetch their results."""
 
 from collections import deque
 from contextlib import ExitStack, nullcontext

@@ -1,5 +1,5 @@
-"""econode task accept, reject, cancel: what a requester says of its tasks; and the options of
-econode task submit that say how they are to be done."""
+"""econode task accept, reject, cancel; and the options of `econode task submit` that set a task's
+terms."""
 
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, NamedTuple
@@ -218,7 +218,7 @@ PaidOption = Annotated[
 
 
 class Terms(NamedTuple):
-    """What is wanted of each task, and for what."""
+    """The terms of each submitted task: capability, budget and options."""
 
     capability: str
     budget: int | None

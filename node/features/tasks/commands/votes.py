@@ -1,4 +1,4 @@
-"""What `econode task show` says of a result that agents voted on."""
+"""Formats voted results for `econode task show`."""
 
 from typing import TYPE_CHECKING, Any
 

@@ -1,4 +1,4 @@
-"""Waits for tasks that were submitted, and shows how far they are."""
+"""Waits for submitted tasks, and shows their progress."""
 
 import sys
 import time
@@ -57,8 +57,8 @@ def tell_unsure() -> None:
 
 
 class Progress:
-    """A bar on standard error when that is a terminal; else, for a total above one, a line now and
-    then."""
+    """Shows progress on standard error: a bar on a terminal, otherwise occasional lines if there
+    are several tasks."""
 
     def __init__(self, text: str, total: int) -> None:
         self._bar: Any = None

@@ -1,4 +1,4 @@
-"""What the commands say about tasks that wait."""
+"""Messages that explain why tasks are waiting."""
 
 from collections import Counter
 from collections.abc import Iterable
