@@ -61,9 +61,9 @@ def test_keywords_find_their_parameters_whatever_the_call_before_gave():
     ("body", "words", "said"),
     [
         ("def m(self): pass", (), "no method that begins with `async def`"),
-        ("n: int\nasync def m(self): pass", (), "`n` needs a value to begin with"),
+        ("n: int\nasync def m(self): pass", (), "`n` needs an initial value"),
         ("n = []\nasync def m(self): pass", (), "`n` needs a type"),
-        ("key: str = ''\nasync def m(self): pass", (), "every actor has `key` already"),
+        ("key: str = ''\nasync def m(self): pass", (), "`key` is reserved on every actor"),
         ("async def m(self): self.n = 1", (), "`n` is no field"),
         ("n: int = 0\nasync def m(self): self.n = 'x'", (), "the field `n`: Expected `int`"),
         ("async def m(self, n: int): pass", ("x",), "m(n: int): n: Expected `int`"),

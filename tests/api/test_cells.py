@@ -13,12 +13,12 @@ async def test_a_cell_is_written_by_who_knows_its_revision(served):
     async with econode.connect(url=served.url, token="t" * 43) as node:
         assert (await node.get_cell("speed"))["revision"] == 0
         first = await node.set_cell("speed", "80", expected=0)
-        with pytest.raises(econode.Refused, match="another revision"):
+        with pytest.raises(econode.Refused, match="revision has changed"):
             await node.set_cell("speed", "70", expected=0)
         second = await node.set_cell("speed", b"\xff", expected=first)
         assert second > first
         assert (await node.get_cell("speed"))["base64"] == "/w=="
-        with pytest.raises(econode.Refused, match="writer"):
+        with pytest.raises(econode.Refused, match="write access"):
             await node.set_cell("speed", "1", owner=FOREIGN)
         await node.delete_cell("speed", expected=second)
         with pytest.raises(econode.Refused, match="no such cell"):

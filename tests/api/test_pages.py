@@ -49,7 +49,7 @@ def test_a_page_goes_on_behind_the_one_that_the_cursor_names():
     assert seen == items
     assert cut_page(items, str, 7, None) == (tuple(items), None)
     assert cut_page([], str, 7, None) == ((), None)
-    with pytest.raises(Problem, match="not in this list"):
+    with pytest.raises(Problem, match="not, or no longer, in this list"):
         cut_page(items, str, 3, "z")
 
 

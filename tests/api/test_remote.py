@@ -80,7 +80,7 @@ def test_it_may_be_meant_by_the_environment_in_any_order(tmp_path):
 
 @pytest.mark.parametrize("text", ['address = "localhost"', 'address = "127.0.0.1:80"'])
 def test_an_address_is_an_ip_address(tmp_path, text):
-    with pytest.raises(Problem, match="no IP address"):
+    with pytest.raises(Problem, match="not an IP address"):
         load(tmp_path, text)
 
 

@@ -64,7 +64,7 @@ async def test_the_refusal_says_what_is_needed(served):
     assert read_type(answer) == (403, "not-allowed")
     assert answer.json()["detail"] == "the token 'eyes' may read; this needs one that may trade"
     answer = await served.client.get("/v1/tokens", headers=headers)
-    assert "the owner's own" in answer.json()["detail"]
+    assert "the owner's token" in answer.json()["detail"]
 
 
 async def test_a_revoked_an_expired_and_an_unknown_token(served, monkeypatch):

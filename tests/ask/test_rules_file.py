@@ -45,5 +45,5 @@ def test_a_wrong_row_is_named(tmp_path, row, said):
 @pytest.mark.parametrize("text", ["", "rules = []", "rules = [", "[[rule]]", "rules = [1]"])
 def test_a_broken_file_never_means_the_built_in_rules(tmp_path, text):
     (tmp_path / "ask.toml").write_text(text)
-    with pytest.raises(Problem, match="cannot be used"):
+    with pytest.raises(Problem, match="are invalid"):
         load_rules(tmp_path / "ask.toml")

@@ -39,7 +39,7 @@ def test_the_network_is_drawn_with_links_committees_and_the_leader(network, scen
     names = page.locator("main svg a").evaluate_all(
         "all => all.map(each => each.getAttribute('aria-label'))"
     )
-    assert sum("leader" in name for name in names) == 1
+    assert sum("primary" in name for name in names) == 1
     assert sum("this node" in name for name in names) == 1
     assert sum("member of work" in name for name in names) == 4
     assert page.locator("main svg line").count() == len(network.nodes[0].client.peers().peers)

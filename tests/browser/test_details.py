@@ -44,7 +44,7 @@ def test_a_task(network, scene, open_page, tmp_path):
     assert "task ended" in said.inner_text()
     task = network.nodes[0].client.task(scene.task)
     assert read_figure(page, "price") == str(task.price)
-    bids = page.get_by_role("region", name="Prices are shown").locator("tbody tr")
+    bids = page.get_by_role("region", name="Bids are shown").locator("tbody tr")
     assert bids.count() == 3  # who asks does not bid
     assert sum("won" in row for row in bids.all_inner_texts()) == 1
     shoot(page, "task")

@@ -155,7 +155,7 @@ def test_the_live_picture_keeps_what_is_new_in_sight():
         ("gpu,cpu:200", "--lot gpu --lot cpu:200"),
         ("meeting at 14:30", "'meeting at 14:30:0'"),
         ("a:1,000", "1000 or 1"),
-        ("a\nb", "can be seen"),
+        ("a\nb", "visible characters"),
     ],
 )
 def test_a_lot_has_one_meaning_or_is_refused_with_the_right_spelling(typed, understood):

@@ -166,7 +166,7 @@ def test_an_old_schema_and_a_restored_home_are_said(founder: Person) -> None:
         ledger.execute(f"PRAGMA user_version = {migrations.LEDGER.version - 1}")
     levels = {f["message"]: f["level"] for f in founder.do("doctor")["findings"]}
     assert any("the next start migrates it" in text for text in levels)
-    assert any("put back from a backup" in text for text in levels)
+    assert any("restored from a backup" in text for text in levels)
 
 
 def test_an_invalid_configuration_is_a_finding_not_the_end(founder: Person) -> None:
@@ -180,7 +180,7 @@ def test_an_invalid_configuration_is_a_finding_not_the_end(founder: Person) -> N
 
 def test_of_a_running_node_peers_and_clock_are_looked_at(running: Person) -> None:
     document = running.run("doctor", "--json").document
-    assert "does not run" not in get_findings(document, "clock")[0]["message"]
+    assert "is not running" not in get_findings(document, "clock")[0]["message"]
     assert get_findings(document, "peers")[0]["level"] in ("ok", "warn", "fail")
 
 

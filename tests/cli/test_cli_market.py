@@ -16,7 +16,7 @@ def test_anomalies_come_with_their_numbers_and_rule(running):
     assert "fails_often" in shown.out
     assert "90.0 %" in shown.out
     assert "at most 5.0 %" in shown.out
-    assert "not a verdict" in shown.err
+    assert "not proof" in shown.err
     found = running.do("anomalies")
     assert found["anomalies"][0]["observed"] == 900_000
 

@@ -104,7 +104,10 @@ def test_scores_are_explained_and_agents_found(running):
     told = running.run("reputation", "explain", me).out
     assert "G = 0*63//64 + 500000 = 500000" in told
     assert "score = 10^6*G // (G + B + 10^6) = 333333" in told
-    assert "handed out 4000000 to all and may hand out 2000000: 500000 ppm of each count" in told
+    assert (
+        "gave ratings worth 4000000 in total, with an allowance of 2000000: each counts at 500000"
+        " ppm" in told
+    )
     assert running.do("reputation", "explain", me)["periods"][0]["receipts"][0]["position"] == 3
     running.fail("invalid-request", "reputation", "explain", "nobody")
     assert running.do("directory", "find", "--capability", "upper")["found"] == 1
@@ -302,6 +305,6 @@ def test_accounts_are_named_as_they_are_copied(running):
     paid = running.do("stake", "transfer", f"{OTHER}@/ip4/192.0.2.7/tcp/4710", "1\u00a0000")
     assert paid["position"]
     error = running.fail("usage", "stake", "transfer", f"{OTHER[:16]}…", "1", code=2)
-    assert "a part of a PeerId" in error["detail"]
+    assert "only part of a PeerId" in error["detail"]
     error = running.fail("usage", "stake", "transfer", OTHER, "1.000", code=2)
     assert "1000 or 1" in error["detail"]

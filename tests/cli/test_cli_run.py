@@ -25,7 +25,7 @@ def test_two_files_of_one_name_are_refused(tmp_path):
 def test_results_replace_files_only_when_asked_and_are_never_lost(tmp_path):
     (tmp_path / "a").write_text("mine")
     done = ScriptResult(0, b"", "", {"b": b"2", "a": b"1"}, 0, TASK, 1)
-    with pytest.raises(Problem, match="there already"):
+    with pytest.raises(Problem, match="already exists"):
         run._save(done, tmp_path, force=False)
     (aside,) = tmp_path.glob("task-*")
     assert [(aside / name).read_text() for name in "ab"] == ["1", "2"]
@@ -35,7 +35,7 @@ def test_results_replace_files_only_when_asked_and_are_never_lost(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("during", "said"), [("submit", "task list"), ("wait", f"task {TASK[:12]} goes on")]
+    ("during", "said"), [("submit", "task list"), ("wait", f"task {TASK[:12]} keeps running")]
 )
 def test_ctrl_c_says_what_goes_on(capsys, during, said):
     def interrupt(*_):

@@ -6,7 +6,7 @@ def test_versions_are_looked_at_and_consented_to(running):
     assert (now["semantics"], now["supported"], now["members"][0]["consents"]) == (1, 2, None)
     text = running.run("upgrade", "status").out
     assert "version 1, since epoch 0" in text
-    assert "1.1.0, executes up to version 2" in text
+    assert "1.1.0, supports up to version 2" in text
     assert [each["semantics"] for each in running.do("upgrade", "list")] == [1, 2]
     listed = running.run("upgrade", "list").out
     assert "epoch 0, after position 0" in listed

@@ -28,7 +28,7 @@ def job(tmp_path):
         ('"count"', '"cuont"', "no step 'cuont'", 7, "did you mean 'count'?"),
         ("texts/", "text/", "no file matches 'text/*.txt'", 3, "the pattern begins in"),
         ("total.py", "sum.py", "cannot read", 6, "paths begin in the folder"),
-        ('"upper"', "“upper”", "not valid TOML", 2, "plain blanks and quotation marks"),
+        ('"upper"', "“upper”", "not valid TOML", 2, "plain spaces and straight quotation marks"),
     ],
 )
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
@@ -46,7 +46,7 @@ def test_options_of_single_tasks_are_refused(founder, job):
     job.write_text(GRAPH)
     told = founder.run("task", "submit", "--graph", job, "--budget", "5")
     assert told.code == 2
-    assert "--budget does not go with --graph" in told.err
+    assert "--budget cannot be used with --graph" in told.err
     assert founder.run("task", "submit").code == 2
 
 

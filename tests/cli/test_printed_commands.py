@@ -147,8 +147,8 @@ def test_a_quoted_argument_comes_out_as_it_was(text):
 @pytest.mark.parametrize(
     ("typed", "said"),
     [
-        ("--home x status", "behind the verb: econode VERB --home"),
-        ("stake --home x", "behind the verb: econode stake VERB --home"),
+        ("--home x status", "after the subcommand: econode VERB --home"),
+        ("stake --home x", "after the subcommand: econode stake VERB --home"),
         ("transfer x 1", "Did you mean 'stake transfer'?"),
         ("stat", "'status'"),
         ("stake send x 1", "There are: show, transfer, pay, bond, unbond"),

@@ -103,7 +103,7 @@ def test_ids_are_read_as_they_are_copied():
     assert read_id("work/north") == "work/north"
     assert parse_identity(f"{PEER}@[2001:db8::7]:4710 ", None) == (PEER, IP6)
     assert parse_identity(f"{IP6}/p2p/{PEER}", None) == (PEER, IP6)
-    with pytest.raises(Problem, match="nobody can dial"):
+    with pytest.raises(Problem, match="peers cannot connect"):
         parse_identity(f"{PEER}@0.0.0.0:4710", None)
 
 

@@ -117,7 +117,7 @@ def test_a_binary_file_that_was_changed_is_told_as_one(founder, tmp_path, change
         ("ledger", "verify", "--light", file, "--genesis", genesis),
         ("auction", "verify", file, "--genesis", genesis),
     ):
-        assert "changed or cut on its way" in founder.run(*verb).err, verb
+        assert "changed or truncated in transit" in founder.run(*verb).err, verb
 
 
 def test_what_is_no_text_is_told_by_its_line_ends_too():
@@ -217,7 +217,7 @@ def test_a_result_that_an_editor_saved_is_told_apart_from_another_one(tmp_path):
     check_result(file, proven)
     for saved, cause in (
         (b"\xef\xbb\xbfone\r\ntwo\r\n", "editor"),
-        (b"one\nthree\n", "not the result"),
+        (b"one\nthree\n", "not the proven result"),
     ):
         file.write_bytes(saved)
         with pytest.raises(Problem, match=cause):

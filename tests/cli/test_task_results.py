@@ -86,7 +86,7 @@ def test_nothing_is_written_outside_of_the_folder_or_onto_what_is_no_file(tmp_pa
     for name in ("away/kept", "away/new", "../new", elsewhere / "new", "link", "hard", "pipe"):
         with pytest.raises(Problem):
             folder.write(Path(name), b"new")
-    with pytest.raises(Problem, match="no folder"):
+    with pytest.raises(Problem, match="not a writable folder"):
         folder.write(Path("file/below"), b"new")
     assert [path.name for path in elsewhere.iterdir()] == ["kept"]
     assert (elsewhere / "kept").read_text() == "kept"
@@ -140,7 +140,7 @@ def test_a_plan_counts_the_verifiers_that_are_paid():
     assert _tell_verifiers(plan) == "1 paid for each result, of 3 eligible"
     plan.verifiers_max = 2
     assert _tell_total(plan).startswith("6305 to 9605 credits")
-    assert _tell_verifiers(plan).endswith("; 2 if the executor is no member")
+    assert _tell_verifiers(plan).endswith("; 2 if the executor is not a member")
 
 
 def test_progress_is_printed_now_and_then_without_a_terminal(running, job, monkeypatch):

@@ -104,7 +104,7 @@ def test_a_flipped_byte_of_the_file_is_found(exported: Path, tmp_path: Path, see
     spoilt.write_bytes(data)
     assert not verify_archive(spoilt, GENESIS).is_valid
     target = tmp_path / "ledger.sqlite3"
-    with pytest.raises(Problem, match="proves nothing"):
+    with pytest.raises(Problem, match="fails verification"):
         take(spoilt, target)
     assert not target.exists()
 
@@ -250,7 +250,7 @@ def test_a_forked_committee_is_evidence_and_nothing_is_merged(
     trio.run(write)
     assert verify_ledger(target, GENESIS).is_valid
     before = dump(target)
-    with pytest.raises(Problem, match="certified two heads"):
+    with pytest.raises(Problem, match="certified two conflicting logs"):
         take(exported, target)
     assert dump(target) == before
     with sqlite3.connect(target) as db:

@@ -172,7 +172,7 @@ def test_keys_and_blobs_are_in_it_only_where_asked_for(home: Home, tmp_path: Pat
     with pytest.raises(Problem, match="the backup is of"):
         restore(path, tmp_path / "new", key=other.key_path)
     assert restore(path, tmp_path / "new", key=home.key_path).load_peer_id() == manifest.peer_id
-    with pytest.raises(Problem, match="replaces no other file"):
+    with pytest.raises(Problem, match="never overwrites"):
         make(home, path)
 
 
@@ -212,9 +212,9 @@ def add(tar: tarfile.TarFile, name: str, data: bytes = b"", **fields: object) ->
         ("../outside", {}, "unknown member"),
         ("/tmp/outside", {}, "unknown member"),
         ("blobs/../../outside", {}, "unknown member"),
-        ("config.toml", {"type": tarfile.SYMTYPE, "linkname": "/etc/passwd"}, "no regular member"),
-        ("n" * 300, {}, "no regular member"),
-        ("genesis.json", {}, "stands twice"),
+        ("config.toml", {"type": tarfile.SYMTYPE, "linkname": "/etc/passwd"}, "not a regular file"),
+        ("n" * 300, {}, "not a regular file"),
+        ("genesis.json", {}, "appears twice"),
     ],
 )
 def test_hostile_members_are_refused(
@@ -247,7 +247,7 @@ def test_parts_of_two_nodes_make_no_home(home: Home, backup: Path, tmp_path: Pat
     mixed.votes_path.unlink()
     VoteLog(mixed.votes_path, Network().id, MEMBERS[1].public).close()
     path, _ = make(mixed, tmp_path / "mixed.backup", with_key=True)
-    with pytest.raises(Problem, match="not of one node"):
+    with pytest.raises(Problem, match="belong to different nodes"):
         restore(path, tmp_path / "new")
 
 
@@ -292,7 +292,7 @@ def test_alone_it_says_that_nobody_remembers(home: Home, tmp_path: Path) -> None
     trio.run(open_ledger)
     VoteLog(alone.votes_path, network.id, MEMBERS[0].public).close()
     path, _ = make(alone, tmp_path / "b", with_key=True)
-    with pytest.raises(Problem, match="nobody who remembers"):
+    with pytest.raises(Problem, match="no other member knows"):
         restore(path, tmp_path / "new")
     assert restore(path, tmp_path / "new", votes_are_current=True).has_history()
 
@@ -310,7 +310,7 @@ def test_what_reads_back_differently_does_not_stay(
         written(writer, manifest)
 
     monkeypatch.setattr(backup_file.BackupWriter, "finish", finish)
-    with pytest.raises(Problem, match="reads back differently"):
+    with pytest.raises(Problem, match="failed verification after writing"):
         make(home, tmp_path / "b")
     assert list(tmp_path.iterdir()) == []
 

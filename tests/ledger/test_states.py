@@ -143,7 +143,7 @@ def test_a_start_begins_from_the_newest_state_that_proves_good(
 
     async def fail() -> None:
         async with trio_asyncio.open_loop(), Ledger.open(copy, network.id) as ledger:
-            with pytest.raises(EconodeError, match="behind which the batches begin, is damaged"):
+            with pytest.raises(EconodeError, match="from which the batches continue, is damaged"):
                 await replay(ledger, copy, make_fresh(network))
 
     trio.run(fail)

@@ -286,7 +286,7 @@ def test_a_full_store_lets_go_what_was_not_used_for_longest(tmp_path: Path) -> N
     assert [store.has(digest_of(data)) for data in blobs] == [True, False, True, True, False]
     for data in (blobs[0], blobs[2], blobs[3]):
         store.pin(digest_of(data))
-    with pytest.raises(StoreFull, match=r"needed by tasks under way.*blob_store_bytes_max"):
+    with pytest.raises(StoreFull, match=r"needed by running tasks.*blob_store_bytes_max"):
         store.put(blobs[4])
     store.unpin(digest_of(blobs[2]))
     store.put(blobs[4])

@@ -39,5 +39,5 @@ async def test_the_last_value_is_shown_from_the_moment_of_closing():
 
 
 async def test_a_value_that_was_never_seen_is_not_guessed():
-    with pytest.raises(Problem, match="while this node was away"):
+    with pytest.raises(Problem, match="while this node was offline"):
         await show(LateLedger())

@@ -49,6 +49,6 @@ async def test_what_is_here_needs_no_link():
 async def test_who_was_tried_and_why_it_failed_is_told():
     with pytest.raises(Problem) as told:
         await fetch_delivery(Asked([MEMBER], []), DELIVERED)
-    assert f"{compute_peer_id(SELLER)} (the seller): no link to it" in told.value.detail
+    assert f"{compute_peer_id(SELLER)} (the seller): no connection to it" in told.value.detail
     assert f"{compute_peer_id(MEMBER)}: it does not hold it" in told.value.detail
     assert compute_peer_id(AWAY) not in told.value.detail

@@ -66,7 +66,10 @@ async def test_all_get_one_genesis_also_when_one_comes_late_and_one_begins_anew(
 async def test_a_founder_whose_home_was_lost_is_told(founders, nursery):
     """Where a node runs already, all had the genesis."""
     await nursery.start(run_node, founders, 1)
-    with trio.fail_after(30), pytest.RaisesGroup(pytest.RaisesExc(Problem, match="runs already")):
+    with (
+        trio.fail_after(30),
+        pytest.RaisesGroup(pytest.RaisesExc(Problem, match="is already running")),
+    ):
         await meet(founders, 0)
 
 

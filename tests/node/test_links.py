@@ -243,7 +243,11 @@ async def test_a_name_is_looked_up_at_each_attempt():
     async with running(one, other):
         port = other.listen_addresses()[0].rpartition("/")[2]
         one.set_peers([PeerAddress(other.public_key, f"/dns4/member.example/tcp/{port}")])
-        await until(lambda: "its name is not found" in find_link(one, other.public_key).last_error)
+        await until(
+            lambda: (
+                "the host name cannot be resolved" in find_link(one, other.public_key).last_error
+            )
+        )
         names.known = b"member.example"
         await exchange(one, other)
 

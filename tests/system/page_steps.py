@@ -131,7 +131,7 @@ def invite(desk, _):
 
 @before("--offer file-stats")
 def await_the_offer(desk, _):
-    desk.until = "work comes by itself"
+    desk.until = "tasks arrive automatically"
 
 
 @before("econode join econode1-... --member")

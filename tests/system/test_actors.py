@@ -152,7 +152,7 @@ def test_an_upgrade_migrates_the_state_or_keeps_the_old_program(town, node):
         deploy(town, "aging", NEWER.replace("Actor):", "Actor)"))
     deploy(town, "aging", NEWER)
     assert [node.actor(f"aging/{n}").add(1) for n in (0, 4, 9)] == [1, "new 26", "new 1"]
-    assert "keeps its former program" in read(town, "aging/0").log[-1].text
+    assert "keeps its previous program" in read(town, "aging/0").log[-1].text
 
 
 def test_others_need_the_owners_leave_and_pay_in_advance(town):
@@ -171,7 +171,7 @@ def test_others_need_the_owners_leave_and_pay_in_advance(town):
         with pytest.raises(econode.Refused, match="each call costs 5"):
             shop.add()
         for name in ("actors/shop", "prepaid/0"):
-            with pytest.raises(econode.Refused, match="`econode actor` alone writes under"):
+            with pytest.raises(econode.Refused, match="only `econode actor` may write under"):
                 node.set_cell(name, "1000")
     assert "as a reader" in guest.econode("actor", "show", "shop@alice").err
     deploy(town, "shop", readers=(guest.peer_id,))

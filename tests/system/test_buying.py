@@ -86,7 +86,7 @@ def test_a_task_without_terms_costs_what_sellers_ask(buyer):
 def test_a_lone_seller_gets_its_ask_and_its_result_is_marked(buyer):
     result = buyer.run("alone", "hello")
     assert (result.price, result.checked, buyer.task(result.task)["checked"]) == (10, False, False)
-    with pytest.raises(econode.Refused, match="give a budget of 1000000"):
+    with pytest.raises(econode.Refused, match="set a budget of 1000000"):
         buyer.run("dear", "hello")
 
 

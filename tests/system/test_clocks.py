@@ -35,7 +35,7 @@ def test_deadlines_pass_and_the_wrong_clock_is_named(network):
     agreed = read_clock(first)[1]
     assert agreed["level"] == "warn"
     assert "ahead of this clock" in agreed["message"]
-    assert "deadlines go on" in agreed["remedy"]
+    assert "deadlines run an eighth slower" in agreed["remedy"]
 
     set_clocks([first], HOUR_S)
     wait_until(lambda: read_clock(first)[0]["level"] == "fail", "its own clock")
@@ -43,6 +43,6 @@ def test_deadlines_pass_and_the_wrong_clock_is_named(network):
     found = {finding["level"]: finding["message"] for finding in read_clock(others[0])[:2]}
     assert set(found) == {"ok", "warn"}
     assert first.peer_id in found["warn"]
-    assert any("for tests alone" in alarm for alarm in first.client.status().alarms)
+    assert any("only for tests" in alarm for alarm in first.client.status().alarms)
     first.client.transfer(others[0].peer_id, 1)
     network.wait_equal()

@@ -143,7 +143,7 @@ def test_a_killed_node_is_told_of_its_pause_and_its_fine(network):
     odd.kill()
     wait_until(lambda: buyer.task(task).executor not in (None, odd.peer_id), "another executor")
     odd.start()
-    assert "offers again by itself" in wait_told(odd, "warnings", "was paused")
+    assert "resumes its offers automatically" in wait_told(odd, "warnings", "was paused")
     assert task[:12] in wait_told(odd, "warnings", "credits of a deposit")
     assert "was paused" in odd.econode("doctor").out
     assert "was paused" in odd.read_log()

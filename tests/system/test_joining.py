@@ -52,7 +52,7 @@ def test_a_line_is_enough_to_take_part_and_good_for_one_node(village, newcomer, 
     assert "belongs to network village already" in again.err
     other = econode("join", line, "--home", tmp_path / "other")
     assert other.code == 1
-    assert "this invitation was used" in other.err
+    assert "this invitation was already used" in other.err
 
 
 def test_an_interrupted_join_goes_on_up_to_a_member(village, newcomer):
@@ -93,5 +93,7 @@ def test_who_cannot_pay_for_a_seat_learns_what_is_missing(village, newcomer):
     rules = village.genesis.parameters
     invitation = village.nodes[0].client.invitations.make(rules.member_bond_min, 3_600_000)
     newcomer.run("join", invitation.line, "--listen", ANY_PORT, "--member")
-    missing = "2 credits are missing to become a member; with them: econode member join"
+    missing = (
+        "2 more credits are needed to become a member; once you have them: econode member join"
+    )
     wait_until(lambda: missing in newcomer.read_log(), f"{newcomer.log_path}")

@@ -117,16 +117,16 @@ def test_agents_vote_and_a_liar_is_not_paid(guild):
     assert agreed.get(liar.peer_id, 0) == 0
     assert liar.client.result(task).decode().split("\n") == SIZES
     shown = requester.econode("task", "show", task).out
-    assert "% of all weight is behind it" in shown
+    assert "% of the voting weight supports it" in shown
 
 
 def test_invited_agents_vote_and_the_proof_says_so(guild, tmp_path):
     requester, names = guild.nodes[0], [node.peer_id for node in guild.nodes[2:]]
     wait_offered(requester, "size")
     with econode.connect(requester.home.path) as node:
-        with pytest.raises(econode.Error, match="three at least"):
+        with pytest.raises(econode.Error, match="at least three"):
             node.run("size", "x", voters=names[:2])
-        with pytest.raises(econode.Error, match="does not offer it") as refused:
+        with pytest.raises(econode.Error, match="does not offer the capability") as refused:
             node.run("size", "x", voters=[*names, requester.peer_id])
         assert requester.peer_id in refused.value.where
         result = node.run("size", "\n".join(WORDS), questions=len(WORDS), voters=names, budget=600)
@@ -150,14 +150,14 @@ def test_a_killed_executor_is_replaced_and_the_requester_accepts(guild):
     assert 0 < beating.progress_ppm <= 1_000_000
     early = requester.econode("task", "accept", task)
     assert early.code == 1
-    assert "not time for that yet" in early.err
+    assert "too early for that" in early.err
     slow.kill()
     delivered = wait_for(requester, task, lambda found: found.state == "delivered", "a delivery")
     assert delivered.executor not in (slow.peer_id, requester.peer_id)
     assert requester.client.result(task) == b"desserts"
     late = requester.econode("task", "cancel", task)
     assert late.code == 1
-    assert "its work is done" in late.err
+    assert "the task's work is done" in late.err
     done = requester.econode("task", "accept", task[:12], "--json")
     assert done.code == 0, done.err
     assert (done.document["state"], done.document["grade"]) == ("settled", "excellent")
@@ -179,6 +179,6 @@ def test_a_task_is_taken_back(guild):
     if done.code == 0:
         assert done.document["state"] == "cancelled"
     else:  # the others were faster than this test
-        assert "its work is done" in done.out + done.err
+        assert "the task's work is done" in done.out + done.err
     assert requester.client.stake().conserved
     assert requester.econode("task", "cancel", "0" * 64).code == 1

@@ -108,14 +108,14 @@ def test_a_function_is_bought_by_another_node(network, folder):
         serving.wait_for("Ctrl-C withdraws it")
         assert "count-words, version 1" in serving.read()
         assert "5 credits a task\n" in serving.read()
-        assert "accepted: whoever asked" in serving.read()
+        assert "accepted: the requester decides" in serving.read()
         wait_until(lambda: "count-words" in list_offered(network), "an offer")
         (card,) = wait_until(
             lambda: network.nodes[0].client.find_cards("count-words").cards, "the seller's card"
         )
         assert (card.peer_id, card.price_hint) == (seller.peer_id, 5)
         plan = network.nodes[0].econode("task", "plan", "--capability", "count-words")
-        assert "accepted: whoever asked" in plan.out
+        assert "accepted: the requester decides" in plan.out
         task = submit(network, "count-words", b"to be or not to be")
         assert wait_delivered(network, task) == b"6"
         serving.wait_for(f"{task[:12]}  18 bytes in, 1 bytes out")
@@ -175,7 +175,7 @@ def test_work_under_way_is_finished_after_ctrl_c(network, folder):
         task = submit(network, "hold", b"wait")
         wait_until((folder / "begun").exists, "a task that has begun")
         os.killpg(serving.process.pid, signal.SIGINT)  # as a terminal does
-        serving.wait_for("1 tasks under way")
+        serving.wait_for("finishing 1 running tasks")
         wait_until(lambda: "hold" not in list_offered(network), "a withdrawn offer")
         (folder / "go").touch()
         assert wait_delivered(network, task) == b"wait"
@@ -188,7 +188,7 @@ def test_a_node_that_is_started_again_offers_it_again(network, folder):
         wait_until(lambda: "count-words" in list_offered(network), "an offer")
         assert seller.stop() == 0
         wait_until(lambda: "count-words" not in list_offered(network), "a withdrawn offer")
-        serving.wait_for("the node is away")
+        serving.wait_for("the node is unreachable")
         seller.start()
         serving.wait_for("offered again\n")
         wait_until(lambda: seller.client.offers.list().offers[0].committees, "an offer that stands")

@@ -49,5 +49,5 @@ def test_a_border_is_opened_again_by_a_quorum(network):
     late = others[-1].econode("committee", "reopen", "work", "--json")
     assert late.document["error"]["type"].endswith(":nothing-new")
     (alarm,) = first.client.status().alarms
-    assert "for tests alone" in alarm
+    assert "only for tests" in alarm
     assert first.verify()["valid"]

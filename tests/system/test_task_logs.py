@@ -75,7 +75,7 @@ def test_a_run_is_followed_through_a_member(town, tmp_path):
     assert (first["text"], first["running"]) == ("reading\\x1b[2J the table\n", True)
     assert buyer.client.task_log(task, seller.peer_id, first["offset"]).text == ""
     refused = member.econode("task", "logs", task)
-    assert (refused.code, "only its requester" in refused.err) == (1, True)
+    assert (refused.code, "only the requester can read" in refused.err) == (1, True)
     (tmp_path / "go").touch()
     followed = buyer.econode("task", "logs", task, "--follow")
     assert (followed.code, followed.out) == (0, first["text"] + "força" * 5000 + "\n")
@@ -113,18 +113,18 @@ def test_only_the_buyer_reads_the_exception_and_keeps_it(town, tmp_path):
     (task,) = buyer.client.tasks("failed").tasks
     assert task.reason.startswith(told)
     wait_until(lambda: member.client.task(task.id).state == "failed", "the member's log")
-    assert "only the requester gets them" in member.client.task(task.id).reason
+    assert "only the requester can read them" in member.client.task(task.id).reason
     assert "bad secret" not in member.client.task(task.id).reason + member.read_log()
     assert told in buyer.econode("task", "logs", task.id).err
     assert f"task {task.id[:8]}: the input was rejected: KeyError" in seller.read_log()
     assert "crashed" not in seller.read_log()
     refused = " ".join(buyer.econode("task", "result", task.id).err.split())
     assert f"has no result: it failed: {told}" in refused
-    assert f"{task.id[:16]}` tells" in refused
+    assert f"{task.id[:16]}` shows" in refused
     seller.kill()
     assert buyer.client.task(task.id).reason == task.reason
     wait_until(lambda: member.count_connected() == 2, "a broken link")
     away = buyer.econode("task", "logs", task.id)
     assert (away.code, "it is not connected" in " ".join(away.err.split())) == (1, True)
     seller.start()
-    wait_until(lambda: "none over a restart" in buyer.econode("task", "logs", task.id).err, "logs")
+    wait_until(lambda: "lose it on restart" in buyer.econode("task", "logs", task.id).err, "logs")
