@@ -352,7 +352,9 @@ def _hold(network: "Devnet") -> None:
             for name in {process.name for process in network.list_ended()} - told:
                 told.add(name)
                 again = render_command("start", home=homes[name])
-                typer.echo(f"{name} has ended, the others go on; start it again: {again}", err=True)
+                typer.echo(
+                    f"{name} has ended, the others continue; start it again: {again}", err=True
+                )
 
 
 def list_commands(network: "Devnet") -> list[str]:

@@ -181,7 +181,7 @@ def load(folder: Path) -> Manifest:
         with open(path, "rb") as file:
             return msgspec.json.decode(file.read(MANIFEST_BYTES_MAX), type=Manifest)
     except (OSError, ValueError, RecursionError) as error:  # ValueError: also what is no UTF-8
-        raise Problem("no-devnet", f"not a devnet's file: {error}", where=str(path)) from None
+        raise Problem("no-devnet", f"not a devnet manifest: {error}", where=str(path)) from None
 
 
 def open_folder(
@@ -236,7 +236,9 @@ def choose_ports(count: int) -> list[int]:
             found.append(port)
             if len(found) == count:
                 return found
-    raise Problem("port-in-use", f"no {count} free ports on 127.0.0.1", remedy="end other programs")
+    raise Problem(
+        "port-in-use", f"no {count} free ports on 127.0.0.1", remedy="stop other programs"
+    )
 
 
 def _read_ephemeral_lowest() -> int:

@@ -214,7 +214,7 @@ class Devnet:
                     "timeout",
                     f"{otherwise} within {s_max:.0f} s ({', '.join(seen)})",
                     where=str(self.folder),
-                    remedy="the node.log in each home says more",
+                    remedy="see node.log in each home for details",
                 )
             self.tick()
 
@@ -275,7 +275,7 @@ class Devnet:
                     f"nothing was ordered for {STALL_S_MAX:.0f} s at position {position - 1}; "
                     f"{ended} of {len(self.job.files)} tasks have ended",
                     where=str(self.folder),
-                    remedy="the node.log in each home says more",
+                    remedy="see node.log in each home for details",
                 )
             settled = self.progress.count_states(self.job.files)["settled"]
             due = restart != "none" and self.restarted is None

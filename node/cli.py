@@ -91,7 +91,7 @@ def _report(problem: Problem, as_json: bool) -> int:
 def _report_usage(error: typer.TyperException, as_json: bool) -> int:
     name = getattr(error, "option_name", "")
     if name[1:2].isdigit():  # the library takes each text that begins with - for an option
-        error.message = f"{name} is below zero: amounts are whole numbers from 0 on"
+        error.message = f"{name} is negative: amounts are whole numbers, 0 or more"
     if as_json:
         _report(Problem("usage", error.format_message(), remedy="see --help"), True)
     elif hasattr(error, "show"):

@@ -15,7 +15,7 @@ CommitteeRole = Literal["member", "observer", "named", "none"]
 class Committee(Answer, frozen=True):
     """An existing or proposed committee, as recorded in its parent's log.
 
-    `bond` and `free` are what each member began with; None where they differ (a genesis).
+    `bond` and `free` are each member's initial credits; None where they differ (a genesis).
     """
 
     name: str

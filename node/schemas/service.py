@@ -194,7 +194,7 @@ class TaskBatch(Answer, frozen=True, forbid_unknown_fields=True):
     The default duration is a week (an hour before version 5 of the rules).
 
     A request opens all of its tasks or none. If it is `paced`, it opens as many of the first ones
-    as free credits pay; the problem must-wait says that tasks under way must end first.
+    as the free credits cover; the problem must-wait means that running tasks must end first.
     """
 
     tasks: Annotated[

@@ -40,11 +40,12 @@ class TaskOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_on
     Most other fields match the network's `TaskTerms`. `pool` credits are split among the request's
     tasks that are graded excellent. The node chooses `mechanism` and `check_fee` if they are None.
 
-    Where agents vote: how many do (`votes`; None: five, or as many as there are), and how many at
-    most while they are unsure (`votes_max`; None: no more). The input has `questions`, and each
-    agent answers them line by line. `weights` None: by skill from 8 questions on, else by
-    reputation. Agents are unsure with less than `sure_ppm` of all weight behind their answers.
-    `voters` invites agents by their PeerIds: nobody else votes, and without `votes` all of them.
+    For voting, `votes` is the number of voters (None: five, or as many as there are), and
+    `votes_max` the limit if the outcome is unclear (None: add no voters). The input has
+    `questions`, and each agent answers them line by line. `weights` None: by skill from 8 questions
+    on, else by reputation. The outcome is unclear if less than `sure_ppm` of the total weight
+    supports the answers. `voters` invites agents by their PeerIds: nobody else votes, and without
+    `votes` all of them do.
     """
 
     verification: Verification | None = None

@@ -26,8 +26,9 @@ Stage = Literal[
 class Crossing(Answer, frozen=True):
     """A transfer to another committee, with its progress on both sides. `operation` is its id.
 
-    `exported`: it has left `source`; `certified`: a quorum has signed that; `imported`: it has
-    arrived. Positions are those of the two logs; None: not there yet, or too long ago.
+    `exported`: it has left `source`; `certified`: a quorum has signed the export; `imported`: it
+    has arrived. Positions refer to the two logs, and are None if the step is not done yet or too
+    old.
     """
 
     operation: str
@@ -46,8 +47,8 @@ class Border(Answer, frozen=True):
     """The state of the bridge to a neighbouring committee. `sent` and `arrived` count outgoing and
     incoming transfers.
 
-    `known_ms` is the neighbour's agreed time of what is known of its members; nothing from there is
-    believed `unbonding_ms` later. `frozen`: it was proven to contradict itself.
+    `known_ms` is the neighbour's agreed time as of which its members are known; the bridge goes
+    stale `unbonding_ms` later. `frozen`: the neighbour was proven to have signed conflicting logs.
     """
 
     committee: str
@@ -103,11 +104,11 @@ class CrossingRequest(Answer, frozen=True, forbid_unknown_fields=True):
 
 
 class Funding(Answer, frozen=True):
-    """Tasks in `target` that are paid with credits from `source`; `id` names it until its tasks
-    are opened and have ids of their own.
+    """A funding: tasks in `target` that are paid with credits from `source`. `id` identifies it
+    until its tasks are opened and have their own ids.
 
-    `amount` left `source`, `returned` is the rest that is, or was, sent back. Positions are None
-    before the step is done. `stage` is one of `funding_notes.STAGES`; `reason` tells a failure.
+    `amount` left `source`; `returned` is the unspent part that is sent back. Positions are None
+    until the step is done. `stage` is one of `funding_notes.STAGES`; `reason` explains a failure.
     """
 
     id: str

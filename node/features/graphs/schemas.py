@@ -55,8 +55,8 @@ class GraphShown(Answer, frozen=True):
     """The progress of a graph. `paid` plus `held` (reserved for running tasks) never exceeds
     `budget`.
 
-    stopping: nothing more is begun, for the `reason`, and what is under way ends. `waiting`: why
-    the next tasks cannot be opened now.
+    In the state `stopping`, no more tasks start, because of `reason`, and the running ones end.
+    `waiting`: why the next tasks cannot be opened now.
     """
 
     id: str

@@ -21,8 +21,8 @@ class InvitationOrder(Answer, frozen=True, forbid_unknown_fields=True):
 class Invitation(Answer, frozen=True):
     """An invitation, without its secret line. `left` is the amount still unclaimed.
 
-    `state`: `unpaid` while the credits are not there, `open` until somebody takes them, then
-    `used`; `expired` while the rest is on its way back to this node, then `returned`.
+    `state`: `unpaid` until it is funded, `open` until somebody claims the credits, then `used`;
+    `expired` while the rest is being reclaimed, then `returned`.
     """
 
     id: str

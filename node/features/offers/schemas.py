@@ -37,9 +37,9 @@ class OfferRequest(Answer, frozen=True, forbid_unknown_fields=True, omit_default
     The node sends each input as a POST to / on `port` of 127.0.0.1, with HTTP basic authentication
     (user `node`, password `secret`), and takes the body of the answer as the result. `judges`: the
     program also scores results, at /judge; `judged` needs that. `verification` None: `exact` if
-    other agents offer the same so already, else `accepted`. `answers`: for `votes`, as in
-    config.toml. `price`: credits for each task; None: what [agent] in config.toml says. `jobs`:
-    inputs that it gets at once. The node closes the connection of a run that it needs no longer.
+    other agents already offer the capability as exact, else `accepted`. `answers`: for `votes`, as
+    in config.toml. `price`: credits for each task; None: the price from [agent] in config.toml.
+    `jobs`: the number of concurrent requests. The node cancels a run by closing its connection.
     """
 
     name: Annotated[str, msgspec.Meta(pattern=_NAME)]

@@ -8,9 +8,10 @@ class TaskLog(Answer, frozen=True):
     """The unverified output that a task's executor reports. `agent` is None until there is an
     executor.
 
-    `text` is a piece of its standard error, with control characters escaped. Ask again with `agent`
-    and `offset` for what follows; `more`: that is there already. `skipped`: bytes before `text`
-    that the agent no longer has. `failure`: why its last run gave no result.
+    `text` is a piece of its standard error, with control characters escaped. Repeat the request
+    with `agent` and `offset` to get the next piece; `more`: the next piece is already available.
+    `skipped`: bytes before `text` that the agent no longer has. `failure`: why its last run gave no
+    result.
     """
 
     task: str
