@@ -73,9 +73,9 @@ process' own metrics (`process_*`) are the usual ones.
 
 def generate_metrics() -> str:
     """The page of the metrics."""
-    from node.monitoring.metrics import COMMIT_LATENCY, COMMIT_LATENCY_HELP, METRICS
+    from node.monitoring.metrics import COMMIT_LATENCY, COMMIT_LATENCY_HELP, list_metrics
 
-    rows = [(m.name, m.kind, ", ".join(m.labels), m.help) for m in METRICS]
+    rows = [(m.name, m.kind, ", ".join(m.labels), m.help) for m in list_metrics()]
     rows.append((COMMIT_LATENCY, "histogram", "", COMMIT_LATENCY_HELP))
     lines = [f"| `{name}` | {kind} | {labels} | {text} |" for name, kind, labels, text in rows]
     return METRICS_HEAD + "\n".join(lines) + "\n"
@@ -88,6 +88,13 @@ def generate_api() -> str:
     from node.api.server import describe_api
 
     return api_page.render(describe_api())
+
+
+def generate_python() -> str:
+    """The page of the Python client."""
+    import python_page
+
+    return python_page.render()
 
 
 def generate_commands() -> str:
@@ -299,6 +306,7 @@ def main() -> int:
         "reference-bounds.md": generate_bounds(),
         "anomalies.md": generate_anomalies(),
         "reference-api.md": generate_api(),
+        "reference-python.md": generate_python(),
     }
     if "--check" in sys.argv[1:]:
         current = [(DOCS / name).exists() and (DOCS / name).read_text() for name in pages]

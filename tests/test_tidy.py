@@ -58,6 +58,11 @@ BAD = [
     (rules.check_rooms, "node/ledger/x.py", "from node.api import server"),
     (rules.check_rooms, "node/problem.py", "def f():\n    from node.cli import run"),
     (rules.check_rooms, "node/place.py", "if TYPE_CHECKING:\n    from node.node import Node"),
+    (rules.check_rooms, "node/unlisted/x.py", ""),
+    (rules.check_rooms, "node/features/unlisted/service.py", ""),
+    (rules.check_rooms, "node/ledger/x.py", "from node.features.cells import service"),
+    (rules.check_rooms, "node/features/tasks/x.py", "from node.features.graphs import walker"),
+    (rules.check_rooms, "node/features/tasks/routes.py", "from node.features.tasks import specs"),
     (rules.check_relative_imports, "node/x.py", "from . import host"),
     (rules.check_purity, "crdt/x.py", "import time"),
     (rules.check_purity, "protocols/x.py", "from os import path"),
@@ -94,6 +99,7 @@ BAD = [
 GOOD = [
     (rules.check_arrows, "devnet/x.py", "from node import host\nimport identity"),
     (rules.check_rooms, "node/api/x.py", "from node.ledger.ledger import Ledger"),
+    (rules.check_rooms, "node/features/graphs/x.py", "from node.features.tasks import specs"),
     (rules.check_purity, "identity/keys.py", "import os\nos.urandom(32)"),
     (rules.check_purity, "node/links/transport.py", "import trio, time, os"),
     (rules.check_broad_except, "a.py", "try:\n    f()\nexcept Exception:  # why\n    g()"),
@@ -216,7 +222,7 @@ def test_locked_versions_lie_within_the_ranges(extra):
 def test_locks_hold_the_pins_with_hashes(name):
     locked = _locked(f"{name}.lock")
     for pin in _pins(f"{name}.in"):
-        package, version = re.fullmatch(r"([\w-]+)(?:\[\w+\])?==(\S+)", pin).groups()
+        package, version = re.fullmatch(r"([\w-]+)(?:\[\w+\])?==(\S+)(?: ; .*)?", pin).groups()
         assert locked[package.lower()] == version
     entries = re.split(r"^(?=[a-z0-9-]+==)", _read(Path(f"requirements/{name}.lock")), flags=re.M)
     assert [e.splitlines()[0] for e in entries[1:] if "--hash=sha256:" not in e] == []
@@ -226,9 +232,9 @@ def test_locks_hold_the_pins_with_hashes(name):
 def test_overrides_are_in_the_lock():
     locked = _locked("requirements.lock")
     for pin in _pins("overrides.in"):
-        package, _, rest = pin.partition("==")
-        dropped = "python_version" in rest
-        assert locked.get(package) == (None if dropped else rest)
+        package, _, version = pin.split()[0].partition("==")
+        dropped = pin.endswith('python_version < "3"')
+        assert locked.get(package) == (None if dropped else version)
 
 
 def test_development_tools_share_the_locked_versions():

@@ -3,7 +3,7 @@ committee's fault tolerance."""
 
 from identity.keys import compute_peer_id
 from node.machine.clock import read_timer_ms
-from node.place import Means, Place
+from node.place import NodeContext, Place
 from protocols.bounded import put_newest
 from protocols.economy.members.votes import SINCE
 from protocols.genesis import MAIN_COMMITTEE
@@ -18,7 +18,7 @@ class Absences:
     """Tracks how long each member has been disconnected from this node, since this process
     started."""
 
-    def __init__(self, node: Means) -> None:
+    def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._lost_ms: dict[bytes, int] = {}
 

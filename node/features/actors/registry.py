@@ -6,7 +6,7 @@ from functools import lru_cache
 
 from crdt.facts import CellWritten
 from identity.keys import compute_peer_id
-from node.place import Means
+from node.place import NodeContext
 from protocols.actors import signed
 from protocols.actors.deployment import ActorAddress, Deployment
 from protocols.economy.cells import rules
@@ -26,7 +26,7 @@ class Registry:
     """Reads the actor registry from the committee's current state, and builds operations that
     change it."""
 
-    def __init__(self, node: Means) -> None:
+    def __init__(self, node: NodeContext) -> None:
         self._node, self._me = node, node.key.public
 
     @property
