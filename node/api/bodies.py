@@ -30,5 +30,5 @@ def parse(data: bytes, kind: type[T]) -> T:
             "invalid-request",
             message,
             where=path.strip("`"),
-            remedy="/openapi.json holds the schema",
+            remedy="see /openapi.json for the schema",
         ) from None

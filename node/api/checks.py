@@ -30,7 +30,7 @@ Prefix = Annotated[
     str,
     Path(
         pattern=f"^[0-9a-fA-F]{{{PREFIX_MIN},64}}$",
-        description="The id, or its first hex digits where they name one only.",
+        description="The id, or a unique prefix of its hex digits.",
     ),
 ]
 PeerId = Annotated[
@@ -45,14 +45,14 @@ Cursor = Annotated[
     Query(
         min_length=1,
         max_length=CURSOR_CHARS_MAX,
-        description="The `next` of the page before; without it the first page.",
+        description="The `next` of the previous page; omit it for the first page.",
     ),
 ]
 HexCursor = Annotated[
     str | None,
     Query(
         pattern="^([0-9a-f]{2}){1,32}$",
-        description="The `next` of the page before; without it the first page.",
+        description="The `next` of the previous page; omit it for the first page.",
     ),
 ]
 
@@ -60,25 +60,28 @@ HexCursor = Annotated[
 def check_digits(value: object) -> object:
     """The framework takes 1.000 for 1; a thousand was meant, as likely as not."""
     if isinstance(value, str) and not (value.isascii() and value.lstrip("-").isdigit()):
-        raise ValueError("a whole number has digits alone")
+        raise ValueError("a whole number may contain only digits")
     return value
 
 
 Limit = Annotated[
     int,
-    Query(ge=1, le=PAGE_MAX, description="Items of the page, at most."),
+    Query(ge=1, le=PAGE_MAX, description="Maximum number of items on the page."),
     BeforeValidator(check_digits),
 ]
 Position = Annotated[
     int,
-    Query(alias="from", ge=0, le=U63_MAX, description="A position."),
+    Query(alias="from", ge=0, le=U63_MAX, description="A position in the committee's log."),
     BeforeValidator(check_digits),
 ]
 Amount = Annotated[int, Query(ge=0, le=U63_MAX), BeforeValidator(check_digits)]
 Name = Annotated[str, Query(min_length=1, max_length=NAME_CHARS_MAX)]
 Proof = Annotated[
     bool,
-    Query(description="Answer with a Proven instead: what a quorum has certified, and the proof."),
+    Query(
+        description="Respond with a Proven instead: the data that a quorum has certified, with its"
+        " proof."
+    ),
 ]
 
 

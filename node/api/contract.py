@@ -26,21 +26,21 @@ RIGHT = "x-right"
 PROBLEM = "application/problem+json"
 TEMPLATE = "#/components/schemas/{name}"
 PROBLEMS = {
-    400: "The query or the body is not what this route takes.",
-    401: "The bearer token is absent or wrong, was revoked or has expired.",
+    400: "The query or the body is invalid.",
+    401: "The bearer token is missing or wrong, was revoked or has expired.",
     403: "The token may not do that, or has reached its spending limit.",
     404: "There is no such committee, or nothing by that name.",
     405: "This path does not have that method.",
-    409: "It cannot be done, or answered, in the present state.",
-    413: "The body is larger than this route takes.",
+    409: "The request conflicts with the current state.",
+    413: "The body exceeds this route's size limit.",
     414: "The path and query are too long.",
     421: "The Host header does not name this machine's loopback.",
-    422: "Another request used this Idempotency-Key, or the body proves nothing.",
+    422: "Another request used this Idempotency-Key, or the proof in the body is invalid.",
     429: "Too many requests at once, or in a second; Retry-After says when to ask again.",
-    431: "The head of the request is too large.",
-    500: "A fault of the node; its log has the details.",
+    431: "The request headers are too large.",
+    500: "Internal error; the node's log has the details.",
     503: "The node cannot do it now: it is stopping, halted, or lacks connected peers.",
-    504: "An actor's hosts did not answer in time; what was asked may still be done.",
+    504: "An actor's hosts did not respond in time; the request may still be carried out.",
 }
 _EVERYWHERE = (400, 413, 414, 421, 429, 500, 503)
 
@@ -166,8 +166,10 @@ _KEY_PARAMETER = {
     "name": KEY_HEADER,
     "in": "header",
     "required": False,
-    "description": "Names this request: repeated with the same key and body it is not carried out "
-    "again, and gets the same answer. Quoted or not.",
+    "description": (
+        "Identifies this request: a repeat with the same key and body is not carried out again,"
+        " and gets the same response. The key may be quoted."
+    ),
     "schema": {
         "type": "string",
         "minLength": 1,
@@ -182,7 +184,7 @@ def _describe_answer(kind: type, media: str) -> dict[str, Any]:
         text = " ".join((kind.__doc__ or "").split())
         return {"description": text, "content": {JSON: {"schema": _refer(kind)}}}
     schema = {"type": "string"} if media.startswith("text/") else _BINARY
-    return {"description": "As the route says.", "content": {media: {"schema": schema}}}
+    return {"description": "See the route's description.", "content": {media: {"schema": schema}}}
 
 
 def _add_proof(content: dict[str, Any]) -> None:

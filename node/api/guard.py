@@ -96,12 +96,12 @@ class Lane:
         limits = self._limits
         places = max(1, limits.in_flight * 3 // 4) if method in CHANGES else limits.in_flight
         if self.in_flight >= places:
-            detail = f"{places} requests are under way"
+            detail = f"{places} requests are in progress"
         elif not self._bucket.take(trio.current_time()):
             detail = f"more than {limits.requests_per_s:g} requests a second"
         else:
             return
-        remedy = "ask again later, as the header Retry-After says; [api] sets the limits"
+        remedy = "retry after the time in the Retry-After header; the limits are in [api]"
         raise Problem("too-many-requests", detail, remedy=remedy, status=429)
 
 

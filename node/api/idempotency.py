@@ -98,7 +98,7 @@ class Idempotent:
                 kept = make(*answer.finish())
                 if kept.status not in TEMPORARY and kept.status != UNFINISHED:
                     if not asked.is_known and kept.status >= 400:
-                        raise explain_unknown("the node ended in the middle of it")
+                        raise explain_unknown("the node stopped while processing it")
                     await self._keep(key, self._hide(key, kept) if replay == "secret" else kept)
                 elif asked.begun is None:
                     await self._keep(key, None)
@@ -109,9 +109,9 @@ class Idempotent:
             _check_same(self._under_way[key], request)
             raise Problem(
                 "in-flight",
-                "the request of this Idempotency-Key is under way",
+                "the request with this Idempotency-Key is still in progress",
                 where=KEY_HEADER,
-                remedy="repeat it in a second: it gets the answer then",
+                remedy="repeat it in a second to get the response",
                 status=409,
             )
 
@@ -133,7 +133,7 @@ def _read_begun(kept: KeptAnswer) -> Begun | None:
     if kept.media == NOTHING_BEGUN:
         return None
     if kept.media != BEGUN:
-        raise explain_unknown("the node ended in the middle of it")
+        raise explain_unknown("the node stopped while processing it")
     return msgspec.msgpack.decode(kept.body, type=Begun)
 
 
@@ -218,7 +218,7 @@ def _check_same(noted: bytes, request: bytes) -> None:
             "key-reused",
             "this Idempotency-Key was used for another request",
             where=KEY_HEADER,
-            remedy="make a new key for each request, and keep it for its repetitions",
+            remedy="use a new key for each request, and reuse it only for retries",
             status=422,
         )
 

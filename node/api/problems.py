@@ -42,7 +42,7 @@ async def _answer_http_error(request: Request, error: Exception) -> Response:
         Problem(
             kind,
             f"{request.method} {request.url.path}: {error.detail}",
-            remedy="/openapi.json lists what there is",
+            remedy="/openapi.json lists all routes",
             status=error.status_code,
         )
     )
@@ -62,7 +62,7 @@ async def _answer_invalid(_: Request, error: Exception) -> Response:
             "invalid-request",
             f"{field}: {first['msg']}",
             where=field,
-            remedy="/openapi.json holds the schema",
+            remedy="see /openapi.json for the schema",
         )
     )
 
@@ -71,7 +71,10 @@ async def _answer_fault(request: Request, error: Exception) -> Response:
     """A fault of the node itself; the server logs the traceback."""
     remedy = "its log (standard error of `econode start`) has the details"
     if request.method in CHANGES:
-        remedy = f"it may have been done: see `econode ledger log` before you repeat it; {remedy}"
+        remedy = (
+            "it may have been carried out: check `econode ledger log` before you repeat it;"
+            f" {remedy}"
+        )
     return _to_response(
         Problem(
             "fault",

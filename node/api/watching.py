@@ -27,10 +27,10 @@ class Watching:
         elif scope["type"] == "websocket":
             await send({"type": "websocket.close"})
         elif scope["path"] not in PATHS:
-            remedy = f"here are {', '.join(PATHS)}; the API has a port of its own"
+            remedy = f"this port serves only {', '.join(PATHS)}; the API has its own port"
             await send_problem(send, Problem("not-found", "not here", remedy=remedy, status=404))
         elif scope["method"] not in ("GET", "HEAD"):
-            await send_problem(send, Problem("read-only", "only GET is answered here", status=405))
+            await send_problem(send, Problem("read-only", "this port accepts only GET", status=405))
         else:
             async with self._limiter:
                 await self._app(scope, receive, send)

@@ -69,7 +69,7 @@ def trace(
         path = ledgers[0][1]
         with open_readonly(path) as connection:
             id_ = find_committee(path, network, committee)
-            known = "`econode task list` shows those there are"
+            known = "`econode task list` shows all tasks"
             raise not_held(connection, id_, "task", prefix, known)
     story = max(found.values(), key=len)
     start_ms = story[0].time_ms

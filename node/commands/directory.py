@@ -22,7 +22,7 @@ from node.schemas.views import CARDS_PER_PAGE_MAX, Card
 
 VALUE_MAX = (1 << 63) - 1
 
-app = make_app("Find agents and the capabilities they offer.")
+app = make_app("Find agents by capability, score or price.")
 
 
 @app.command("find")

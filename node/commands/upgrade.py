@@ -21,7 +21,7 @@ from node.commands.common import (
 if TYPE_CHECKING:
     from node.schemas.upgrades import Upgrades, Version
 
-app = make_app("Upgrade the version of the network's rules.")
+app = make_app("Upgrade the network's rules.")
 
 
 @app.command("status")

@@ -256,8 +256,7 @@ class Agent(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
 
 class Limits(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Resource limits for one run of a capability. A run that exceeds them fails; the node stays
-    up."""
+    """Resource limits for one run of a capability. A run that exceeds them fails, not the node."""
 
     wall_s: Annotated[
         float,

@@ -41,7 +41,7 @@ WATCH_BYTES_MAX = 4 * 1024 * 1024
 
 
 class PeerLogs(Protocol):
-    """What is needed of `node.replication.peer_logs.Logs`."""
+    """The part of `node.replication.peer_logs.Logs` that the data service uses."""
 
     @property
     def directory(self) -> Directory: ...

@@ -64,7 +64,7 @@ def test_keywords_find_their_parameters_whatever_the_call_before_gave():
         ("n: int\nasync def m(self): pass", (), "`n` needs an initial value"),
         ("n = []\nasync def m(self): pass", (), "`n` needs a type"),
         ("key: str = ''\nasync def m(self): pass", (), "`key` is reserved on every actor"),
-        ("async def m(self): self.n = 1", (), "`n` is no field"),
+        ("async def m(self): self.n = 1", (), "`n` is not a field"),
         ("n: int = 0\nasync def m(self): self.n = 'x'", (), "the field `n`: Expected `int`"),
         ("async def m(self, n: int): pass", ("x",), "m(n: int): n: Expected `int`"),
         ("async def m(self, n: int): pass", (), "missing a required argument: 'n'"),
@@ -99,7 +99,7 @@ def test_only_the_owner_reaches_private_methods():
         ("float", "float('nan')", "x is the float nan, and would come back as the NoneType"),
         ("dict[str, int]", "collections.Counter('a')", "x is the Counter"),
         ("str", "datetime.date.min", "x is the date"),
-        ("Item", "Item(datetime.date.min); self.x.note = 1", "x.note is no field of Item"),
+        ("Item", "Item(datetime.date.min); self.x.note = 1", "x.note is not a field of Item"),
         ("datetime.datetime", "datetime.datetime.now(zoneinfo.ZoneInfo('UTC'))", "time zone"),
     ],
 )
@@ -145,7 +145,7 @@ def test_a_new_program_drops_nothing_unasked(field, state, place):
 
 def test_arguments_and_replies_lose_nothing():
     effect = run("async def m(self, item: Item): pass", '{"day": "2030-01-01", "dya": 1}')
-    assert b"item: its type has no place for `dya`" in effect.value
+    assert b"item: its type has no field for `dya`" in effect.value
     assert b"no NaN" in run("async def m(self): return [float('nan')]").value
 
 

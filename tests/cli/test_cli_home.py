@@ -246,7 +246,7 @@ def test_wrong_usage_ends_with_2():
         assert (done.code, done.out) == (2, "")
         assert done.err
     assert run("nonsense", "--json").document["error"]["type"].endswith(":usage")
-    assert "-5 is below zero" in run("stake", "transfer", "x", "-5").err
+    assert "-5 is negative" in run("stake", "transfer", "x", "-5").err
 
 
 def test_verbs_of_other_packages_join_and_broken_ones_hurt_nobody(tmp_path):

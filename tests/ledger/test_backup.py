@@ -235,7 +235,7 @@ def test_a_large_claim_is_refused_before_it_is_read(tmp_path: Path) -> None:
     header = tarfile.TarInfo("config.toml")
     header.size = 1 << 50
     path.write_bytes(header.tobuf(tarfile.GNU_FORMAT))
-    with pytest.raises(Problem, match="at most"):
+    with pytest.raises(Problem, match="the limit is"):
         restore(path, tmp_path / "new")
 
 

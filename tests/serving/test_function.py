@@ -78,7 +78,7 @@ def test_the_example_counts_words():
     ("target", "cause"),
     [
         ("{}:shuot", "did you mean shout"),
-        ("{}", "expected module:function"),
+        ("{}", "is not module:function"),
         ("no_such_module:f", "there is no Python module no_such_module in"),
         ("{}_broken:f", "needs the module no_such_thing"),
         ("json:__name__", "has no function __name__"),

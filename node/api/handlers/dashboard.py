@@ -84,14 +84,14 @@ class DashboardHandlers(Handlers):
     async def _prove_task(
         self, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """A light proof of how a task ended, as `econode ledger prove` writes it."""
+        """Get a light proof of a task's outcome, as `econode ledger prove` writes it."""
         committee_id = self._node.at(committee).get_id()
         data = await self._node.proofs.of_task(committee_id, prefix.lower())
         return give_bytes(data)
 
     @handles(routes.CHECK_PROOF)
     async def _check_proof(self, request: Request) -> Response:
-        """What a light proof (body: its bytes) proves to whoever trusts this node's genesis."""
+        """Verify a light proof (body: its bytes) against this node's genesis."""
         return answer(await self._node.proofs.check(await request.body()))
 
 

@@ -15,7 +15,7 @@ from protocols.genesis import MAIN_COMMITTEE
 
 Topics = Annotated[
     tuple[Topic, ...],
-    Query(min_length=1, max_length=len(TOPICS), description="Repeat it for more than one."),
+    Query(min_length=1, max_length=len(TOPICS), description="The topics to stream; repeatable."),
 ]
 
 
@@ -29,14 +29,14 @@ class LogHandlers(Handlers):
         limit: Annotated[int, Query(ge=1, le=service.ENTRIES_PER_PAGE_MAX)] = 100,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """Entries of the committee's log, from a position on; `next` is the `from` of the page
-        after it."""
+        """List the entries of the committee's log from a position on; `next` is the `from` of the
+        next page."""
         return answer(await self._node.at(committee).facts(position, limit))
 
     @handles(routes.VIEWS)
     async def _views(self, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """All views and peers' data as a Yjs v1 update, for Yjs clients. The header
-        Econode-Position names the entry of the log that it was folded up to."""
+        """Get all views and peers' data as a Yjs v1 update. The header Econode-Position gives the
+        last log entry that it includes."""
         position, data = await self._node.at(committee).views.read_document()
         headers = {"Econode-Position": str(position)}
         return Response(data, media_type="application/octet-stream", headers=headers)
@@ -45,17 +45,18 @@ class LogHandlers(Handlers):
     async def _events(
         self,
         position: Annotated[
-            int | None, Query(alias="from", ge=0, le=U63_MAX, description="A position.")
+            int | None,
+            Query(alias="from", ge=0, le=U63_MAX, description="A position in the committee's log."),
         ] = None,
         topic: Topics = ("entries",),
         last_event_id: Annotated[str | None, Header(max_length=64)] = None,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """Server-Sent Events of the topics asked for. From the ledger, with an id: `entry` (data:
-        LogEntry), `task` and `auction` (FactEvent); they start at `from`, or behind the event that
-        the header Last-Event-ID names, or with what comes next. Live, without an id: `peers`
-        (Peers, once) and `peer` (Peer) when its link changes, `views` (ViewsUpdate); they start
-        with the present state."""
+        """Stream the requested topics as Server-Sent Events. Ledger events have an id: `entry`
+        (data: LogEntry), `task` and `auction` (FactEvent). They start at `from`, after the event
+        named by the header Last-Event-ID, or with the next event. Live events have no id and start
+        with the current state: `peers` (Peers, once), `peer` (Peer) when a connection changes, and
+        `views` (ViewsUpdate)."""
         node = self._node.at(committee)
         start = None if position is None else Start(position)
         if last_event_id is not None:

@@ -16,30 +16,30 @@ class NodeHandlers(Handlers):
 
     @handles(routes.HEALTH)
     async def _health(self) -> Response:
-        """Which node answers. Needs no token."""
+        """Identify the responding node. Needs no token."""
         return answer(service.Health(status="ok", peer_id=self._node.peer_id))
 
     @handles(routes.STATUS)
     async def _status(self, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """The node and its committee at one moment."""
+        """The current status of the node and its committee."""
         return answer(await self._node.at(committee).status())
 
     @handles(routes.PEERS)
     async def _peers(self, limit: Limit = PAGE_MAX, cursor: Cursor = None) -> Response:
-        """Links to other peers."""
+        """List the connections to other peers."""
         found = (await self._node.peers()).peers
         page, following = cut_page(found, lambda each: each.peer_id, limit, cursor)
         return answer(service.Peers(peers=page, next=following))
 
     @handles(routes.PUT_BLOB)
     async def _put_blob(self, request: Request, sealed: bool = False) -> Response:
-        """The raw bytes of an input; the answer names them by their SHA-256. With `sealed` the node
-        seals them first, and gives the key to nobody but the agents that work on its tasks."""
+        """Upload an input as raw bytes; the response gives its SHA-256. With `sealed`, the node
+        encrypts the input first, and gives the key only to the agents that work on its tasks."""
         return answer(await self._node.put_blob(await request.body(), sealed))
 
     @handles(routes.PUT_BLOBS)
     async def _put_blobs(self, request: Request, sealed: bool = False) -> Response:
-        """Several small inputs, each as by `PUT /v1/blobs`."""
+        """Upload several small inputs, each as by `PUT /v1/blobs`."""
         wanted = parse(await request.body(), service.Blobs)
         return answer(await self._node.put_blobs(wanted.blobs, sealed))
 
@@ -50,7 +50,7 @@ class NodeHandlers(Handlers):
         cursor: Cursor = None,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """What agents offer now, each with who offers it."""
+        """List the capabilities on offer, each with its agents."""
         found = (await self._node.at(committee).capabilities()).capabilities
         page, following = cut_page(found, lambda each: each.id, limit, cursor)
         return answer(service.Capabilities(capabilities=page, next=following))
@@ -80,7 +80,7 @@ class NodeHandlers(Handlers):
     async def _operation(
         self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """Take in a signed operation (body: the statement's CBOR)."""
+        """Submit a signed operation (body: the statement's CBOR)."""
         return answer(await self._node.at(committee).submit_operation(await request.body()))
 
     @handles(routes.SHUTDOWN)

@@ -36,8 +36,8 @@ class StakeHandlers(Handlers):
         proof: Proof = False,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """Credits of all accounts, or of one; one that never held credits has zeros. With `proof`:
-        those of one in the newest certified state."""
+        """Get the balances of all accounts, or of one; an unknown account has zeros. With `proof`:
+        one account's balance in the latest certified state."""
         if account is not None:
             check_peer("account", account)
         if proof:
@@ -63,7 +63,7 @@ class StakeHandlers(Handlers):
     async def _transfer(
         self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """Pay credits to another account; answers once it is executed."""
+        """Pay credits to another account; responds once it is executed."""
         transfer = parse(await request.body(), service.Transfer)
         check_peer("to", transfer.to)
         return answer(await self._node.at(committee).transfer(transfer.to, transfer.amount))
@@ -72,7 +72,7 @@ class StakeHandlers(Handlers):
     async def _pay_all(
         self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """Pay several accounts at once, or none of them; answers once it is executed."""
+        """Pay several accounts atomically; responds once it is executed."""
         wanted = parse(await request.body(), service.Payments)
         for index, payment in enumerate(wanted.payments):
             check_peer(f"payments[{index}].to", payment.to)
@@ -80,7 +80,7 @@ class StakeHandlers(Handlers):
 
     @handles(routes.BOND)
     async def _bond(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """Bond credits; answers once it is executed."""
+        """Bond credits; responds once it is executed."""
         bond = parse(await request.body(), service.Bond)
         return answer(await self._node.at(committee).bond(bond.amount))
 
@@ -88,7 +88,7 @@ class StakeHandlers(Handlers):
     async def _unbond(
         self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """Begin to take a bond back; answers once that is executed."""
+        """Start withdrawing part of the bond; responds once that is executed."""
         bond = parse(await request.body(), service.Bond)
         return answer(await self._node.at(committee).unbond(bond.amount))
 
@@ -100,7 +100,8 @@ class StakeHandlers(Handlers):
         proof: Proof = False,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """The committee now. With `proof`: the members of the newest certified entry's epoch."""
+        """List the committee's current members. With `proof`: the members in the epoch of the
+        latest certified entry."""
         if proof:
             committee_id = self._node.at(committee).get_id()
             return answer(await self._node.proofs.prove(committee_id, "members", ""))
@@ -110,7 +111,7 @@ class StakeHandlers(Handlers):
 
     @handles(routes.JOIN)
     async def _join(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """Become a member of the committee; answers once it is executed."""
+        """Become a member of the committee; responds once it is executed."""
         join = parse(await request.body(), service.Join)
         if join.replaces is not None:
             check_peer("replaces", join.replaces)
@@ -121,12 +122,12 @@ class StakeHandlers(Handlers):
 
     @handles(routes.LEAVE)
     async def _leave(self, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """End this node's membership; answers once it is executed."""
+        """End this node's membership; responds once it is executed."""
         return answer(await self._node.at(committee).leave_committee())
 
     @handles(routes.VOTE)
     async def _vote(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """Vote about another member, as a member; answers once it is executed."""
+        """Vote, as a member, to remove or replace another member; responds once it is executed."""
         vote = parse(await request.body(), service.Vote)
         check_peer("member", vote.member)
         if vote.successor is not None:

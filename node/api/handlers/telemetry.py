@@ -15,12 +15,12 @@ class TelemetryHandlers(Handlers):
 
     @handles(routes.METRICS)
     async def _metrics(self) -> Response:
-        """Metrics in the text format of Prometheus; docs/reference-metrics.md tells each."""
+        """Metrics in the text format of Prometheus; docs/reference-metrics.md describes each."""
         return Response(await self._node.metrics(), media_type=CONTENT_TYPE_LATEST)
 
     @handles(routes.READY)
     async def _ready(self) -> Response:
-        """200 when the node takes part now, else 503."""
+        """Readiness probe: 200 if the node is taking part in its committees, otherwise 503."""
         missing = await self._node.list_missing()
         halts = (await self._node.at(MAIN_COMMITTEE).status()).halts
         found = Ready(ready=not missing, missing=tuple(missing), halts=halts)

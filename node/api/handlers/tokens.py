@@ -16,7 +16,7 @@ from node.problem import Problem
 from node.routes import core as routes
 from node.schemas.tokens import Token, TokenMade, TokenOrder, Tokens
 
-TokenName = Annotated[str, Path(min_length=1, max_length=64, description="As it was given.")]
+TokenName = Annotated[str, Path(min_length=1, max_length=64, description="The token's name.")]
 
 
 class TokenHandlers(Handlers):
@@ -28,8 +28,8 @@ class TokenHandlers(Handlers):
 
     @handles(routes.MAKE_TOKEN)
     async def _make(self, request: Request) -> Response:
-        """Make a token for a program or a person (body: TokenOrder). A repetition with the same
-        Idempotency-Key gets the secret again until the node stops, and `done-already` after it."""
+        """Create an API token (body: TokenOrder). A repeat with the same Idempotency-Key returns
+        the secret again until the node stops, and `done-already` after that."""
         order = parse(await request.body(), TokenOrder)
         _check(order)
         secret, grant = await self._node.grants.make(order)
@@ -37,14 +37,14 @@ class TokenHandlers(Handlers):
 
     @handles(routes.TOKENS)
     async def _list(self, limit: Limit = PAGE_MAX, cursor: Cursor = None) -> Response:
-        """Tokens that were not revoked, by name, with what each has spent."""
+        """List the tokens that are not revoked, by name, with the amount each has spent."""
         found = [_describe(grant) for grant in self._node.grants.list()]
         page, following = cut_page(found, lambda each: each.name, limit, cursor)
         return answer(Tokens(tokens=page, next=following))
 
     @handles(routes.REVOKE_TOKEN)
     async def _revoke(self, name: TokenName) -> Response:
-        """End a token at once, and its event streams. What it has begun goes on."""
+        """Revoke a token and close its event streams. Work already started with it continues."""
         grant = await self._node.grants.revoke(name)
         self._end_streams(grant)
         return answer(_describe(grant))
@@ -55,7 +55,7 @@ def _check(order: TokenOrder) -> None:
     if order.limit is not None and order.may == "read":
         raise Problem(
             "invalid-request",
-            "a token that may only read spends nothing, so it has no limit",
+            "a read-only token cannot spend, so it cannot have a limit",
             where="limit",
             remedy="leave the limit out, or let it `trade` or `operate`",
         )

@@ -15,14 +15,14 @@ class UpgradeHandlers(Handlers):
 
     @handles(routes.UPGRADES)
     async def _upgrades(self, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """Which version of the semantics is in force, and which ones the members' programs
-        execute."""
+        """Get the active version of the rules, and the versions that each member supports."""
         return answer(await self._node.at(committee).upgrades.show())
 
     @handles(routes.CONSENT_UPGRADE)
     async def _consent(
         self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """Consent to a version (body: UpgradeRequest); answers once it is executed."""
+        """Consent to a version of the rules (body: UpgradeRequest); responds once it is
+        executed."""
         wanted = parse(await request.body(), service.UpgradeRequest)
         return answer(await self._node.at(committee).upgrades.consent(wanted.semantics))

@@ -28,8 +28,8 @@ class ViewHandlers(Handlers):
         proof: Proof = False,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """Scores, the best first: of all agents, of one, or of the best `limit`. With `proof`: that
-        of one in the newest certified state."""
+        """Get reputation scores, best first: of all agents, of one, or of the top `limit`. With
+        `proof`: one agent's score in the latest certified state."""
         if agent is not None:
             check_peer("agent", agent)
         if proof:
@@ -46,7 +46,7 @@ class ViewHandlers(Handlers):
         snapshots: _Snapshots = 10,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """Every receipt behind an agent's score, by its newest snapshots."""
+        """Explain an agent's score, receipt by receipt, over the latest snapshots."""
         check_peer("agent", agent)
         return answer(await self._node.at(committee).views.explain(agent, snapshots))
 
@@ -61,7 +61,7 @@ class ViewHandlers(Handlers):
         cursor: Cursor = None,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """Good agent cards that pass every filter, the best score first. `capability` is a name
+        """Find valid agent cards that match every filter, best score first. `capability` is a name
         or an id."""
         views = self._node.at(committee).views
         wanted = (capability, score_min, bond_min, price_max)
@@ -69,11 +69,12 @@ class ViewHandlers(Handlers):
 
     @handles(routes.CARD)
     async def _card(self, agent: PeerId, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """An agent's newest card, also when it has expired or its author is frozen."""
+        """Get an agent's latest card, even if it has expired or its author is frozen."""
         check_peer("agent", agent)
         return answer(await self._node.at(committee).views.card(agent))
 
     @handles(routes.WATCH_VIEWS)
     async def _watch_views(self, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """The document of the views as Server-Sent Events: event `views`, data = ViewsUpdate."""
+        """Stream updates of the views' Yjs document as Server-Sent Events: event `views`, data =
+        ViewsUpdate."""
         return self._open_stream(feed_views(self._node.at(committee).views))

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 AMOUNT_MAX = (1 << 63) - 1
 NOBODY = "nobody"
 
-app = make_app("Deploy and call replicated, stateful actors.")
+app = make_app("Deploy and call replicated actors.")
 
 ActorArgument = Annotated[
     str,

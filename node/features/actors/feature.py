@@ -39,8 +39,18 @@ FEATURE = Feature(
         Metric(
             "econode_actor_groups", "gauge", (), "Groups of actors that this node has a copy of."
         ),
-        Metric("econode_actor_groups_held", "gauge", (), "Those of them that it runs."),
-        Metric("econode_actor_backlog", "gauge", (), "Calls and mail that wait for actors here."),
-        Metric("econode_actor_messages_total", "counter", (), "Messages that actors ran here."),
+        Metric("econode_actor_groups_held", "gauge", (), "Groups of actors that this node runs."),
+        Metric(
+            "econode_actor_backlog",
+            "gauge",
+            (),
+            "Calls and messages queued for actors on this node.",
+        ),
+        Metric(
+            "econode_actor_messages_total",
+            "counter",
+            (),
+            "Messages that actors handled on this node.",
+        ),
     ),
 )

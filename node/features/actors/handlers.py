@@ -34,7 +34,7 @@ class ActorHandlers(Handlers):
 
     @handles(routes.MOVE)
     async def _move(self, request: Request) -> Response:
-        """Have another of its hosts run an actor."""
+        """Move an actor to another of its hosts."""
         return answer(await self._node.actors.move(parse(await request.body(), schemas.ActorMove)))
 
     @handles(routes.READ)
@@ -52,7 +52,7 @@ class ActorHandlers(Handlers):
     async def _list(
         self, owner: Name | None = None, limit: Limit = 100, cursor: Cursor = None
     ) -> Response:
-        """Deployments of `owner`; without one, this node's and those that it hosts."""
+        """List the deployments of `owner`; by default, this node's own and those that it hosts."""
         return answer(await self._node.deployments.list(owner, limit, cursor))
 
     @handles(routes.DEPLOY)
@@ -69,6 +69,6 @@ class ActorHandlers(Handlers):
 
     @handles(routes.CONSENT)
     async def _consent(self, request: Request) -> Response:
-        """Host the actors of another owner, or no longer."""
+        """Start or stop hosting another owner's actors."""
         wanted = parse(await request.body(), schemas.ActorConsent)
         return answer(await self._node.deployments.consent(wanted))

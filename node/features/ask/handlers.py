@@ -31,6 +31,6 @@ class AskHandlers(Handlers):
 
     @handles(routes.PLAN)
     async def _plan(self, request: Request, committee: AnyCommittee = None) -> Response:
-        """What the node's rules would choose, and why. Nothing is paid."""
+        """Preview the settings that the node's rules would choose, and why. Nothing is paid."""
         wanted = parse(await request.body(), AskPlanOrder)
         return answer(await self._node.ask.plan(wanted, committee))

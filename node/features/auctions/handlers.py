@@ -19,7 +19,7 @@ class AuctionHandlers(Handlers):
 
     @handles(routes.OPEN)
     async def _open(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """Open an auction (body: AuctionOrder); answers once it is executed."""
+        """Open an auction (body: AuctionOrder); responds once it is executed."""
         wanted = parse(await request.body(), schemas.AuctionOrder)
         return answer(await self._node.at(committee).auctions.open(wanted))
 
@@ -40,8 +40,8 @@ class AuctionHandlers(Handlers):
     async def _show(
         self, prefix: Prefix, proof: Proof = False, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """All of an auction; `own` bids only for a token that may trade. With `proof`: the last
-        facts about it."""
+        """Get an auction's details; `own` bids are included only for a token that may trade. With
+        `proof`: the latest facts about it."""
         found = await self._node.at(committee).auctions.show(prefix.lower())
         if proof:
             committee_id, id_ = self._node.at(committee).get_id(), found.summary.id
@@ -55,22 +55,22 @@ class AuctionHandlers(Handlers):
     async def _bid(
         self, request: Request, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """Bid (body: AuctionBidOrder); answers once it is executed. The node opens what it seals
-        when the time has come, also after a restart."""
+        """Place a bid (body: AuctionBidOrder); responds once it is executed. The node reveals a
+        sealed bid automatically, even after a restart."""
         wanted = parse(await request.body(), schemas.AuctionBidOrder)
         auctions = self._node.at(committee).auctions
         return answer(await auctions.bid(prefix.lower(), wanted))
 
     @handles(routes.CANCEL)
     async def _cancel(self, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """Take back an auction that nobody has bid in."""
+        """Cancel an auction that has no bids."""
         return answer(await self._node.at(committee).auctions.cancel(prefix.lower()))
 
     @handles(routes.DELIVER)
     async def _deliver(
         self, request: Request, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """Say that what was sold was delivered (body: AuctionDeliverOrder)."""
+        """Report the delivery of a sold item (body: AuctionDeliverOrder)."""
         wanted = parse(await request.body(), schemas.AuctionDeliverOrder)
         auctions = self._node.at(committee).auctions
         return answer(await auctions.deliver(prefix.lower(), wanted))
@@ -79,7 +79,7 @@ class AuctionHandlers(Handlers):
     async def _accept(
         self, request: Request, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """Say what a delivery is worth (body: AuctionAcceptOrder)."""
+        """Accept a delivery, fully or in part (body: AuctionAcceptOrder)."""
         wanted = parse(await request.body(), schemas.AuctionAcceptOrder)
         auctions = self._node.at(committee).auctions
         return answer(await auctions.accept(prefix.lower(), wanted))
@@ -91,7 +91,7 @@ class AuctionHandlers(Handlers):
         winner: PeerId | None = None,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """The file that was delivered, as raw bytes; with several winners say whose."""
+        """Download the delivered file as raw bytes; if there are several winners, name one."""
         if winner is not None:
             check_peer("winner", winner)
         return give_bytes(await self._node.at(committee).auctions.result(prefix.lower(), winner))
@@ -100,7 +100,8 @@ class AuctionHandlers(Handlers):
     async def _certificate(
         self, prefix: Prefix, wait: bool = False, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """The result with all that proves it, as raw bytes; `wait` until it is certified."""
+        """Download the certificate of the result as raw bytes; with `wait`, wait until it is
+        certified."""
         data = await self._node.at(committee).auctions.certificate(prefix.lower(), wait)
         return give_bytes(data)
 
@@ -108,6 +109,6 @@ class AuctionHandlers(Handlers):
     async def _plan_tasks(
         self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """What tasks would cost and need (body: TaskPlanOrder). Nothing is submitted."""
+        """Estimate the auction and cost of tasks (body: TaskPlanOrder). Nothing is submitted."""
         wanted = parse(await request.body(), schemas.TaskPlanOrder)
         return answer(await self._node.at(committee).auctions.plan_tasks(wanted))

@@ -34,7 +34,7 @@ _Name = Annotated[
 ]
 _Revision = Annotated[
     int | None,
-    Query(ge=0, le=U63_MAX, description="The cell's present revision; 0: there is none."),
+    Query(ge=0, le=U63_MAX, description="The cell's current revision; 0 if it does not exist."),
     BeforeValidator(check_digits),
 ]
 
@@ -50,7 +50,7 @@ class CellHandlers(Handlers):
         cursor: Cursor = None,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """Cells of an account, without `owner` of this node, and who may write them."""
+        """List the cells of `owner` (default: this node), and the accounts that may write them."""
         found = await self._node.at(committee).cells.list(_check(owner))
         page, following = cut_page(found.cells, lambda cell: cell.name, limit, cursor)
         return answer(msgspec.structs.replace(found, cells=page, next=following))
@@ -65,8 +65,8 @@ class CellHandlers(Handlers):
         proof: Proof = False,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """What a cell holds. With `changed_from` once its revision is another, or after so many
-        `seconds`. With `proof`: its last change."""
+        """Read a cell. With `changed_from`, wait up to `seconds` until its revision differs from
+        that one. With `proof`: its last change."""
         at = self._node.at(committee)
         found = await at.cells.get(_check(owner), name, changed_from, seconds)
         if proof:
@@ -84,8 +84,8 @@ class CellHandlers(Handlers):
         lasts_ms: Annotated[int, Query(ge=0, le=LASTS_MS_MAX), BeforeValidator(check_digits)] = 0,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """Write a value (body: its bytes). With `expected` only where the cell has that revision.
-        The cell ends after `lasts_ms` unless it is written again; 0: never."""
+        """Write a cell (body: the value's bytes). With `expected`, only if the cell has that
+        revision. The cell expires after `lasts_ms` unless it is written again; 0: never."""
         value = await request.body()
         if len(value) > VALUE_BYTES_MAX:
             raise invalid("the value", f"at most {VALUE_BYTES_MAX} bytes")
@@ -100,13 +100,13 @@ class CellHandlers(Handlers):
         expected: _Revision = None,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """Delete a cell. With `expected` only where it has that revision."""
+        """Delete a cell. With `expected`, only if it has that revision."""
         cells = self._node.at(committee).cells
         return answer(await cells.write(_check(owner), name, None, expected))
 
     @handles(routes.NAME)
     async def _name(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """Let an account write this node's cells, or no longer."""
+        """Grant or revoke an account's write access to this node's cells."""
         wanted = parse(await request.body(), schemas.CellWriter)
         check_peer("writer", wanted.writer)
         cells = self._node.at(committee).cells

@@ -26,8 +26,8 @@ class CrossingHandlers(Handlers):
     async def _export(
         self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """Send credits to a neighbouring committee (body: CrossingRequest); answers once they
-        have left."""
+        """Send credits to a neighbouring committee (body: CrossingRequest); responds once they have
+        left."""
         wanted = parse(await request.body(), CrossingRequest)
         check_peer("to", wanted.to)
         return answer(await self._node.at(committee).crossings.export(wanted))
@@ -36,8 +36,8 @@ class CrossingHandlers(Handlers):
     async def _reopen(
         self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """Reopen a stale border (body: ReopenRequest) by this node's statement; a quorum of members
-        must state the same."""
+        """Attest to a neighbour's members, to reopen the stale bridge to it (body: ReopenRequest).
+        A quorum of members must attest alike."""
         wanted = parse(await request.body(), ReopenRequest)
         return answer(await self._node.at(committee).crossings.reopen(wanted))
 
@@ -48,7 +48,7 @@ class CrossingHandlers(Handlers):
         cursor: Cursor = None,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """The committee's borders, and a page of the pending transfers over them."""
+        """List the committee's bridges, and a page of the transfers pending on them."""
         found = await self._node.at(committee).crossings.list()
         page, following = cut_page(found.crossings, lambda each: each.operation, limit, cursor)
         return answer(msgspec.structs.replace(found, crossings=page, next=following))
@@ -59,12 +59,12 @@ class CrossingHandlers(Handlers):
         operation: Annotated[str, Path(pattern="^[0-9a-f]{64}$")],
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """How far a transfer is that left the committee."""
+        """Get the progress of an outgoing cross-committee transfer."""
         return answer(await self._node.at(committee).crossings.show(operation))
 
     @handles(routes.FUND)
     async def _fund(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """Open tasks in `committee` with credits from another (body: FundingRequest); answers once
+        """Open tasks in `committee` with credits from another (body: FundingRequest); responds once
         the request is stored; the node then carries it out."""
         wanted = parse(await request.body(), FundingRequest)
         return answer(await self._node.at(committee).crossings.fund_tasks(wanted))
@@ -76,12 +76,12 @@ class CrossingHandlers(Handlers):
         cursor: Cursor = None,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """Tasks of `committee` that were paid from others, the last ones."""
+        """List the latest fundings of tasks in `committee` from other committees."""
         found = (await self._node.at(committee).crossings.fundings()).fundings
         page, following = cut_page(found, lambda each: each.id, limit, cursor)
         return answer(Fundings(fundings=page, next=following))
 
     @handles(routes.FUNDING)
     async def _funding(self, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """The funding with that id, or with that task."""
+        """Get a funding by its id, or by the id of one of its tasks."""
         return answer(await self._node.at(committee).crossings.funding(prefix.lower()))

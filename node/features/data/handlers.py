@@ -17,20 +17,20 @@ class DataHandlers(Handlers):
 
     @handles(routes.SET)
     async def _set(self, request: Request, namespace: Name, key: Name) -> Response:
-        """Set a value of this node's own (body: its bytes)."""
+        """Publish a value under this node's name (body: its bytes)."""
         body = await request.body()
         return answer(await self._node.data.set(namespace, key, body))
 
     @handles(routes.REMOVE)
     async def _remove(self, namespace: Name, key: Name) -> Response:
-        """Remove a value of this node's own."""
+        """Remove a value that this node published."""
         return answer(await self._node.data.set(namespace, key, None))
 
     @handles(routes.GET)
     async def _get(
         self, namespace: Name, key: Name, peer: PeerId | None = None, cursor: Cursor = None
     ) -> Response:
-        """What all peers, or one, have set under a key."""
+        """Get the values that all peers, or one, have published under a key."""
         _check_peer(peer)
         return answer(await self._node.data.get(namespace, key, peer, cursor))
 
@@ -48,8 +48,8 @@ class DataHandlers(Handlers):
 
     @handles(routes.WATCH)
     async def _watch(self, namespace: Name, key: Name, peer: PeerId | None = None) -> Response:
-        """What is there under a key, and from then on its changes, as Server-Sent Events: event
-        `data`, data = DataChange."""
+        """Stream a key's current values and later changes as Server-Sent Events: event `data`, data
+        = DataChange."""
         _check_peer(peer)
         return self._open_stream(feed_data(self._node.data, namespace, key, peer))
 

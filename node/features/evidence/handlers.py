@@ -13,7 +13,9 @@ from protocols.genesis import MAIN_COMMITTEE
 
 Order = Annotated[
     str | None,
-    Query(max_length=COMMITTEE_CHARS_MAX, description="The committee that is to punish."),
+    Query(
+        max_length=COMMITTEE_CHARS_MAX, description="The committee that should apply the penalty."
+    ),
 ]
 
 
@@ -46,5 +48,5 @@ class EvidenceHandlers(Handlers):
 
     @handles(routes.SUBMIT)
     async def _submit(self, request: Request, order_in: Order = None) -> Response:
-        """Take a file of evidence (body: its bytes) and have it ordered; answers once it is."""
+        """Submit an evidence file (body: its bytes); responds once it is committed."""
         return answer(await self._node.evidence.submit(await request.body(), order_in))

@@ -18,7 +18,7 @@ Before = Annotated[
     str | None,
     Query(
         pattern="^[0-9]{1,18}$",
-        description="The `next` of the page before; without it the first page.",
+        description="The `next` of the previous page; omit it for the first page.",
     ),
 ]
 StepName = Annotated[
@@ -26,7 +26,7 @@ StepName = Annotated[
     Query(
         min_length=1,
         max_length=NAME_CHARS_MAX,
-        description="A step; without it the only one that no other takes from.",
+        description="A step's name; defaults to the only step that no other depends on.",
     ),
 ]
 
@@ -38,8 +38,8 @@ class GraphHandlers(Handlers):
     async def _submit(
         self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """Walk a graph of tasks; answers once it is stored. The node then opens its tasks, also
-        after a restart, and never pays more than its budget."""
+        """Run a graph of tasks; responds once it is stored. The node then opens its tasks, even
+        after a restart, and never exceeds the graph's budget."""
         wanted = parse(await request.body(), GraphOrder)
         return answer(await self._node.at(committee).graphs.submit(wanted))
 
@@ -65,17 +65,18 @@ class GraphHandlers(Handlers):
         step: StepName = None,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """What a step gave, as raw bytes: of several tasks one after the other, of a script what it
-        printed."""
+        """Download a step's result as raw bytes. The results of several tasks are concatenated; a
+        script's result is its standard output."""
         return give_bytes(await self._node.at(committee).graphs.result(prefix.lower(), step))
 
     @handles(routes.RECEIPT)
     async def _receipt(self, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """Proves which tasks made the results, from what, and for how much: `econode proof verify`
-        checks it without a node. It holds what passed between the steps."""
+        """Get a receipt that proves which tasks produced the results, from which inputs, at what
+        cost. It includes the data passed between steps; `econode proof verify` checks it
+        offline."""
         return give_bytes(await self._node.at(committee).graphs.receipt(prefix.lower()))
 
     @handles(routes.CANCEL)
     async def _cancel(self, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """Begin no more tasks, and take back those that can be."""
+        """Cancel a graph: start no more tasks, and cancel the running ones where possible."""
         return answer(await self._node.at(committee).graphs.cancel(prefix.lower()))

@@ -134,7 +134,7 @@ class GraphService:
             asker.book.release(asker.grant, needed)  # each operation is held against the limit
 
     async def list(self, limit: int, cursor: str | None) -> Graphs:
-        """The newest first."""
+        """A list of graphs, newest first."""
         before = int(cursor) if cursor else None
         await self._place.node.ledger.flush()
         found, following = await self._walker.store.read_page(limit, before)

@@ -17,9 +17,9 @@ from protocols.genesis import MAIN_COMMITTEE
 _Limit = Annotated[int, Query(ge=1, le=schemas.HISTORY_PER_PAGE_MAX)]
 _States = Annotated[
     tuple[TaskState, ...],
-    Query(max_length=len(TASK_STATES), description="Repeat it for more than one."),
+    Query(max_length=len(TASK_STATES), description="Only these states; repeatable."),
 ]
-_Id = Annotated[str, Path(pattern="^[0-9a-f]{64}$", description="The whole id.")]
+_Id = Annotated[str, Path(pattern="^[0-9a-f]{64}$", description="The full id.")]
 _Text = Annotated[str, Query(min_length=PREFIX_MIN, max_length=schemas.FIND_CHARS_MAX)]
 _Position = Annotated[int, Path(ge=0, le=U63_MAX)]
 
@@ -36,8 +36,8 @@ class HistoryHandlers(Handlers):
         mine: bool = False,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """Tasks, the last opened first, and how many there are in each state. `mine`: those that
-        this node's account opened."""
+        """List tasks, newest first, with counts by state. `mine`: only those that this node's
+        account opened."""
         return answer(await self._node.at(committee).history.tasks(state, limit, cursor, mine))
 
     @handles(routes.AUCTIONS)
@@ -49,8 +49,8 @@ class HistoryHandlers(Handlers):
         mine: bool = False,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """General auctions, the last opened first, and how many there are in each state. `mine`:
-        those that this node's account opened."""
+        """List general auctions, newest first, with counts by state. `mine`: only those that this
+        node's account opened."""
         return answer(await self._node.at(committee).history.auctions(state, limit, cursor, mine))
 
     @handles(routes.STORY)
@@ -61,14 +61,14 @@ class HistoryHandlers(Handlers):
         cursor: Cursor = None,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """What happened to a task, an auction, a variable or the market of a capability."""
+        """Get the facts about a task, an auction, a variable or a capability's market."""
         subject = bytes.fromhex(id)
         return answer(await self._node.at(committee).history.story(subject, limit, cursor))
 
     @handles(routes.FIND)
     async def _find(self, text: _Text, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """Tasks, auctions, variables and accounts by the first digits of an id, a name, or a PeerId
-        or its end."""
+        """Search tasks, auctions, variables and accounts by id prefix, name, or a PeerId or its
+        end."""
         return answer(await self._node.at(committee).history.find(text))
 
     @handles(routes.PROVE)

@@ -12,7 +12,7 @@ from node.features.hooks.schemas import HookMade, HookOrder, Hooks
 from node.pages import cut_page
 from protocols.genesis import MAIN_COMMITTEE
 
-HookName = Annotated[str, Path(min_length=1, max_length=64, description="As the list has it.")]
+HookName = Annotated[str, Path(min_length=1, max_length=64, description="The webhook's name.")]
 
 
 class HookHandlers(Handlers):
@@ -20,8 +20,8 @@ class HookHandlers(Handlers):
 
     @handles(routes.ADD)
     async def _add(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """Send the committee's events to a URL from now on (body: HookOrder). A repetition with
-        the same Idempotency-Key gets the secret again until the node stops."""
+        """Add a webhook for the committee's future events (body: HookOrder). A repeat with the same
+        Idempotency-Key returns the secret again until the node stops."""
         order = parse(await request.body(), HookOrder)
         status = await self._node.at(committee).status()
         secret, hook = await self._node.hooks.add(order, status.committee_name, status.position + 1)
@@ -29,12 +29,12 @@ class HookHandlers(Handlers):
 
     @handles(routes.LIST)
     async def _list(self, limit: Limit = PAGE_MAX, cursor: Cursor = None) -> Response:
-        """Where events are sent, and how far each hook is."""
+        """List the webhooks and their delivery progress."""
         found = self._node.hooks.list()
         page, following = cut_page(found, lambda each: each.name, limit, cursor)
         return answer(Hooks(hooks=page, next=following))
 
     @handles(routes.REMOVE)
     async def _remove(self, name: HookName) -> Response:
-        """Send no more events there."""
+        """Remove a webhook."""
         return answer(await self._node.hooks.remove(name))

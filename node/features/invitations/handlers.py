@@ -16,7 +16,7 @@ from node.pages import cut_page
 from node.schemas.answer import KEY_HEADER
 
 InvitationId = Annotated[
-    str, Path(pattern="^[0-9a-f]{32}$", description="32 hex digits, as the list has it.")
+    str, Path(pattern="^[0-9a-f]{32}$", description="The invitation's id: 32 hex digits.")
 ]
 
 
@@ -25,25 +25,25 @@ class InvitationHandlers(Handlers):
 
     @handles(routes.MAKE)
     async def _make(self, request: Request) -> Response:
-        """Pay credits into an account of their own, which a newcomer can take with the
-        invitation's line (body: InvitationOrder)."""
+        """Create an invitation (body: InvitationOrder). Its credits go into a separate account,
+        which a newcomer claims with the invitation's line."""
         order = parse(await request.body(), InvitationOrder)
         key = request.headers.get(KEY_HEADER)
         return answer(await self._node.invitations.make(order, key))
 
     @handles(routes.SHOW)
     async def _show(self, id: InvitationId) -> Response:
-        """The line to send to the newcomer."""
+        """Get an invitation's line, to send to the newcomer."""
         return answer(self._node.invitations.show(id))
 
     @handles(routes.LIST)
     async def _list(self, limit: Limit = PAGE_MAX, cursor: Cursor = None) -> Response:
-        """Invitations of this node, and what became of their credits."""
+        """List this node's invitations, and whether their credits were claimed."""
         found = self._node.invitations.list()
         page, following = cut_page(found, lambda each: each.id, limit, cursor)
         return answer(Invitations(invitations=page, next=following))
 
     @handles(routes.TAKE_BACK)
     async def _take_back(self, id: InvitationId) -> Response:
-        """End an invitation: what nobody has taken of its credits comes back now, but a fee."""
+        """Revoke an invitation and reclaim its unclaimed credits, minus a fee."""
         return answer(await self._node.invitations.take_back(id))

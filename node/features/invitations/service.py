@@ -19,7 +19,7 @@ CONTACTS_MAX = 4
 
 
 class InvitationService:
-    """See NodeService for what holds for all methods."""
+    """Submits votes to remove or replace members. NodeService's conventions apply."""
 
     def __init__(self, node: NodeContext) -> None:
         self._node, self._book = node, node.services[InvitationBook]

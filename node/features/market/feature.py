@@ -30,7 +30,8 @@ FEATURE = Feature(
             "econode_anomalies",
             "gauge",
             ("committee", "kind"),
-            "Anomalies as of the last look, every 30 s: docs/anomalies.md tells each.",
+            "Anomalies found by the last scan, which runs every 30 s: docs/anomalies.md describes"
+            " each.",
         ),
     ),
 )

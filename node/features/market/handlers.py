@@ -72,7 +72,7 @@ class MarketHandlers(Handlers):
         cursor: Cursor = None,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """What the screens for foul play say of the newest entries, with their numbers."""
+        """Screen the latest log entries for collusion; each finding includes its numbers."""
         market = self._node.at(committee).market
         found = await market.screens(positions, everything=everything)
         page, following = cut_page(found.evidence, schemas.name_evidence, limit, cursor)
@@ -80,7 +80,7 @@ class MarketHandlers(Handlers):
 
     @handles(routes.ANOMALIES)
     async def _anomalies(self, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """What is unusual in the market, the agents and the members, with its numbers."""
+        """List unusual behaviour of the market, agents and members, with the supporting numbers."""
         return answer(await self._node.at(committee).market.anomalies())
 
     @handles(routes.VARIABLES)
@@ -90,14 +90,14 @@ class MarketHandlers(Handlers):
         cursor: Cursor = None,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """Variables under way."""
+        """List the open variables."""
         found = (await self._node.at(committee).variables.list()).variables
         page, following = cut_page(found, lambda each: each.id, limit, cursor)
         return answer(schemas.Variables(variables=page, next=following))
 
     @handles(routes.OPEN)
     async def _open(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """Open a variable (body: VariableTerms); answers once it is executed."""
+        """Open a variable (body: VariableTerms); responds once it is executed."""
         terms = parse(await request.body(), VariableTerms)
         return answer(await self._node.at(committee).variables.open(terms))
 
@@ -105,7 +105,8 @@ class MarketHandlers(Handlers):
     async def _variable(
         self, name: Name, proof: Proof = False, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """A variable by its name or id, also after its end. With `proof`: the last facts."""
+        """Get a variable by name or id, even after it has closed. With `proof`: the latest facts
+        about it."""
         found = await self._node.at(committee).variables.show(name)
         if proof:
             committee_id, id_ = self._node.at(committee).get_id(), found.summary.id
@@ -120,7 +121,7 @@ class MarketHandlers(Handlers):
         cursor: Cursor = None,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """What happened to a variable, the oldest first."""
+        """The events of a variable, oldest first."""
         variables = self._node.at(committee).variables
         return answer(await variables.history(name, limit, cursor))
 
@@ -137,7 +138,7 @@ class MarketHandlers(Handlers):
     async def _report(
         self, request: Request, name: Name, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """Seal a member's report on a term, or open it when all are sealed (body:
+        """Commit to a member's report on a term, or reveal it once reporting has closed (body:
         VariableReport)."""
         wanted = parse(await request.body(), schemas.VariableReport)
         variables = self._node.at(committee).variables

@@ -81,7 +81,7 @@ class MarketHalt(Answer, frozen=True):
 
 
 class MarketHalts(Answer, frozen=True):
-    """The newest first."""
+    """A list of graphs, newest first."""
 
     halts: tuple[MarketHalt, ...]
     next: str | None = None

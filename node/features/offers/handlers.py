@@ -20,27 +20,27 @@ class OfferHandlers(Handlers):
 
     @handles(routes.LEND)
     async def _lend(self, request: Request) -> Response:
-        """Offer what a program on this machine does. Repeat it, without an Idempotency-Key, before
-        the lease ends."""
+        """Offer a local program as a capability. To renew the lease, repeat the request before it
+        expires, without an Idempotency-Key."""
         wanted = parse(await request.body(), schemas.OfferRequest)
         return answer(await self._node.offers.lend(wanted))
 
     @handles(routes.LIST)
     async def _list(self, limit: Limit = PAGE_MAX, cursor: Cursor = None) -> Response:
-        """What programs lend this node now."""
+        """The capabilities that programs currently serve through this node."""
         found = await self._node.offers.list()
         page, following = cut_page(found, lambda each: each.name, limit, cursor)
         return answer(schemas.Offers(offers=page, next=following))
 
     @handles(routes.WITHDRAW)
     async def _withdraw(self, name: OfferName) -> Response:
-        """Offer it no longer. Repeat it until nothing is under way, and keep the program running
-        until then: else others have to do that work."""
+        """Withdraw an offer. Repeat the request until no tasks are running, and keep the program up
+        until then; otherwise other agents must redo that work."""
         return answer(await self._node.offers.withdraw(name))
 
     @handles(routes.REOFFER)
     async def _reoffer(self, request: Request, name: OfferName) -> Response:
-        """Offer a capability, lent or of config.toml, again after a strike. The node first repeats
-        the task of the strike, and refuses if the result still differs."""
+        """Offer a capability, served or from config.toml, again after a strike. The node first
+        repeats the task of the strike, and refuses if the result still differs."""
         wanted = parse(await request.body(), schemas.ReofferRequest)
         return answer(await self._node.offers.reoffer(name, wanted.risk_bond))

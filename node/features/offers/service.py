@@ -29,7 +29,7 @@ from protocols.economy.tasks.strikes import STRIKE_MS
 
 
 class OfferService:
-    """See NodeService for what holds for all methods."""
+    """Submits votes to remove or replace members. NodeService's conventions apply."""
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node

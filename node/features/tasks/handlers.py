@@ -20,7 +20,7 @@ class TaskHandlers(Handlers):
     async def _submit(
         self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """Open tasks on blobs that were put before; answers once they are opened."""
+        """Open tasks on uploaded blobs; responds once they are opened."""
         batch = parse(await request.body(), service.TaskBatch)
         return answer(await self._node.at(committee).submit_tasks(batch))
 
@@ -65,20 +65,20 @@ class TaskHandlers(Handlers):
         offset: Amount = 0,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """The standard error and progress of a task's executor, which this node asks for them. Only
-        the requester's node gets them. `agent` and `offset` are those of the answer before."""
+        """Get the standard error and progress of a task from its executor. Only the requester's
+        node may read them. To continue, pass `agent` and `offset` from the previous response."""
         return answer(await self._node.at(committee).task_log(prefix.lower(), agent, offset))
 
     @handles(routes.ANSWER)
     async def _answer(
         self, request: Request, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """Say what a delivered result is worth; answers once it is settled."""
+        """Accept a delivered result, fully or in part; responds once the task is settled."""
         wanted = parse(await request.body(), service.TaskAnswer)
         node = self._node.at(committee)
         return answer(await node.answer_task(prefix.lower(), wanted.paid_ppm))
 
     @handles(routes.CANCEL)
     async def _cancel(self, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """Take a task back: for nothing until it is awarded, for a share of the price then."""
+        """Cancel a task: free until it is awarded, for a share of the price afterwards."""
         return answer(await self._node.at(committee).cancel_task(prefix.lower()))

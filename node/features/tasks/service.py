@@ -179,7 +179,7 @@ class TaskService:
         if not rows:
             state = await self._node.ledger.get_begin(self._committee)
             begin = None if state is None else state.position
-            known = "`econode task list` shows those there are"
+            known = "`econode task list` shows all tasks"
             raise explain_absence(begin, "task", prefix, known)
         if len(rows) > 1:
             raise Problem(
