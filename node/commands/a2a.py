@@ -18,26 +18,20 @@ if TYPE_CHECKING:
 
 
 def serve_a2a(
-    port: Annotated[
-        int, typer.Option(min=0, max=65_535, help="Port to listen on; 0 picks a free one.")
-    ] = 8080,
+    port: Annotated[int, typer.Option(min=0, max=65_535, help="Port; 0 picks a free one.")] = 8080,
     address: Annotated[
-        str, typer.Option(metavar="IP", help="IP address to listen on; 0.0.0.0 for all interfaces.")
+        str, typer.Option(metavar="IP", help="Listen here; 0.0.0.0 for all interfaces.")
     ] = "127.0.0.1",
     url: Annotated[
-        str | None,
-        typer.Option(metavar="URL", help="Public URL of this server, if it is behind a proxy."),
+        str | None, typer.Option(metavar="URL", help="The public URL, if behind a proxy.")
     ] = None,
     capability: Annotated[
-        str | None,
-        typer.Option(metavar="NAME", help="Default capability, for messages that name none."),
+        str | None, typer.Option(metavar="NAME", help="For messages that name no capability.")
     ] = None,
     budget: Annotated[
         int | None,
         typer.Option(
-            min=1,
-            max=AMOUNT_MAX,
-            help="With --capability: the most credits to pay per message. [agents' current price]",
+            min=1, max=AMOUNT_MAX, help="With --capability: the budget per message. [agents' price]"
         ),
     ] = None,
     home: HomeOption = None,

@@ -30,8 +30,7 @@ _AGE_MS_MAX = 10 * 366 * 24 * _HOUR_MS
 @app.command("backup")
 def backup(
     target: Annotated[
-        Path,
-        typer.Argument(metavar="FILE|DIR", help="A new file, or a folder in which to create one."),
+        Path, typer.Argument(metavar="FILE|DIR", help="A new file, or a folder for it.")
     ],
     with_key: Annotated[
         bool,
@@ -41,10 +40,7 @@ def backup(
         ),
     ] = False,
     blobs: Annotated[
-        bool,
-        typer.Option(
-            "--blobs", help="Include task inputs and results; peers have copies of most of them."
-        ),
+        bool, typer.Option("--blobs", help="Include task inputs and results.")
     ] = False,
     home: HomeOption = None,
     json: JsonOption = False,
@@ -52,9 +48,8 @@ def backup(
     """Back up the node's home to one file.
 
     Includes the ledger, votes, configuration, genesis, tokens, hooks, invitations and actors. The
-    node may be running: each database is copied as a consistent snapshot. The backup is verified
-    after writing. The command lists what it omits: your own files and, unless requested, the key
-    and blobs.
+    node may be running: each database is copied as a snapshot. The file is verified afterwards. The
+    command lists what it omits: your own files and, unless requested, the key and blobs.
 
     \b
     Example:
@@ -99,14 +94,10 @@ def backup(
 
 @app.command("restore")
 def restore(
-    source: Annotated[
-        Path, typer.Argument(metavar="FILE", help="A file written by `ledger backup`.")
-    ],
+    source: Annotated[Path, typer.Argument(metavar="FILE", help="The backup file.")],
     key: Annotated[
         Path | None,
-        typer.Option(
-            "--key", metavar="FILE", help="The key file, if the backup does not contain it."
-        ),
+        typer.Option("--key", metavar="FILE", help="The key file, if not in the backup."),
     ] = None,
     votes_are_current: Annotated[
         bool,
@@ -195,14 +186,11 @@ def _show_restored(
 @app.command("prune")
 def prune(
     keep: Annotated[
-        str | None,
-        typer.Option("--keep", metavar="TIME", help="How much history to keep: 12h, 30d, 52w."),
+        str | None, typer.Option("--keep", metavar="TIME", help="History to keep: 12h, 30d, 52w.")
     ] = None,
     before: Annotated[
         int | None,
-        typer.Option(
-            "--before", min=1, metavar="POSITION", help="Delete history before this log position."
-        ),
+        typer.Option("--before", min=1, metavar="POSITION", help="Delete entries before this one."),
     ] = None,
     committee: Annotated[
         str, typer.Option("--committee", metavar="NAME", help="The committee, by name or id.")
@@ -212,11 +200,7 @@ def prune(
         typer.Option("--blobs", help="With --keep: also delete inputs and results of that age."),
     ] = False,
     give_up_proofs: Annotated[
-        bool,
-        typer.Option(
-            "--give-up-proofs",
-            help="Deprecated, has no effect: proofs of membership are always kept.",
-        ),
+        bool, typer.Option("--give-up-proofs", help="Deprecated; has no effect.")
     ] = False,
     home: HomeOption = None,
     json: JsonOption = False,

@@ -32,7 +32,7 @@ def test_without_a_limit_it_says_what_that_means(running):
 
 def test_a_limit_for_reading_is_refused_with_the_reason(running):
     problem = running.fail("invalid-request", "token", "new", "eyes", "--spend", "5")
-    assert "spends nothing" in problem["detail"]
+    assert "cannot spend" in problem["detail"]
 
 
 @pytest.mark.parametrize(

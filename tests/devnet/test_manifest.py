@@ -62,7 +62,7 @@ def test_a_folder_with_anything_else_is_left_alone(tmp_path):
         manifest.open_folder(tmp_path, 4, [], None)
     assert [path.name for path in tmp_path.iterdir()] == ["precious"]
     (tmp_path / manifest.MANIFEST_NAME).write_text("{}")
-    with pytest.raises(Problem, match="not a devnet's file"):
+    with pytest.raises(Problem, match="not a devnet manifest"):
         manifest.open_folder(tmp_path, 4, [], None)
 
 

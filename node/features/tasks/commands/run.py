@@ -72,16 +72,12 @@ def run(
     ],
     arguments: Annotated[
         list[str] | None,
-        typer.Argument(
-            metavar="ARGUMENT", help="The program's arguments; put -- before any options."
-        ),
+        typer.Argument(metavar="ARGUMENT", help="Its arguments; put -- before options."),
     ] = None,
     data: InputOption = None,
     files: Annotated[
         list[Path] | None,
-        typer.Option(
-            "--file", metavar="FILE", help="A file that the program can open by name; repeatable."
-        ),
+        typer.Option("--file", metavar="FILE", help="A file that it can open by name; repeatable."),
     ] = None,
     out: OutOption = None,
     force: ForceOption = False,
@@ -94,9 +90,8 @@ def run(
 ) -> None:
     """Run Python or WebAssembly on the network.
 
-    The program runs in a sandbox with its input, arguments and files, and no network access; a
-    script can use Python's standard library. This command prints the program's output and exits
-    with its exit code.
+    The program gets its input, arguments and files, but no network access; a script has Python's
+    standard library. This command prints the program's output and exits with its exit code.
 
     \b
     Example:
