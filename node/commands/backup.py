@@ -39,9 +39,7 @@ def backup(
             help="Include node.key and api.token: whoever has one can act as this node.",
         ),
     ] = False,
-    blobs: Annotated[
-        bool, typer.Option("--blobs", help="Include task inputs and results.")
-    ] = False,
+    blobs: Annotated[bool, typer.Option("--blobs", help="Include inputs and results.")] = False,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
