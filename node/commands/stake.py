@@ -133,7 +133,7 @@ def _render_crossings(found: "Crossings") -> list[str]:
     """The borders, and the pending transfers over them."""
     lines: list[str] = []
     if found.borders:
-        head = ("border to", "sent", "arrived", "its epoch", "known until", "state")
+        head = ("bridge to", "sent", "arrived", "its epoch", "known until", "state")
         borders = [
             (
                 *(b.committee, b.sent, b.arrived, b.epoch),

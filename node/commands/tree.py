@@ -103,7 +103,7 @@ def _make_unusable(name: str, reason: str) -> Any:
         raise Problem(
             "broken-command",
             f"`{name}` cannot be loaded: {reason}",
-            remedy="install Econode anew",
+            remedy="reinstall Econode",
         )
 
     return typer.main.get_command(broken)

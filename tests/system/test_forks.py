@@ -50,7 +50,7 @@ def test_two_certified_heads_halt_the_committee_for_good(lonely, tmp_path):
     assert (code, item["halted"], item["kind"]) == (0, True, "committee")
     for _ in range(2):
         (alarm,) = node.client.status().alarms
-        assert "two heads at position 7" in alarm
+        assert "two conflicting logs at position 7" in alarm
         with pytest.raises(Problem) as halted:
             node.client.transfer(compute_peer_id(LIAR.public), 1)
         assert halted.value.type == "committee-halted"

@@ -100,8 +100,10 @@ def test_every_event_arrives_in_order(node):
     (port,) = choose_ports(1)
     hook = node.client.hooks.add(f"http://127.0.0.1:{port}/", TOPICS, "shop").hook
     act(node, 4)
-    wait_until(lambda: "hook shop takes no events" in str(node.client.status().alarms), "an alarm")
-    assert "hook shop takes no events" in node.econode("doctor").out
+    wait_until(
+        lambda: "hook shop accepts no events" in str(node.client.status().alarms), "an alarm"
+    )
+    assert "hook shop accepts no events" in node.econode("doctor").out
     with Receiver(port) as receiver:
         wait_until(lambda: len(receiver.taken) >= 6, "the first events")
         node.kill()
