@@ -179,7 +179,7 @@ class CommitteeService(TaskService):
 
     async def pay_all(self, payments: Sequence[service.Transfer]) -> service.Executed:
         """Problems: rules-too-old, insufficient-credits, unknown-account, too-many-accounts."""
-        require_rules(self._place, PAY_ALL_SINCE, "an account pays several at once")
+        require_rules(self._place, PAY_ALL_SINCE, "an account can pay several at once")
         me = self._node.key.public
         body = PayAll(tuple(Payment(parse_peer_id(each.to), each.amount) for each in payments))
         return await order_fact(
@@ -318,7 +318,7 @@ class CommitteeService(TaskService):
         if obstacle is not None:
             raise Problem(
                 "not-admitted",
-                f"no member would order it: {obstacle.replace('_', ' ')}",
+                f"the members would refuse the operation: {obstacle.replace('_', ' ')}",
                 remedy="see the account with `econode stake show`; nonces count from 1, in order",
                 status=409,
             )

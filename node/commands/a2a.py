@@ -18,31 +18,29 @@ if TYPE_CHECKING:
 
 
 def serve_a2a(
-    port: Annotated[int, typer.Option(min=0, max=65_535, help="0 takes a free one.")] = 8080,
+    port: Annotated[int, typer.Option(min=0, max=65_535, help="Port; 0 picks a free one.")] = 8080,
     address: Annotated[
-        str, typer.Option(metavar="IP", help="Where it listens; 0.0.0.0 for everywhere.")
+        str, typer.Option(metavar="IP", help="Listen here; 0.0.0.0 for all interfaces.")
     ] = "127.0.0.1",
     url: Annotated[
-        str | None,
-        typer.Option(metavar="URL", help="Where others reach it, if a proxy stands before it."),
+        str | None, typer.Option(metavar="URL", help="The public URL, if behind a proxy.")
     ] = None,
     capability: Annotated[
-        str | None,
-        typer.Option(metavar="NAME", help="What messages get that do not say what to do."),
+        str | None, typer.Option(metavar="NAME", help="For messages that name no capability.")
     ] = None,
     budget: Annotated[
         int | None,
         typer.Option(
-            min=1, max=AMOUNT_MAX, help="With --capability: credits it may cost. [what agents ask]"
+            min=1, max=AMOUNT_MAX, help="With --capability: the budget per message. [agents' price]"
         ),
     ] = None,
     home: HomeOption = None,
 ) -> None:
-    """Let A2A agents hand work to the network.
+    """Let A2A agents submit tasks to this node.
 
-    Until Ctrl-C, it answers A2A 1.0 as JSON-RPC and as REST. Its skills are what agents offer now.
-    Callers need a token of this node, whose rights and spending limit hold.
-    Needs the extra `a2a`: make setup-a2a.
+    Serves A2A 1.0 over JSON-RPC and REST until Ctrl-C. Its skills are the capabilities that agents
+    currently offer. Callers need an API token of this node; the token's rights and spending limit
+    apply. Needs the extra `a2a`: make setup-a2a.
 
     \b
     Example:
@@ -52,8 +50,8 @@ def serve_a2a(
     if budget is not None and capability is None:
         raise Problem(
             "invalid-option",
-            "--budget is for messages that do not say what to do, and --capability is not given",
-            remedy="add --capability NAME; other messages say their budget themselves",
+            "--budget needs --capability: it applies only to messages that name no capability",
+            remedy="add --capability NAME; other messages set their own budget",
         )
     found = open_home(home)
     found.check_initialised()
@@ -75,7 +73,7 @@ def serve_a2a(
     )
     host = f"[{address}]" if ":" in address else address
     typer.echo(f"answers A2A at http://{host}:{listener.getsockname()[1]}")
-    hint("each needs a token: econode token new NAME --may trade --spend 500/day", False)
+    hint("each caller needs a token: econode token new NAME --may trade --spend 500/day", False)
     asyncio.run(serve(app, listener))
 
 
@@ -91,7 +89,8 @@ def _open_book(home: Path) -> "TaskBook":
             "bad-home",
             f"the list of A2A tasks cannot be opened: {error}",
             where=str(home / FILE),
-            remedy="restore or delete the file; without it only the owner reaches former tasks",
+            remedy="restore or delete the file; without it, only the owner can access earlier"
+            " tasks",
         ) from None
 
 
@@ -103,7 +102,8 @@ def _listen(address: str, port: int) -> socket.socket:
         raise Problem(
             "cannot-listen",
             f"cannot listen on {address} port {port}: {error.strerror}",
-            remedy="give another --port, or 0 for a free one; --address is one of this machine's",
+            remedy="give another --port, or 0 for a free one; --address must be an address of this"
+            " machine",
         ) from None
 
 

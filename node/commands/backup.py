@@ -30,8 +30,7 @@ _AGE_MS_MAX = 10 * 366 * 24 * _HOUR_MS
 @app.command("backup")
 def backup(
     target: Annotated[
-        Path,
-        typer.Argument(metavar="FILE|DIR", help="A new file, or a folder to name one in."),
+        Path, typer.Argument(metavar="FILE|DIR", help="A new file, or a folder for it.")
     ],
     with_key: Annotated[
         bool,
@@ -40,17 +39,15 @@ def backup(
             help="Include node.key and api.token: whoever has one can act as this node.",
         ),
     ] = False,
-    blobs: Annotated[
-        bool, typer.Option("--blobs", help="Include inputs and results; peers hold most of them.")
-    ] = False,
+    blobs: Annotated[bool, typer.Option("--blobs", help="Include inputs and results.")] = False,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Write what a home holds into one file.
+    """Back up the node's home to one file.
 
-    Ledger, votes, configuration, genesis, tokens, hooks, invitations and actors. The node may be
-    running: each database is copied as it is at one moment. The file is read again before this
-    ends. It names what it leaves out: your own files and, unless asked for, key and blobs.
+    Includes the ledger, votes, configuration, genesis, tokens, hooks, invitations and actors. The
+    node may be running: each database is copied as a snapshot. The file is verified afterwards. The
+    command lists what it omits: your own files and, unless requested, the key and blobs.
 
     \b
     Example:
@@ -68,59 +65,70 @@ def backup(
     document["left_out"] = left_out = list_left_out(node_home, manifest)
     show(document, json, lambda: _render(document))
     if node_home.blobs_path.name in left_out:
-        hint("inputs and results are not in it, which graphs under way need: use --blobs", json)
+        hint("the backup omits inputs and results, which running graphs need: use --blobs", json)
     if node_home.actors_path.name in left_out:
         hint(
-            "actors are not in it, since a node of an earlier release holds their file: stop that "
-            "node, or restart it with this release, and back up again",
+            "the backup omits actors, because a node of an earlier release has their file open:"
+            " stop that node, or restart it with this release, and back up again",
             json,
         )
     if any(part.name == node_home.hooks_path.name for part in manifest.parts):
-        hint("it holds the signing secrets of this node's hooks, if any: keep it private", json)
+        hint(
+            "the backup contains the signing secrets of this node's hooks, if any: keep it private",
+            json,
+        )
     if not with_key:
-        hint(f"the key is not in it: keep {node_home.key_path} elsewhere, or use --with-key", json)
+        hint(
+            f"the backup omits the key: keep {node_home.key_path} elsewhere, or use --with-key",
+            json,
+        )
     elif not _is_sealed(node_home.key_path):
-        hint("the key in it is not sealed: whoever reads the file can act as this node", json)
+        hint(
+            "the key in the backup is not encrypted: anyone who reads the file can act as this"
+            " node",
+            json,
+        )
 
 
 @app.command("restore")
 def restore(
-    source: Annotated[Path, typer.Argument(metavar="FILE", help="What `backup` wrote.")],
+    source: Annotated[Path, typer.Argument(metavar="FILE", help="The backup file.")],
     key: Annotated[
         Path | None,
-        typer.Option("--key", metavar="FILE", help="The key file, where the backup has none."),
+        typer.Option("--key", metavar="FILE", help="The key file, if not in the backup."),
     ] = None,
     votes_are_current: Annotated[
         bool,
         typer.Option(
             "--votes-are-current",
-            help="Nothing was signed with this key since the backup: it was stopped before, and "
-            "never started again. If that is wrong, it votes twice and loses its bond.",
+            help="Confirm that this key has signed nothing since the backup: the node was stopped"
+            " before it and never restarted. If that is wrong, the node votes twice and loses its"
+            " bond.",
         ),
     ] = False,
     with_tokens: Annotated[
         bool,
         typer.Option(
             "--with-tokens",
-            help="Put back tokens and hooks as they were, even those revoked or removed since. "
-            "--votes-are-current includes it.",
+            help="Restore tokens and hooks, even those revoked or removed since the backup."
+            " Implied by --votes-are-current.",
         ),
     ] = False,
     with_actors: Annotated[
         bool,
         typer.Option(
             "--with-actors",
-            help="Put back the actors that had no other host, as they were. Not if they got other "
-            "hosts since. --votes-are-current puts back all.",
+            help="Restore the actors that had no other host. Do not use this if they have gained"
+            " hosts since. --votes-are-current restores all actors.",
         ),
     ] = False,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Make a new home from a backup.
+    """Restore a backup into a new home.
 
-    The node fetches from its peers what was ordered since. As a member it observes first, until
-    the others have gone beyond whatever it may have signed after the backup: never start the old
+    The node then fetches newer log entries from its peers. A member only observes at first, until
+    the committee has passed anything that it may have signed after the backup. Never start the old
     home again.
 
     \b
@@ -160,22 +168,27 @@ def _show_restored(
     document["left_out"] = [path.name for path in missing]
     show(document, json, lambda: _render(document))
     for path in missing:
-        hint(f"{path.name} may have changed since, and is not put back: see {flags[path]}", json)
+        hint(
+            f"{path.name} may have changed since the backup, and is not restored: see"
+            f" {flags[path]}",
+            json,
+        )
     if not votes_are_current:
-        hint("graphs that were under way do not go on: they may have been paid since", json)
+        hint(
+            "unfinished graphs are not resumed: they may have been paid for since the backup", json
+        )
     hint("on another machine: see [network] listen and announce in its config.toml", json)
-    hint("never start the old home, which was backed up, again", json)
+    hint("never start the old home again", json)
 
 
 @app.command("prune")
 def prune(
     keep: Annotated[
-        str | None,
-        typer.Option("--keep", metavar="TIME", help="Keep this much: 12h, 30d, 52w."),
+        str | None, typer.Option("--keep", metavar="TIME", help="History to keep: 12h, 30d, 52w.")
     ] = None,
     before: Annotated[
         int | None,
-        typer.Option("--before", min=1, metavar="POSITION", help="Delete what is before it."),
+        typer.Option("--before", min=1, metavar="POSITION", help="Delete entries before this one."),
     ] = None,
     committee: Annotated[
         str, typer.Option("--committee", metavar="NAME", help="The committee, by name or id.")
@@ -185,20 +198,16 @@ def prune(
         typer.Option("--blobs", help="With --keep: also delete inputs and results of that age."),
     ] = False,
     give_up_proofs: Annotated[
-        bool,
-        typer.Option(
-            "--give-up-proofs",
-            help="Not needed any more: what proves the members always stays.",
-        ),
+        bool, typer.Option("--give-up-proofs", help="Deprecated; has no effect.")
     ] = False,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Delete old batches and facts of a committee, up to a certified state.
+    """Delete a committee's old batches and facts, up to a certified state.
 
-    What is left is proven from that state on: `ledger verify` says from where. Votes, balances,
-    open tasks, peers' logs and evidence stay. The node must not be running; a running one prunes
-    by itself with [ledger] retention_hours.
+    The remaining log is verifiable from that state on; `ledger verify` shows where it starts.
+    Votes, balances, open tasks, peers' logs and evidence are kept. The node must not be running; a
+    running node prunes itself according to [ledger] retention_hours.
 
     \b
     Example:
@@ -211,7 +220,7 @@ def prune(
     if (keep is None) == (before is None):
         raise typer.BadParameter("give --keep TIME or --before POSITION")
     if blobs and keep is None:
-        raise typer.BadParameter("--blobs goes with --keep")
+        raise typer.BadParameter("--blobs needs --keep")
     keep_ms = None if keep is None else parse_duration(keep, least_ms=_HOUR_MS, most_ms=_AGE_MS_MAX)
     node_home = open_home(home)
     node_home.check_initialised()

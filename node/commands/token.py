@@ -22,9 +22,9 @@ from node.text.shell import find_name
 if TYPE_CHECKING:
     from node.schemas.tokens import Token
 
-app = make_app("Tokens of the API for programs and people.")
+app = make_app("Create and revoke API tokens.")
 NameArgument = Annotated[
-    str, typer.Argument(metavar="NAME", help="Its name: letters, digits, . _ and -.")
+    str, typer.Argument(metavar="NAME", help="The token's name: letters, digits, . _ and -.")
 ]
 May = Literal["read", "trade", "operate"]
 PERIODS = ("hour", "day", "week")
@@ -35,14 +35,13 @@ EXPIRES_MS_MAX = 3_650 * DAY_MS
 @app.command("new")
 def make_token(
     name: NameArgument,
-    may: Annotated[May, typer.Option("--may", help="What it may do.")] = "read",
+    may: Annotated[May, typer.Option("--may", help="The token's access level.")] = "read",
     spend: Annotated[
         str | None,
         typer.Option(
             "--spend",
             metavar="AMOUNT",
-            help="The most that it may spend: 500/hour, 500/day, 500/week, or 500 in all. "
-            "[all that the node has]",
+            help="Spending limit: 500/hour, 500/day, 500/week, or 500 in total. [no limit]",
             show_default=False,
         ),
     ] = None,
@@ -51,17 +50,18 @@ def make_token(
         typer.Option(
             "--expires",
             metavar="TIME",
-            help="How long it holds: 12h, 30d. [until it is revoked]",
+            help="How long the token is valid: 12h, 30d. [until it is revoked]",
             show_default=False,
         ),
     ] = None,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Make a token and print it, once: it is not kept.
+    """Create an API token and print it once; it cannot be shown again.
 
-    read: see all but secrets. trade: also submit tasks, auctions, bids, payments and data.
-    operate: also bonds, membership and committees. Only you make tokens and stop the node.
+    read: view everything except secrets. trade: also submit tasks, auctions, bids, payments and
+    data. operate: also manage bonds, membership and committees. Only the owner's token can create
+    tokens and stop the node.
 
     \b
     Example:
@@ -75,12 +75,12 @@ def make_token(
     pairs = [("token", made.secret), *_describe(made.token)]
     use = f'curl -H "Authorization: Bearer {made.secret}" {url}/v1/status'
     show(made, json, lambda: render_pairs([*pairs, ("use it", use)]))
-    hint("whoever has it may do this; it is not shown again", json)
+    hint("anyone who has the token has these rights; it is not shown again", json)
 
 
 @app.command("list")
 def list_tokens(home: HomeOption = None, json: JsonOption = False) -> None:
-    """Show all tokens but the owner's, with what each has spent.
+    """List all tokens except the owner's, with the amount each has spent.
 
     \b
     Example:
@@ -102,7 +102,7 @@ def list_tokens(home: HomeOption = None, json: JsonOption = False) -> None:
 
 @app.command("revoke")
 def revoke(name: NameArgument, home: HomeOption = None, json: JsonOption = False) -> None:
-    """End a token at once. What was begun with it goes on.
+    """Revoke a token immediately. Work already started with it continues.
 
     \b
     Example:
@@ -119,7 +119,9 @@ def _read_spending(text: str) -> tuple[int, str | None]:
     try:
         limit = read_whole(amount, least=1)
         if per and tidy(period).lower() not in PERIODS:
-            raise Unclear(f"{text!r} is no limit such as {limit}/day: /hour, /day or /week")
+            raise Unclear(
+                f"expected a limit such as {limit}/day (per hour, day or week), got {text!r}"
+            )
     except Unclear as error:
         raise typer.BadParameter(str(error), param_hint=find_name(text)) from None
     return limit, tidy(period).lower() if per else None

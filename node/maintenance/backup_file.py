@@ -1,4 +1,5 @@
-"""The form of a backup: a plain tar file whose last member, manifest.json, says what must be in it.
+"""The backup format: a plain tar file whose last member, manifest.json, lists the required
+contents.
 
 Any tar program lists and unpacks it. This reader takes regular members with short names alone, one
 header block each: what a stranger's file claims is bounded before anything is read or written.
@@ -54,7 +55,7 @@ class InvalidBackup(EconodeError):
 
 
 class Part(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A member other than a blob: a blob's name is its SHA-256 already."""
+    """A manifest entry for a tar member other than a blob; a blob's name is already its SHA-256."""
 
     name: Annotated[str, msgspec.Meta(max_length=64)]
     size: Annotated[int, msgspec.Meta(ge=0)]
@@ -70,7 +71,7 @@ class Tip(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Manifest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
-    """What a backup holds. Times in milliseconds since 1970."""
+    """The list of a backup's contents. Times are milliseconds since 1970."""
 
     format: Annotated[str, msgspec.Meta(pattern=r"^econode/backup\Z")] = "econode/backup"
     version: int = VERSION
@@ -149,7 +150,7 @@ class Member:
 
     def read(self, size_max: int) -> bytes:
         if self.size > size_max:
-            raise InvalidBackup(f"{self.name} has {self.size} bytes, at most {size_max} are taken")
+            raise InvalidBackup(f"{self.name} has {self.size} bytes, but the limit is {size_max}")
         return b"".join(self.read_chunks())
 
     def finish(self) -> str:
@@ -182,19 +183,17 @@ def read_backup(path: Path, take: Take, progress: Progress) -> Manifest:
             if blob := BLOB.fullmatch(member.name):
                 blobs, blob_bytes = blobs + 1, blob_bytes + member.size
                 if digest != blob[1]:
-                    raise InvalidBackup(f"{member.name} holds other bytes than its name says")
+                    raise InvalidBackup(f"the content of {member.name} does not match its name")
             else:
                 found.append(Part(member.name, member.size, digest))
             progress("reading", file.tell(), total)
         else:
-            raise InvalidBackup("the file ends before its manifest: it was not written to the end")
+            raise InvalidBackup("the file ends before its manifest: the backup is incomplete")
     if tuple(found) != manifest.parts or (blobs, blob_bytes) != (
         manifest.blobs,
         manifest.blob_bytes,
     ):
-        raise InvalidBackup(
-            f"its parts are not those of its manifest{_name_first(found, manifest)}"
-        )
+        raise InvalidBackup(f"its contents do not match its manifest{_name_first(found, manifest)}")
     return manifest
 
 
@@ -219,7 +218,7 @@ def _read_header(file: BinaryIO) -> Member | None:
         reason = explain_binary(block, explain_change(str(error)))
         raise InvalidBackup(f"not a backup of Econode: {reason}") from None
     if info.type != tarfile.REGTYPE or info.size < 0:
-        raise InvalidBackup(f"not a backup of Econode: {info.name!r} is no regular member")
+        raise InvalidBackup(f"not a backup of Econode: {info.name!r} is not a regular file")
     return Member(info.name, info.size, file)
 
 
@@ -228,7 +227,7 @@ def _check_name(member: Member, found: list[Part]) -> None:
     if not is_part and not BLOB.fullmatch(member.name):
         raise InvalidBackup(f"an unknown member {member.name!r}")
     if member.name in {part.name for part in found}:
-        raise InvalidBackup(f"{member.name} stands twice")
+        raise InvalidBackup(f"{member.name} appears twice")
 
 
 def _decode(data: bytes) -> Manifest:

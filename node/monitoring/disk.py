@@ -1,4 +1,4 @@
-"""How long the disk of a home lasts: seen from what it lost in the last hours, whoever fills it."""
+"""Predicts when the home's disk will be full, from the change in free space over the last hours."""
 
 import math
 import shutil
@@ -21,7 +21,7 @@ FREE_BYTES_MIN = 1 << 30
 
 
 class DiskWatch:
-    """`run` looks now and then."""
+    """Samples the disk's free space periodically while `run` is running."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
@@ -56,7 +56,7 @@ class DiskWatch:
         left_s, free = self.compute_left_s(), self._looks[-1][1] if self._looks else math.inf
         if left_s >= LEFT_S_MIN and free >= FREE_BYTES_MIN:
             return []
-        when = f", and is full in {left_s / DAY_S:.1f} days if it goes on so" * (left_s < math.inf)
+        when = f", and will be full in {left_s / DAY_S:.1f} days at this rate" * (left_s < math.inf)
         alarm = (
             f"the disk of {self._folder} has {free / (1 << 30):.1f} GiB left{when}: lower [ledger] "
             "retention_hours or [storage] blob_store_bytes_max, or move the home to a larger one"

@@ -1,4 +1,4 @@
-"""Whether a node sends spans: its owner says so by the environment variables of OpenTelemetry."""
+"""Decides from OpenTelemetry's environment variables whether the node sends spans."""
 
 import logging
 import os
@@ -27,9 +27,9 @@ def open_sender(peer_id: str) -> "SpanSender | None":
     protocol = _read(*PROTOCOLS).lower() or PROTOCOL
     try:
         if "otlp" not in exporters:
-            raise ValueError(f"OTEL_TRACES_EXPORTER is {named}, and nodes have otlp alone")
+            raise ValueError(f"OTEL_TRACES_EXPORTER is {named}, but only otlp is supported")
         if protocol != PROTOCOL:
-            raise ValueError(f"{PROTOCOLS[1]} is {protocol}, and nodes speak {PROTOCOL} alone")
+            raise ValueError(f"{PROTOCOLS[1]} is {protocol}, but only {PROTOCOL} is supported")
         from node.monitoring.span_sender import SpanSender
 
         return SpanSender(peer_id)

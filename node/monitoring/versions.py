@@ -1,5 +1,5 @@
-"""What a node does about versions of the semantics: it announces what its program executes, and
-says what it lacks (docs/adr/0025-versions.md)."""
+"""Announces the versions of the rules that this node supports, and reports when it needs an upgrade
+(docs/adr/0025-versions.md)."""
 
 import logging
 from collections import Counter
@@ -21,7 +21,7 @@ PROGRAM_CHARS_MAX = 64
 
 
 class Announcer:
-    """A driver's listener that keeps a member's announcement in one committee up to date."""
+    """Keeps this member's announcement of supported versions up to date in one committee."""
 
     def __init__(self, place: Place) -> None:
         self._place = place
@@ -74,11 +74,11 @@ def explain_outdated(place: Place) -> Problem | None:
         return None
     return Problem(
         "program-too-old",
-        f"committee {place.name} follows version {needed} of the semantics after position "
-        f"{committee.start}, and this program ({get_version()}) executes versions up to "
-        f"{SUPPORTED}: it keeps and serves what it has, and takes no part",
-        remedy=f"install {_name_release(state, needed)} and start it: it goes on from there, "
-        "nothing is lost",
+        f"committee {place.name} follows version {needed} of the rules after position"
+        f" {committee.start}, but this program ({get_version()}) supports versions up to"
+        f" {SUPPORTED}: it still serves its data, but takes no part",
+        remedy=f"install {_name_release(state, needed)} and start it: the node resumes, and"
+        " nothing is lost",
         status=503,
     )
 

@@ -1,4 +1,4 @@
-"""Operations that a request with an idempotency key asks for: ordered once, also over a restart.
+"""Submits the operation of a request with an idempotency key exactly once, even across a restart.
 
 What is signed for such a request is noted under its key before it is sent. When the request comes
 again after the node ended in the middle of it, the log tells what became of that operation.
@@ -27,8 +27,8 @@ PAUSE_SECONDS = 0.1
 
 
 class Begun(msgspec.Struct, frozen=True, array_like=True):
-    """An operation that was signed when its committee's log stood at `position`. Where transfers
-    share it, `index` says which is meant."""
+    """An operation that was signed when its committee's log was at `position`. If several transfers
+    share the operation, `index` identifies this one."""
 
     committee: bytes
     position: int
@@ -37,8 +37,8 @@ class Begun(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Asked:
-    """One request with a key. `begun` is what an earlier attempt left; `is_known` once it was
-    found out what became of that."""
+    """One request with an idempotency key. `begun` is the operation left by an earlier attempt;
+    `is_known` is set once its outcome has been determined."""
 
     def __init__(
         self, begun: Begun | None, note: Callable[[Begun], Awaitable[None]], key: str = ""
@@ -142,16 +142,16 @@ async def _find(place: Place, account: bytes, begun: Begun) -> int | None:
     digest = hashlib.sha256(begun.statement).digest()
     position = await find_operation(ledger, place.id, account, digest, since)
     if position is None and await has_gap(ledger, place.id, since):
-        raise explain_unknown("this node does not hold that part of the log")
+        raise explain_unknown("this node does not have that part of the log")
     return position
 
 
 def explain_unknown(why: str) -> Problem:
     return Problem(
         "outcome-unknown",
-        f"whether the request of this Idempotency-Key was carried out is not known: {why}",
+        f"cannot tell whether the request with this Idempotency-Key was carried out: {why}",
         where="Idempotency-Key",
-        remedy="see whether it was done (`econode ledger log`, also of another node) before you "
-        "ask for it again",
+        remedy="check whether it was carried out (`econode ledger log`, on another node too)"
+        " before you repeat it",
         status=409,
     )

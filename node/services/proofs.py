@@ -1,4 +1,4 @@
-"""Light proofs for this node's owner: made from its ledger, and checked with its genesis alone."""
+"""Builds light proofs from this node's ledger, and verifies them against its genesis."""
 
 import time
 from collections.abc import Awaitable, Callable
@@ -17,8 +17,8 @@ from protocols.light import decode_bundle, encode_bundle, make_anchor, verify_bu
 
 
 class ProofService:
-    """Light proofs, over the ledger file at `path`. See NodeService for what holds for all
-    methods. `settle` waits for the certificate of what a committee has just executed."""
+    """Builds and verifies light proofs, using the ledger file at `path`. NodeService's conventions
+    apply. `settle` waits until a committee's latest entries are certified."""
 
     def __init__(
         self,
@@ -56,8 +56,8 @@ class ProofService:
         if committee != self._anchor.committee:
             raise Problem(
                 "not-provable",
-                "only what the founding committee decided is proven from the genesis",
-                remedy="see what another committee decided with `econode ledger verify`",
+                "only decisions of the founding committee can be proven from the genesis",
+                remedy="check another committee's decisions with `econode ledger verify`",
                 status=409,
             )
         await self._settle(committee)
@@ -71,7 +71,7 @@ class ProofService:
         try:
             return make_document(about, id_, proof, self._trust, self._anchor.time_ms)
         except EconodeError as error:
-            raise Problem("not-proven", f"it proves nothing: {error}", status=409) from None
+            raise Problem("not-proven", f"the proof is invalid: {error}", status=409) from None
 
     async def check(self, data: bytes) -> ProofChecked:
         """What a light proof proves to whoever trusts this node's genesis. Problem: not-proven."""
@@ -83,8 +83,8 @@ class ProofService:
         except EconodeError as error:
             raise Problem(
                 "not-proven",
-                f"it proves nothing: {error}",
-                remedy="take the proof anew; it must be of this network's founding committee",
+                f"the proof is invalid: {error}",
+                remedy="get the proof again; it must come from this network's founding committee",
                 status=422,
             ) from None
         plain = describe(proven)

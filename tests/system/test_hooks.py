@@ -100,8 +100,10 @@ def test_every_event_arrives_in_order(node):
     (port,) = choose_ports(1)
     hook = node.client.hooks.add(f"http://127.0.0.1:{port}/", TOPICS, "shop").hook
     act(node, 4)
-    wait_until(lambda: "hook shop takes no events" in str(node.client.status().alarms), "an alarm")
-    assert "hook shop takes no events" in node.econode("doctor").out
+    wait_until(
+        lambda: "hook shop accepts no events" in str(node.client.status().alarms), "an alarm"
+    )
+    assert "hook shop accepts no events" in node.econode("doctor").out
     with Receiver(port) as receiver:
         wait_until(lambda: len(receiver.taken) >= 6, "the first events")
         node.kill()
@@ -116,7 +118,7 @@ def test_every_event_arrives_in_order(node):
     assert once == drop_certified(read_events(node, hook.position + 1, last))
     assert {name for _, name, _ in once} == {"entry", "auction"}
     log = node.read_log()
-    assert (log.count("takes no events: "), log.count("takes events again")) == (1, 1)
+    assert (log.count("accepts no events: "), log.count("takes events again")) == (1, 1)
     node.client.hooks.remove("shop")
 
 

@@ -1,4 +1,4 @@
-"""econode ask: has work done, and leaves it to a table of rules how."""
+"""econode ask: runs a task with settings chosen by a table of rules."""
 
 import os
 import sys
@@ -40,29 +40,39 @@ if TYPE_CHECKING:
     from node.schemas.service import Task
 
 CapabilityArgument = Annotated[
-    str | None, typer.Argument(metavar="CAPABILITY", help="What is to be done.")
+    str | None, typer.Argument(metavar="CAPABILITY", help="The capability to run.")
 ]
-TextArgument = Annotated[str | None, typer.Argument(metavar="TEXT", help="The input.")]
+TextArgument = Annotated[str | None, typer.Argument(metavar="TEXT", help="The input, as text.")]
 InputOption = Annotated[
     Path | None,
-    typer.Option("--input", metavar="FILE", help="A file instead of TEXT; - for standard input."),
+    typer.Option(
+        "--input",
+        metavar="FILE",
+        help="Read the input from this file instead; - for standard input.",
+    ),
 ]
 TotalOption = Annotated[
     int | None,
     typer.Option(
-        min=1, max=AMOUNT_MAX, help="Credits it may cost in all, checks included. [what agents ask]"
+        min=1,
+        max=AMOUNT_MAX,
+        help="The most credits to pay in total, including verification. [agents' current price]",
     ),
 ]
 StakesOption = Annotated[
     Literal["low", "normal", "high"],
-    typer.Option(metavar="LEVEL", help="The harm of a wrong result: low, normal or high."),
+    typer.Option(metavar="LEVEL", help="How costly a wrong result would be: low, normal or high."),
 ]
 OnlyOption = Annotated[
     str | None,
-    typer.Option(metavar="NAME", help="Only in this committee. [any of this node]", parser=read_id),
+    typer.Option(
+        metavar="NAME", help="Use only this committee. [any committee of this node]", parser=read_id
+    ),
 ]
-PlanOption = Annotated[bool, typer.Option("--plan", help="Only tell the choice; pay nothing.")]
-RulesOption = Annotated[bool, typer.Option("--rules", help="Only print the table of rules.")]
+PlanOption = Annotated[
+    bool, typer.Option("--plan", help="Show how the task would run, without submitting or paying.")
+]
+RulesOption = Annotated[bool, typer.Option("--rules", help="Print the table of rules and exit.")]
 
 
 def ask(
@@ -81,11 +91,11 @@ def ask(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Have work done; the node chooses how.
+    """Run a task with automatic settings.
 
-    A table of rules chooses how the result is checked, by how many agents, the auction and the
-    committee. One line on standard error tells the choice; the result goes to standard output.
-    ask.toml in the node's home replaces the table.
+    A table of rules selects the verification method, the number of agents, the auction and the
+    committee. The selection is printed on standard error, the result on standard output. To use
+    your own rules, put them in ask.toml in the node's home.
 
     \b
     Example:
@@ -104,7 +114,7 @@ def ask(
         _show_rules(home, output, json)
         return
     if plan and output is not None:
-        raise typer.BadParameter("--plan gives no result for --output")
+        raise typer.BadParameter("--plan produces no result, so it cannot be used with --output")
     terms = (budget, read_deadline(deadline), stakes, questions)
     data = b"" if plan and text is None and file is None else _read_input(text, file, questions)
     with open_client(home) as client:
@@ -137,7 +147,12 @@ def _show_rules(flag: Path | None, output: Path | None, json: bool) -> None:
         return
     show({"rules": rules}, json, lambda: render_rules(rules))
     copy = render_command("ask", "--rules", "--out", path, home=flag)
-    hint(f"from {path}" if path.exists() else f"built in; to change them, begin with: {copy}", json)
+    hint(
+        f"from {path}"
+        if path.exists()
+        else f"these rules are built in; to change them, start with: {copy}",
+        json,
+    )
 
 
 def _read_input(text: str | None, file: Path | None, questions: int) -> bytes:
@@ -170,7 +185,7 @@ def _attempt(
     except KeyboardInterrupt:
         tell_unsure()
         raise
-    hint("no result; once more, " * bool(order.after) + asked.plan.why, json)
+    hint("no result; retrying, " * bool(order.after) + asked.plan.why, json)
     there = client.at(asked.plan.committee)
     if committee is None and there.committee != MAIN:
         hint(f"commands about this task need --committee {there.committee}", json)
@@ -195,7 +210,7 @@ def _show_end(
         shown = render_command("task show", shorten(task.id), home=home, committee=client.committee)
         remedy = f"see it: {shown}"
         if "invalid_answers" in (task.reason or ""):
-            remedy = "--questions must say how many questions the input holds"
+            remedy = "give --questions, the number of questions in the input"
         detail = f"task {shorten(task.id)} gave no result: {task.reason or task.state}"
         raise Problem("task-failed", detail, remedy=remedy)
     if output is None and not json and sys.stdout.isatty():

@@ -1,4 +1,4 @@
-"""The node's bids in general auctions, in memory and on disk: what it sealed, and what it won."""
+"""Stores this node's sealed and winning bids in general auctions, in memory and on disk."""
 
 import logging
 from collections import Counter
@@ -96,7 +96,8 @@ class BidBook:
         if not self.has_room(committee, auction):
             raise Problem(
                 "too-many-bids",
-                f"this node has {len(self._open)} bids under way, or as many as it may here",
+                f"this node has {len(self._open)} open bids and cannot place more in this"
+                " committee",
                 remedy="wait until some auctions have ended",
                 status=409,
             )

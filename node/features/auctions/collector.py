@@ -1,4 +1,5 @@
-"""Fetches the files that sellers delivered to this node's account, as soon as that is ordered."""
+"""Downloads files that sellers deliver to this node's account, as soon as a delivery is
+committed."""
 
 import logging
 
@@ -42,7 +43,7 @@ async def fetch_delivery(place: Place, delivered: Delivered) -> bytes:
     members = [peer for peer in place.committee.members if peer in linked]
     told = []
     for peer in dict.fromkeys((seller, *members)):
-        reason = "no link to it"
+        reason = "no connection to it"
         if peer in linked or node.blobs.store.store.has(blob):
             try:
                 return await node.blobs.seek(blob, peer)
@@ -58,7 +59,7 @@ async def fetch_delivery(place: Place, delivered: Delivered) -> bytes:
 
 
 class Collector(Woken):
-    """A driver's listener; `run` acts."""
+    """Downloads files delivered to this account."""
 
     def __init__(self, place: Place) -> None:
         super().__init__()

@@ -1,4 +1,4 @@
-"""Application data behind the local API, over peers' logs."""
+"""Implements the API for application data, which is stored in peers' logs."""
 
 import base64
 from collections.abc import Iterable, Iterator
@@ -25,14 +25,14 @@ CHANGES_PER_READ = 16
 
 
 class DataLogs(PeerLogs, Protocol):
-    """What is needed of `node.replication.peer_logs.Logs`."""
+    """The part of `node.replication.peer_logs.Logs` that the data service uses."""
 
     async def write(self, item: Item) -> int: ...
 
 
 class DataService:
-    """Application data. See NodeService for what holds for all methods. `me` is the key of this
-    node's own log."""
+    """Publishes and reads application data. `me` is the key of this node's own log. NodeService's
+    conventions apply."""
 
     def __init__(self, logs: DataLogs, me: bytes) -> None:
         self._logs, self._me = logs, me
@@ -65,7 +65,7 @@ class DataService:
             ) from None
         raise Problem(
             "log-not-ready",
-            "too few members have shown yet how much of this node's log they hold",
+            "too few members have reported how much of this node's log they have",
             remedy="see `econode peers`: are enough members connected?",
             status=503,
         )
@@ -74,7 +74,7 @@ class DataService:
         if not self._logs.directory.has_room(self._me, place, size):
             raise Problem(
                 "data-full",
-                "this node's data has as many keys or bytes as are counted of one peer",
+                "this node's data has reached the limit of keys or bytes per peer",
                 remedy="remove values: econode data remove NAMESPACE KEY",
                 status=409,
             )
@@ -157,8 +157,8 @@ class DataService:
 
 
 class DataWatch:
-    """A watch of one key. Remembers which authors changed, not what they wrote: at most one of each
-    waits, however slowly it is read."""
+    """A watch on one key. It queues the authors that changed, not their values, so a slow reader
+    has at most one pending change per author."""
 
     def __init__(
         self, data: DataService, place: Place, watched: bytes | None, authors: Iterable[bytes]
@@ -219,4 +219,6 @@ def _parse_cursor(cursor: str) -> tuple[bytes, str]:
     try:
         return bytes.fromhex(author), bytes.fromhex(key).decode()
     except ValueError:
-        raise Problem("invalid-request", "cursor must be the `next` of the page before") from None
+        raise Problem(
+            "invalid-request", "cursor must be the `next` value of the previous page"
+        ) from None

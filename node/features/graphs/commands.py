@@ -46,11 +46,11 @@ WITH_GRAPH = ("graph", "wait", "out", "force", "committee", "home", "json")
 GraphArgument = Annotated[
     str,
     typer.Argument(
-        metavar="ID", help="A graph's id, or its first digits (at least 4).", parser=read_id
+        metavar="ID", help="A graph's id, or a prefix of at least 4 digits.", parser=read_id
     ),
 ]
 
-app = make_app("Jobs of several tasks.")
+app = make_app("Inspect and cancel graphs of tasks.")
 
 
 # --- econode task submit --graph ---------------------------------------------------------------
@@ -83,7 +83,7 @@ def submit_graph(
             begun = _submit(client, graph, named)
             if not wait and folder is None:
                 show(begun, json, lambda: _render_head(begun))
-                hint(f"see how far it is: econode graph show {shorten(begun.id)}", json)
+                hint(f"see its progress: econode graph show {shorten(begun.id)}", json)
                 return
             ended = _follow(client, begun, json)
             results = last if ended.state == "done" else []
@@ -116,7 +116,9 @@ def _check_alone(context: typer.Context) -> None:
         source = context.get_parameter_source(name)
         if source is not None and source.name == "COMMANDLINE" and name not in WITH_GRAPH:
             option = "--" + name.replace("_", "-")
-            raise typer.BadParameter(f"{option} does not go with --graph: say it in the file")
+            raise typer.BadParameter(
+                f"{option} cannot be used with --graph: set it in the graph's file"
+            )
 
 
 @contextmanager
@@ -158,7 +160,9 @@ def _place(path: Path, text: str, where: str) -> str:
 
 @app.command("list")
 def list_graphs(
-    limit: Annotated[int, typer.Option(min=1, max=100, help="How many to show at most.")] = 100,
+    limit: Annotated[
+        int, typer.Option(min=1, max=100, help="Maximum number of rows to show.")
+    ] = 100,
     cursor: CursorOption = None,
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
@@ -188,15 +192,15 @@ def list_graphs(
 @app.command("show")
 def show_graph(
     graph: GraphArgument,
-    wait: Annotated[bool, typer.Option("--wait", help="Wait until it has ended.")] = False,
+    wait: Annotated[bool, typer.Option("--wait", help="Wait until the graph has ended.")] = False,
     tasks: Annotated[bool, typer.Option("--tasks", help="Show each task.")] = False,
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show a graph as a tree, each step below one that it takes from.
+    """Show a graph as a tree, each step below a step that it depends on.
 
-    With --wait it ends with 1 if the graph failed.
+    With --wait, exits with 1 if the graph failed.
 
     \b
     Example:
@@ -217,14 +221,15 @@ def result(
     graph: GraphArgument,
     step: Annotated[
         str | None,
-        typer.Option(metavar="NAME", help="A step. [the last one]", show_default=False),
+        typer.Option(metavar="NAME", help="The step's name. [the last step]", show_default=False),
     ] = None,
     output: OutputOption = None,
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Fetch what a step gave: of several tasks one after the other, of a script what it printed.
+    """Fetch a step's result. The results of several tasks are concatenated; a script's result is
+    its standard output.
 
     \b
     Example:
@@ -239,16 +244,17 @@ def result(
 @app.command("receipt")
 def receipt(
     graph: GraphArgument,
-    out: Annotated[Path, typer.Option("--out", metavar="FILE", help="Where to write it.")] = Path(
+    out: Annotated[Path, typer.Option("--out", metavar="FILE", help="The file to write.")] = Path(
         "graph.json"
     ),
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Write a file that proves which tasks made the results, from what, and for how much.
+    """Write a receipt that proves which tasks produced the results, from which inputs, at what
+    cost.
 
-    It holds what passed between the steps.
+    The receipt includes the data passed between the steps.
 
     \b
     Example:
@@ -271,9 +277,9 @@ def cancel(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Begin no more tasks of a graph, and take back those under way.
+    """Cancel a graph: start no more tasks, and cancel the running ones.
 
-    What that costs depends on how far each is, as with `econode task cancel`.
+    The cost depends on each task's progress, as with `econode task cancel`.
 
     \b
     Example:
@@ -300,7 +306,7 @@ def _follow(client: "NodeClient", begun: "GraphShown", json: bool) -> "GraphShow
                 time.sleep(LOOK_S)
     except KeyboardInterrupt:
         name = shorten(begun.id)
-        hint(f"graph {name} goes on without you; see it: econode graph show {name}", json)
+        hint(f"graph {name} keeps running; see it: econode graph show {name}", json)
         raise
     return found
 

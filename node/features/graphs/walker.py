@@ -1,4 +1,4 @@
-"""Walks graphs of tasks: opens what is ready, takes results, and goes on after a restart.
+"""Runs graphs of tasks: opens ready tasks, collects results, and resumes after a restart.
 
 A signed operation is noted before it is sent, as fundings do: after a restart the log tells what
 became of it, so no task is opened twice. protocols/graphs/walk.py decides which tasks may be
@@ -39,7 +39,7 @@ PATIENCE_SECONDS = 600.0
 
 
 class Walker:
-    """A driver's listener in every committee; `run` walks."""
+    """Advances this node's graphs in every committee, in the background."""
 
     def __init__(self, node: NodeContext, grants: GrantBook) -> None:
         self._node = node
@@ -77,7 +77,7 @@ class Walker:
         if len(self._runs) >= OPEN_MAX:
             raise Problem(
                 "too-many-graphs",
-                f"{OPEN_MAX} graphs of this node are under way",
+                f"{OPEN_MAX} graphs of this node are running",
                 remedy="wait until one has ended, or cancel one: econode graph list",
                 status=409,
             )
@@ -103,7 +103,9 @@ class Walker:
         pending = []
         for found in await self.store.read_open():
             if found is None:
-                logger.error("a note of a graph is damaged", extra=about("graph_note_damaged"))
+                logger.error(
+                    "a stored record of a graph is damaged", extra=about("graph_note_damaged")
+                )
                 continue
             run = Run(self._node, self.store, *found)
             run.walk.resume()

@@ -1,4 +1,4 @@
-"""All invitations of this node, and the way back of credits that nobody took.
+"""Keeps this node's invitations, and reclaims their unclaimed credits.
 
 Each has an account of its own in the founding committee, whose key the line holds.
 """
@@ -43,7 +43,7 @@ def derive_key(key: PrivateKey, id_: str) -> PrivateKey:
 
 
 class InvitationBook:
-    """`run` takes back what has expired."""
+    """Keeps this node's invitations; `run` reclaims the credits of expired ones."""
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
@@ -78,7 +78,7 @@ class InvitationBook:
                 raise Problem(
                     "too-many-invitations",
                     f"{INVITATIONS_MAX} invitations are open already",
-                    remedy="take one back: econode invite remove ID",
+                    remedy="revoke one: econode invite remove ID",
                     status=409,
                 )
             del invitations[over[0]]
@@ -201,7 +201,7 @@ class InvitationBook:
     def _find(self, id_: str) -> Kept:
         kept = self._load().get(id_)
         if kept is None:
-            raise not_found("invitation", id_, "`econode invite list` shows those there are")
+            raise not_found("invitation", id_, "`econode invite list` shows all invitations")
         return kept
 
     async def _keep(self, kept: Kept) -> None:

@@ -1,4 +1,4 @@
-"""Moves the credits of an invitation to the account of the node that joins by it.
+"""Moves an invitation's credits to the account of the joining node.
 
 Whoever has the line signs for its account. A second node would leave a log and a card of that
 account with all peers, so this follows the founding committee and does nothing else.
@@ -40,7 +40,7 @@ async def claim(invitation: Invitation, genesis: Genesis, to: bytes) -> int:
     if not credits:
         raise Problem(
             "used-invitation",
-            "this invitation was used, or its credits were taken back",
+            "this invitation was already used or revoked",
             remedy="ask for another one",
             status=410,
         )
@@ -88,10 +88,10 @@ async def _move_all(place: Place, source: bytes, to: bytes) -> int:
         if trio.current_time() >= deadline:
             raise Problem(
                 "no-progress",
-                f"the network's log stands at position {position} for {STUCK_SECONDS_MAX:.0f} s, "
-                "and the invitation's credits are not moved",
-                remedy="give the same command again; if that does not help, ask who invited you "
-                "whether enough members run",
+                f"the network's log has been stuck at position {position} for"
+                f" {STUCK_SECONDS_MAX:.0f} s, and the invitation's credits have not arrived",
+                remedy="run the same command again; if that fails, ask the person who invited you"
+                " whether enough members are running",
                 status=504,
             )
         await trio.sleep(LOOK_SECONDS)

@@ -1,4 +1,4 @@
-"""Founds a network among nodes that start at the same time, each at an address that all know.
+"""Creates a network from nodes that start together and know each other's addresses.
 
 Until a founder's node runs, it tells who it is to whoever asks at that address. Each founder asks
 all others. The genesis follows from their answers alone, so it is the same everywhere. A founder
@@ -30,7 +30,7 @@ LINE_BYTES_MAX = 1_024
 
 
 class Founder(msgspec.Struct, frozen=True):
-    """What a founder tells: `network` is the id of the genesis that it has written, if any."""
+    """A founder's announcement. `network` is the id of the genesis that it has written, if any."""
 
     peer: str
     made_ms: TimeMs
@@ -51,7 +51,7 @@ def read_founders(text: str) -> Founders:
     found = [check_dialable(each, where) for each in re.split(r"[,\s]+", rest.strip()) if each]
     if not equals or not found:
         remedy = "such as village=a.example:4710,b.example:4710"
-        detail = f"{text!r} is not NAME=ADDRESS,ADDRESS"
+        detail = f"expected NAME=ADDRESS,ADDRESS, got {text!r}"
         raise Problem("invalid-founders", detail, where=where, remedy=remedy)
     return Founders(name.strip(), tuple(found))
 
@@ -65,7 +65,8 @@ def read_founder(answer: bytes) -> Founder | None:
 
 
 class Meeting:
-    """One founder's side; `run` ends once the home has the genesis that all founders have."""
+    """One founder's side of the founding protocol; `run` returns once all founders have the same
+    genesis."""
 
     def __init__(
         self, home: Home, founders: Founders, own: str, tell: Callable[[str], None]
@@ -106,7 +107,7 @@ class Meeting:
                 return True
             raise Problem(
                 "founded-already",
-                f"the founder at {min(runs)} runs already, and this home has no genesis",
+                f"the founder at {min(runs)} is already running, but this home has no genesis",
                 where=str(self._home.path),
                 remedy="restore the home of this founder, or join by an invitation",
                 status=409,
@@ -156,7 +157,7 @@ class Meeting:
         except InvalidGenesis as error:
             raise Problem(
                 "invalid-genesis",
-                f"no network can be founded so: {error}",
+                f"invalid genesis: {error}",
                 where="ECONODE_FOUNDERS",
                 remedy="name each founder once, and give each a key of its own",
             ) from None

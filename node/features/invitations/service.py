@@ -1,4 +1,4 @@
-"""Makes invitations: pays the credits, and writes the line."""
+"""Creates invitations: pays the credits, and builds the line to share."""
 
 import hashlib
 import secrets
@@ -19,7 +19,7 @@ CONTACTS_MAX = 4
 
 
 class InvitationService:
-    """See NodeService for what holds for all methods."""
+    """Submits votes to remove or replace members. NodeService's conventions apply."""
 
     def __init__(self, node: NodeContext) -> None:
         self._node, self._book = node, node.services[InvitationBook]
@@ -35,9 +35,9 @@ class InvitationService:
         if wanted.credits <= fee:
             raise Problem(
                 "invalid-request",
-                f"whoever takes {wanted.credits} credits pays a fee of {fee}: nothing is left",
+                f"claiming {wanted.credits} credits costs a fee of {fee}, so nothing would be left",
                 where="credits",
-                remedy="give more",
+                remedy="give more credits",
             )
         _list_contacts(node)  # nothing is paid for a line that cannot be written
         asked = secrets.token_bytes() if key is None else key.encode()
@@ -88,7 +88,8 @@ def _list_contacts(node: NodeContext) -> tuple[Contact, ...]:
     if not contacts:
         raise Problem(
             "no-contact",
-            "this node listens nowhere, and no member is linked: a newcomer could call nobody",
+            "this node has no listening address and no connected member, so a newcomer could not"
+            " reach the network",
             remedy="see `econode peers`, and [network] listen in config.toml",
             status=409,
         )

@@ -1,4 +1,4 @@
-"""econode auction certificate, verify: results as files that prove themselves."""
+"""econode auction certificate, verify: write and check proofs of auction results."""
 
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
@@ -21,19 +21,19 @@ def certificate(
         str,
         typer.Argument(
             metavar="ID",
-            help="An auction's or a task's id, or its first digits.",
+            help="An auction's or a task's id, or a prefix of it.",
             parser=read_id,
         ),
     ],
-    out: Annotated[Path, typer.Option("--out", metavar="FILE", help="Where to write it.")] = Path(
+    out: Annotated[Path, typer.Option("--out", metavar="FILE", help="The file to write.")] = Path(
         "auction.econode"
     ),
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Write the result of an auction, or of a task's last round, into a file that proves it.
+    """Write a certificate that proves the result of an auction, or of a task's last auction round.
 
-    It reads this home's ledger file; the node need not run.
+    Reads this home's ledger file; the node need not be running.
 
     \b
     Example:
@@ -60,10 +60,14 @@ def certificate(
 
 
 def verify(
-    file: Annotated[Path, typer.Argument(metavar="FILE", help="What `certificate` wrote.")],
+    file: Annotated[
+        Path, typer.Argument(metavar="FILE", help="A file written by `auction certificate`.")
+    ],
     genesis: Annotated[
         Path | None,
-        typer.Option("--genesis", metavar="FILE", help="Trust this genesis. [home's, if any]"),
+        typer.Option(
+            "--genesis", metavar="FILE", help="Trust this genesis. [the home's genesis, if any]"
+        ),
     ] = None,
     anchor: Annotated[
         Path | None,
@@ -72,18 +76,18 @@ def verify(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Check the result of an auction again, offline: who won and what is paid.
+    """Verify an auction certificate offline: the winners and the payments.
 
-    It checks the signatures of the committee's members, and computes winners and payments from the
-    bids. Without a genesis, an anchor or a home it trusts the network that the file names: compare
-    its id. Ends with 1 if any byte was changed.
+    Checks the signatures of the committee's members, and recomputes winners and payments from the
+    bids. Without a genesis, an anchor or a home, it trusts the network named in the file: compare
+    that network id yourself. Exits with 1 if any byte was changed.
 
     \b
     Example:
       econode auction verify sale.econode --genesis genesis.json
     """
     if genesis is not None and anchor is not None:
-        raise typer.BadParameter("trust --genesis or --anchor, not both")
+        raise typer.BadParameter("give --genesis or --anchor, not both")
     trusted = _choose_anchor(genesis, anchor, home)
     verified = _check(file, trusted)
     document = _describe(verified, trusted is not None)
@@ -117,15 +121,15 @@ def _check(file: Path, trusted: "Anchor | None") -> "VerifiedResult":
             "stale-anchor",
             str(error),
             where=str(file),
-            remedy="trust a newer one, from somebody you trust (--anchor FILE)",
+            remedy="use a newer anchor from somebody you trust (--anchor FILE)",
         ) from None
     except EconodeError as error:
         raise Problem(
             "not-proven",
-            f"it proves nothing: {explain_binary(data, str(error))}",
+            f"the certificate is invalid: {explain_binary(data, str(error))}",
             where=str(file),
-            remedy="take it anew, from another node (econode auction certificate), and check it "
-            "against the genesis or the anchor of that network",
+            remedy="get it again, from another node (econode auction certificate), and check it"
+            " against the genesis or an anchor of its network",
         ) from None
 
 
@@ -141,7 +145,7 @@ def read_delivery(file: Path) -> bytes:
             "too-large",
             f"a delivery may have at most {BLOB_BYTES_MAX} bytes",
             where=str(file),
-            remedy="deliver it in another way, and say how with --note",
+            remedy="deliver it another way, and describe how with --note",
         )
     return data
 
@@ -166,14 +170,14 @@ def _describe(verified: "VerifiedResult", is_trusted: bool) -> dict[str, Any]:
 def _render(document: dict[str, Any], verified: "VerifiedResult") -> list[str]:
     result = document["result"]
     pairs = [
-        ("result", "sound: winners and payments follow from the bids"),
+        ("result", "valid: winners and payments follow from the bids"),
         ("network", document["network"]),
         ("position", document["position"]),
         ("signed by", f"{document['signers']} of {document['members']} members"),
         ("auction", result.get("auction") or result.get("task")),
     ]
     if not document["trusted"]:
-        pairs[1] = ("network", f"{document['network']} (as the file says: compare it)")
+        pairs[1] = ("network", f"{document['network']} (according to the file: compare it)")
     pairs += [("award", line) for line in _list_awards(verified.fact)]
     return render_pairs(pairs)
 

@@ -1,4 +1,4 @@
-"""econode anomalies: what is unlike the rest, with the numbers behind it."""
+"""econode anomalies: shows unusual behaviour, with the supporting numbers."""
 
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
@@ -27,10 +27,10 @@ CAPABILITY_CHARS = 24
 def anomalies(
     committee: CommitteeOption = MAIN, home: HomeOption = None, json: JsonOption = False
 ) -> None:
-    """Show who behaves unlike the rest.
+    """Show unusual behaviour in the network.
 
-    Each finding compares a subject with its own past or with the others, and is a reason to look,
-    never a verdict: nothing changes by it.
+    Each finding compares a subject with its own history or with its peers. A finding is a hint to
+    investigate, not proof, and has no effect on anybody.
 
     \b
     Example:
@@ -47,9 +47,9 @@ def anomalies(
         rule = next(item.rule for item in found.anomalies if item.kind == kind)
         hint(f"{kind}: {rule}", json)
     if found.skipped:
-        hint(f"{found.skipped} entries came too fast and were left out", json)
+        hint(f"{found.skipped} entries arrived too fast and were skipped", json)
     if rows:
-        hint("a reason to look, not a verdict: docs/anomalies.md says what else it may be", json)
+        hint("a hint to investigate, not proof: docs/anomalies.md lists harmless causes", json)
 
 
 def _render(item: "AnomalyFound") -> tuple[str | int, ...]:

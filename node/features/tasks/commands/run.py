@@ -1,4 +1,4 @@
-"""econode run: has a Python script or a WASI module of one's own run by others."""
+"""econode run: runs a Python script or a WASI module on the network."""
 
 import sys
 from pathlib import Path
@@ -27,20 +27,23 @@ if TYPE_CHECKING:
 
 SCRIPT_BYTES_MAX = 1 << 20
 STANDARD_INPUT = "-"
-CRASH_REMEDY = "look for recursion without end; in a module also for functions too large to compile"
+CRASH_REMEDY = "look for infinite recursion; in a module, also for functions too large to compile"
 InputOption = Annotated[
     str | None,
     typer.Option(
         "--input",
         metavar="FILE",
-        help="Its standard input; - for that of this command. [nothing]",
+        help="The program's standard input; - forwards this command's. [empty]",
         show_default=False,
     ),
 ]
 OutOption = Annotated[
     Path | None,
     typer.Option(
-        "--out", metavar="DIR", help="Save the files that it writes here.", show_default=False
+        "--out",
+        metavar="DIR",
+        help="Save the program's output files in this folder.",
+        show_default=False,
     ),
 ]
 ForceOption = Annotated[bool, typer.Option("--force", help="Replace files in the folder of --out.")]
@@ -49,8 +52,8 @@ FuelOption = Annotated[
     typer.Option(
         min=1,
         metavar="STEPS",
-        help="Steps that it may take; more than are included cost more. [15_000_000_000 for a "
-        "script, 3_000_000_000 for a module]",
+        help="Limit on execution steps; raising it costs more. [15_000_000_000 for a script,"
+        " 3_000_000_000 for a module]",
     ),
 ]
 BudgetOption = Annotated[
@@ -58,7 +61,7 @@ BudgetOption = Annotated[
     typer.Option(
         min=1,
         max=AMOUNT_MAX,
-        help="Credits it may cost at most. [what agents ask for its size and its fuel]",
+        help="The most credits to pay. [agents' current price for this size and fuel]",
     ),
 ]
 
@@ -69,7 +72,7 @@ def run(
     ],
     arguments: Annotated[
         list[str] | None,
-        typer.Argument(metavar="ARGUMENT", help="Its arguments; write -- before options."),
+        typer.Argument(metavar="ARGUMENT", help="Its arguments; put -- before options."),
     ] = None,
     data: InputOption = None,
     files: Annotated[
@@ -85,10 +88,10 @@ def run(
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
 ) -> None:
-    """Have others run Python or WebAssembly.
+    """Run Python or WebAssembly on the network.
 
-    It gets its input, arguments and files, and no network; a script has Python's standard library.
-    What it prints comes out here, and its exit code is this command's.
+    The program gets its input, arguments and files, but no network access; a script has Python's
+    standard library. This command prints the program's output and exits with its exit code.
 
     \b
     Example:
@@ -118,7 +121,7 @@ def run(
     show_bytes({}, done.output, None, False)
     typer.echo(done.errors, nl=False, err=True)
     if done.exit_code == OUT_OF_FUEL:
-        hint("--fuel buys more", False)
+        hint("raise --fuel", False)
     _save(done, out, force)
     raise typer.Exit(done.exit_code)
 
@@ -135,7 +138,7 @@ def _have_run(node: "Node", capability: str, request: bytes, terms: "Terms") -> 
             tell_unsure()
         else:
             tell_goes_on([task], False)
-            hint(f"to take it back: `econode task cancel {shorten(task)}`", False)
+            hint(f"to cancel it: `econode task cancel {shorten(task)}`", False)
         raise
 
 
@@ -163,9 +166,9 @@ def _read_script(path: Path) -> str | bytes:
     is_module = code.startswith(MODULE_START)
     if not is_module and path.suffix in (".wasm", ".wat"):
         remedy = "compile it for WASI: clang --target=wasm32-wasi, or wat2wasm"
-        raise Problem("no-module", "this is no compiled module", where=str(path), remedy=remedy)
+        raise Problem("no-module", "this is not a compiled module", where=str(path), remedy=remedy)
     if len(code) > (most := MODULE_BYTES_MAX if is_module else SCRIPT_BYTES_MAX):
-        remedy = "strip what is for debugging, and send data by --file"
+        remedy = "strip debug information, and send data with --file"
         raise Problem("too-large", f"it has over {most} bytes", where=str(path), remedy=remedy)
     return code if is_module else decode_text(code, str(path), SCRIPT_BYTES_MAX)
 

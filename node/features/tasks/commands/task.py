@@ -1,4 +1,4 @@
-"""econode task plan, submit, list, show, result: give work and take its results."""
+"""econode task plan, submit, list, show, result: submit tasks and fetch their results."""
 
 from collections import deque
 from contextlib import ExitStack, nullcontext
@@ -134,11 +134,11 @@ def submit(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Submit files as tasks, one each, or a graph of tasks.
+    """Submit one task per file, or a graph of tasks.
 
-    With --wait it ends when all results are there, with 1 if a task failed, and shows that of a
-    single one. With --funded-by, too, it waits until the rest of the credits is back.
-    Without it, the same command collects an interrupted batch and pays for no task twice.
+    With --wait, waits for all results, prints the result of a single task, and exits with 1 if a
+    task failed. With --funded-by as well, also waits for the unspent credits to return. Without
+    --funded-by, repeating an interrupted command resumes its batch and pays for no task twice.
 
     \b
     Example:
@@ -203,7 +203,10 @@ def _order(
     files = [file for number, file in enumerate(batch.files) if number not in batch.ids]
     if batch.ids:
         found = f"{len(batch.ids)} of {len(batch.files)} tasks"
-        hint(f"collecting {found} of the same, interrupted command; they are not paid again", False)
+        hint(
+            f"resuming {found} of an interrupted run of this command; they are not paid again",
+            False,
+        )
     if files and terms.funded_by is None:
         check_before_paying(client, terms, len(files), json)
     sent = _submit(client, batch, terms, saved)
@@ -272,7 +275,7 @@ def _submit(client: "NodeClient", batch: Batch, terms: Terms, saved: Saved | Non
         raise Problem(
             "too-many-files",
             f"a bonus pool is for at most {TASKS_PER_REQUEST_MAX} tasks",
-            remedy="submit parts, each with a pool of its own; nothing was submitted",
+            remedy="submit smaller batches, each with its own pool; nothing was submitted",
         )
     sent, end = Sent(), 0
     missing = [number for number in range(len(files)) if number not in batch.ids]
@@ -344,7 +347,8 @@ def list_tasks(
 ) -> None:
     """List tasks, the newest first.
 
-    The price is what the executor asked; `paid` is what the task cost in all, with its verifiers.
+    The price is what the executor asked; `paid` is what the task cost in total, including
+    verification.
 
     \b
     Example:
@@ -380,10 +384,10 @@ def show_task(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show what is known of a task.
+    """Show a task's state and details.
 
-    For a task that is paid from another committee this includes the payment. Until the task is
-    opened, give the id of the payment.
+    For a task funded from another committee, this includes the payment. Until such a task is
+    opened, use the payment's id.
 
     \b
     Example:
@@ -429,7 +433,7 @@ def result(
 ) -> None:
     """Fetch the result of a task.
 
-    The bytes as they are; with --json and without --output the document holds them as base64.
+    Prints the raw bytes. With --json and without --output, the JSON contains them as base64.
 
     \b
     Example:
@@ -441,7 +445,7 @@ def result(
         found = client.task(task)
         data = client.result(found.id)
     if is_sealed(data):
-        hint("it is sealed: only its requester's node can read it", json)
+        hint("the task is encrypted: only its requester's node can read it", json)
     show_bytes({"id": found.id, "output": found.output}, data, output, json)
 
 
