@@ -160,6 +160,14 @@ lock: ## Resolve requirements/*.in into the locks; ARGS=--upgrade lifts pins
 guest: ## Build the Python that runs scripts anew, and print its digest
 	@sh requirements/guest.sh
 
+.venv/docs.stamp: .venv/run.stamp requirements/requirements-docs.lock
+	@sh requirements/install.sh docs
+	@touch $@
+
+.PHONY: docs
+docs: .venv/docs.stamp ## Build the manual as a site in out/site; a broken link or anchor fails
+	@$(BIN)/mkdocs build $(ARGS)
+
 alerts-check: ## Check and test docs/alerts.yml with Prometheus' promtool, if it is there
 	@if command -v promtool >/dev/null; then \
 	    promtool check rules docs/alerts.yml && promtool test rules docs/alerts.test.yml; \

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Make .venv from the locked lists: `install.sh run` (anew), then `install.sh` with dev, market, mcp,
-# a2a, otel, scripts, examples, browser, fuzz or project. `install.sh check` says "whole" of a .venv
+# a2a, otel, scripts, examples, browser, docs, fuzz or project. `install.sh check` says "whole" of a .venv
 # that works.
 # Only pip and venv are used, nothing is compiled, and nothing without a locked hash is installed.
 # The Makefile stamps each step after it ended well, so an interrupted one starts over.
@@ -66,13 +66,13 @@ market)
     echo "setup: the extra solver"
     install_locked -r requirements/requirements-market.lock
     ;;
-browser | fuzz | mcp | a2a | otel | scripts | examples)
+browser | docs | fuzz | mcp | a2a | otel | scripts | examples)
     install_locked -r "requirements/requirements-$1.lock"
     ;;
 project)
     install --editable .
     ;;
 *)
-    fail "usage: install.sh check | run | dev | market | mcp | a2a | otel | scripts | examples | browser | fuzz | project"
+    fail "usage: install.sh check | run | dev | market | mcp | a2a | otel | scripts | examples | browser | docs | fuzz | project"
     ;;
 esac
