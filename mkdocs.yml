@@ -44,13 +44,17 @@ nav:
       - programs.md
   - How-to guides:
       - Buy and sell work:
+          - scripts.md
+          - graphs.md
           - ask.md
           - selling.md
           - market.md
-      - Coordinate programs:
+      - Connect programs:
           - cells.md
           - actors.md
           - application-data.md
+          - local-api.md
+          - integrations.md
       - Run a node:
           - operations.md
           - deploy.md

@@ -8,7 +8,7 @@ HEAD = """\
 # API reference
 
 Written by `docs/generate.py` from the API's OpenAPI document; do not edit. A running node serves
-that document at `/openapi.json`. [Operating a node](operations.md) tells how to use the API: the
+that document at `/openapi.json`. [Use the HTTP API](local-api.md) explains how to use the API: the
 token, idempotency keys, pages, event streams, limits, proofs.
 
 Every failure is `application/problem+json` (a `ProblemDocument`); what a status means stands at the

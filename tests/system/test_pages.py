@@ -40,8 +40,8 @@ NOT_RUN = {
     "python -m devnet.experiments": "it takes minutes",
 }
 """By the beginning of a command."""
-QUICK = "programs.md"
-"""The page that `make test` goes through beside the README; `make test-full` takes all."""
+QUICK = ("programs.md", "scripts.md", "graphs.md", "integrations.md")
+"""The pages that `make test` goes through beside the README; `make test-full` takes all."""
 MOOD = Capability(
     name="mood", kind="python", target="mood:find", verification="votes", answers="glad,sad,angry"
 )
@@ -73,7 +73,7 @@ def town(tmp_path):
 @pytest.mark.parametrize(
     "page",
     [
-        pytest.param(page, id=page.name, marks=() if page.name == QUICK else pytest.mark.full)
+        pytest.param(page, id=page.name, marks=() if page.name in QUICK else pytest.mark.full)
         for page in PAGES
         if list_run(page) and page.name != "README.md"
     ],
@@ -102,10 +102,11 @@ def test_the_first_program_prints_on_a_devnet_what_the_readme_says(tmp_path):
         desk.type(command)
     assert program.rstrip().endswith("# 6")
     assert "6" in desk.out.splitlines()
+    assert ("text", "6\n") in BLOCK.findall((ROOT / "README.md").read_text())
 
 
 def test_the_graph_that_is_shown_is_the_one_that_is_run():
-    blocks = BLOCK.findall((ROOT / "docs" / "programs.md").read_text())
+    blocks = BLOCK.findall((ROOT / "docs" / "graphs.md").read_text())
     (shown,) = (text for language, text in blocks if language == "toml")
     assert tomllib.loads(shown) == tomllib.loads((EXAMPLES / "words.toml").read_text())
 
