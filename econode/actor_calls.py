@@ -1,15 +1,17 @@
-"""Calls of actors through a node's local API."""
+"""Calls actors through a node's HTTP API."""
 
 import uuid
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from typing import Any
 
+from econode import transport
 from econode.actor import ActorRef
 from econode.caller import Caller
 from econode.errors import ActorFailed, Error, NoAnswer, Refused
 
 CALL_S = 30.0
+"""Default timeout of a call to an actor, in seconds."""
 
 
 def refer(
@@ -19,7 +21,8 @@ def refer(
     key: str | None,
     finish: Callable[[Awaitable[Any]], Any] = lambda asking: asking,
 ) -> ActorRef:
-    """`finish` turns a request into what the program gets."""
+    """Make a reference to an actor. Its calls return `finish(coroutine)`: by default, the
+    coroutine."""
 
     def deliver(
         verb: str, actor: str, method: str, arguments: Sequence[Any], keywords: Mapping[str, Any]
@@ -28,6 +31,11 @@ def refer(
         return finish(_ask(caller, verb, {**body, "seconds": seconds}, key or uuid.uuid4().hex))
 
     return ActorRef(address, partial(deliver, "call"), partial(deliver, "send"))
+
+
+def refer_blocking(caller: Caller, address: str, seconds: float, key: str | None) -> ActorRef:
+    """Make a reference to an actor whose calls block until the reply arrives."""
+    return refer(caller, address, seconds, key, transport.finish)
 
 
 async def _ask(caller: Caller, verb: str, body: dict[str, Any], key: str) -> Any:
