@@ -62,6 +62,7 @@ nav:
   - Reference:
       - Interfaces:
           - reference-cli.md
+          - reference-python.md
           - reference-api.md
           - reference-config.md
           - input.md

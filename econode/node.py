@@ -289,7 +289,7 @@ class Node:
 
         Args:
             job: The path of a TOML file that describes the graph, or the same content as a mapping.
-                docs/programs.md lists the keys.
+                docs/graphs.md lists the keys.
             folder: The base of relative paths if `job` is a mapping. Default: the current
                 directory. Paths in a TOML file are relative to that file.
             key: Idempotency key. Calls with the same key take effect once, even after your program
@@ -310,7 +310,7 @@ class Node:
 
         Args:
             job: The path of a TOML file that describes the graph, or the same content as a mapping.
-                docs/programs.md lists the keys.
+                docs/graphs.md lists the keys.
             folder: The base of relative paths if `job` is a mapping. Default: the current
                 directory. Paths in a TOML file are relative to that file.
             key: Idempotency key. Calls with the same key take effect once, even after your program

@@ -1,4 +1,4 @@
-"""What the documents point to is there: linked pages and headings, and files they name."""
+"""The pages, headings and files that the manual refers to exist, and its lists are complete."""
 
 import re
 
@@ -33,7 +33,24 @@ def test_links_and_named_files_are_there(page):
     assert broken == []
 
 
-def test_every_folder_of_the_code_is_named():
-    named = (ROOT / "docs/concepts.md").read_text().split("## The code")[1].split("```")[1]
-    folders = {each.parent for top in ("node", "protocols") for each in ROOT.glob(f"{top}/*/*.py")}
-    assert [folder for folder in folders if f" {folder.name}/ " not in named] == []
+def list_layout() -> set[str]:
+    """The paths in the source tree that concepts.md shows, where indentation marks the parent."""
+    tree = (ROOT / "docs/concepts.md").read_text().split("## The code")[1].split("```")[1]
+    paths, parents = set(), []
+    for indent, name in re.findall(r"^( *)(\S+) {2,}", tree, re.M):
+        parents[len(indent) // 2 :] = [name]
+        paths.add("".join(parents).rstrip("/"))
+    return paths
+
+
+def test_the_layout_shows_the_folders_of_the_code_and_no_others():
+    patterns = ("node/*/*.py", "node/features/*/*.py", "protocols/*/*.py", "crdt/*/*.py")
+    folders = {str(file.parent.relative_to(ROOT)) for each in patterns for file in ROOT.glob(each)}
+    shown = list_layout()
+    assert folders - shown == set()
+    assert [path for path in shown if not (ROOT / path).exists()] == []
+
+
+def test_the_index_links_to_every_page():
+    linked = set(LINK.findall((ROOT / "docs/index.md").read_text()))
+    assert {page.name for page in ROOT.glob("docs/*.md")} - linked == {"index.md"}
