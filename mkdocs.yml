@@ -59,6 +59,7 @@ nav:
           - operations.md
           - deploy.md
       - faq.md
+      - repository/CONTRIBUTING.md
   - Reference:
       - Interfaces:
           - reference-cli.md
