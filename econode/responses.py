@@ -6,16 +6,17 @@ from typing import Any, Literal, NotRequired, TypedDict
 
 
 class TaskOptions(TypedDict):
-    """Durations are milliseconds of agreed time, 0 the network's default. `verification` None is
-    whatever the capability is offered with; most other fields are those of the network's
-    `TaskTerms`. `pool` credits are split among the excellent executions of the request's tasks. The
-    node chooses a `mechanism` and a `check_fee` that are None.
+    """Options for how a task is run. Durations are milliseconds of agreed time; 0 means the
+    network's default. `verification` None uses the method with which the capability is offered.
+    Most other fields match the network's `TaskTerms`. `pool` credits are split among the request's
+    tasks that are graded excellent. The node chooses `mechanism` and `check_fee` if they are None.
 
-    Where agents vote: how many do (`votes`; None: five, or as many as there are), and how many at
-    most while they are unsure (`votes_max`; None: no more). The input has `questions`, and each
-    agent answers them line by line. `weights` None: by skill from 8 questions on, else by
-    reputation. Agents are unsure with less than `sure_ppm` of all weight behind their answers.
-    `voters` invites agents by their PeerIds: nobody else votes, and without `votes` all of them."""
+    For voting, `votes` is the number of voters (None: five, or as many as there are), and
+    `votes_max` the limit if the outcome is unclear (None: add no voters). The input has
+    `questions`, and each agent answers them line by line. `weights` None: by skill from 8 questions
+    on, else by reputation. The outcome is unclear if less than `sure_ppm` of the total weight
+    supports the answers. `voters` invites agents by their PeerIds: nobody else votes, and without
+    `votes` all of them do."""
 
     verification: NotRequired[Literal["accepted", "exact", "judged", "votes"] | None]
     or_judged: NotRequired[bool]
@@ -38,9 +39,9 @@ class TaskOptions(TypedDict):
 
 
 class AskPlan(TypedDict):
-    """What the `rule` of that name chose, and `why` in one line. `POST /v1/tasks` in `committee`
-    with `capability`, `budget` and `options` opens the same task. In all it costs `most` credits at
-    most, and about `expected`, where that is known."""
+    """The settings chosen by the rule named `rule`, with a one-line reason in `why`. `POST
+    /v1/tasks` in `committee` with `capability`, `budget` and `options` opens the same task. Its
+    total cost is at most `most` credits, and about `expected` if known."""
 
     why: str
     rule: str
@@ -55,9 +56,9 @@ class AskPlan(TypedDict):
 
 
 class AuctionSummary(TypedDict):
-    """An auction as the committee's log tells it. `title` names the first of its `lots`; `price` is
-    the best open bid, then what all winners together pay (are paid). `paid` is what sellers got in
-    the end; the history tells it."""
+    """A summary of an auction. `title` is the name of the first of its `lots`. `price` is the best
+    open bid, and later the total price of all winners. `paid` is the amount that sellers finally
+    received; it is set by the history routes."""
 
     id: str
     state: Literal["bidding", "cancelled", "delivering", "revealing", "sold", "unsold"]
@@ -76,8 +77,8 @@ class AuctionSummary(TypedDict):
 
 
 class AuctionLot(TypedDict):
-    """One thing for sale or wanted. `limit` is the least price at which it is sold, or the most
-    that is paid for it. `blob` is the digest of a description."""
+    """One item to sell or buy. `limit` is the reserve price when selling, or the highest price when
+    buying. `blob` is the digest of a description."""
 
     name: str
     limit: int
@@ -86,8 +87,8 @@ class AuctionLot(TypedDict):
 
 
 class AuctionOrder(TypedDict):
-    """A request to open an auction; docs/market.md says what the terms of each kind are. `forward`:
-    this node's account sells; `reverse`: it buys. Durations are milliseconds."""
+    """A request to open an auction; docs/market.md lists the terms of each kind. `forward`: this
+    node's account sells; `reverse`: it buys. Durations are milliseconds."""
 
     kind: Literal[
         "call", "combinatorial", "dutch", "english", "first_price", "multi_unit", "vickrey"
@@ -111,14 +112,14 @@ class AuctionOrder(TypedDict):
 
 
 class AuctionBundle(TypedDict):
-    """A price for these lots together."""
+    """A price for a bundle of lots."""
 
     lots: list[str]
     price: int
 
 
 class AuctionBid(TypedDict):
-    """A bid as everybody sees it; `bundles` is None while it is sealed."""
+    """The public view of a bid; `bundles` is None while it is sealed."""
 
     bidder: str
     weight_ppm: int
@@ -126,8 +127,9 @@ class AuctionBid(TypedDict):
 
 
 class AuctionAward(TypedDict):
-    """`winner` gets these lots for `price`, or provides them for it. `delivery`: none (paid at the
-    result), due, delivered, or how it ended: accepted, silent (paid in full), undelivered."""
+    """The lots that `winner` buys or supplies for `price`. `delivery` is none (paid when the
+    auction ended), due, delivered, or the outcome: accepted, silent (no answer, so paid in full) or
+    undelivered."""
 
     winner: str
     lots: list[str]
@@ -139,9 +141,9 @@ class AuctionAward(TypedDict):
 
 
 class Auction(TypedDict):
-    """All of an auction. `quote` is the price that a bid of this node's account must have now, in
-    an english auction, or would accept in a dutch one. `own` is what this node sealed and nobody
-    else knows yet. `waiting` has the word. `gap_ppm`: how far from the best the result may be."""
+    """Full details of an auction. `quote`: the price that this account must bid now (english) or
+    would accept (dutch). `own`: this node's unrevealed bid. `waiting`: accounts that must act next.
+    `gap_ppm`: how far the result may be from the optimum."""
 
     summary: AuctionSummary
     terms: AuctionOrder
@@ -158,8 +160,8 @@ class Auction(TypedDict):
 
 
 class AuctionBidDone(TypedDict):
-    """A bid that was ordered, in the entry at `position`. `said`: sealed, placed, accepted (a dutch
-    price) or passed. What was sealed is opened by the node."""
+    """A bid recorded in the log entry at `position`. `said` is sealed, placed, accepted (a dutch
+    price) or passed. The node reveals sealed bids automatically."""
 
     auction: str
     said: Literal["accepted", "passed", "placed", "sealed"]
@@ -176,9 +178,9 @@ class AuctionOpened(TypedDict):
 
 
 class Cell(TypedDict):
-    """What `name`, a cell of `owner`, holds: `base64`, and `text` where that is UTF-8. `revision`
-    is 0 and the rest null where there is none. `holder` wrote it; `left_ms`: how long it lasts yet,
-    in agreed time; null: until it is deleted."""
+    """The value of `owner`'s cell `name`, as `base64`, and as `text` if it is UTF-8. If the cell
+    does not exist, `revision` is 0 and the rest is null. `holder` is the account that wrote it.
+    `left_ms` is the agreed time until it expires, or null if it never does."""
 
     owner: str
     name: str
@@ -190,9 +192,10 @@ class Cell(TypedDict):
 
 
 class DataValue(TypedDict):
-    """What `peer_id` says under a key, by the entry at `position` of its log; `time_ms` is that
-    entry's time, which its author claims. `text` is the value where it is UTF-8, else None. Frozen:
-    the author forked its log later, and nothing that it says from there on counts."""
+    """The value that `peer_id` published under a key, in the entry at `position` of its log.
+    `time_ms` is the entry's time as claimed by its author. `text` is the value if it is UTF-8, else
+    None. Frozen means that the author later forked its log, and its entries from there on are
+    ignored."""
 
     peer_id: str
     namespace: str
@@ -213,7 +216,7 @@ class DataPage(TypedDict):
 
 
 class DataWritten(TypedDict):
-    """A change stands in this node's own log, in the entry at `position`."""
+    """A change recorded in this node's own log, in the entry at `position`."""
 
     peer_id: str
     namespace: str
@@ -222,7 +225,7 @@ class DataWritten(TypedDict):
 
 
 Fact = dict[str, Any]
-"""What a committee's log says happened; `kind` says which of these it is."""
+"""An event recorded in a committee's log; `kind` identifies its type."""
 
 
 class Executed(TypedDict):
@@ -234,8 +237,8 @@ class Executed(TypedDict):
 
 
 class GraphTask(TypedDict):
-    """One task of a step. `id` is that of its last attempt, `tries` counts them, `paid` is what
-    they have cost. taken: it is being opened."""
+    """One task of a step. `id` identifies its latest attempt, `tries` counts the attempts, and
+    `paid` is their total cost. The state `taken` means that it is being opened."""
 
     state: Literal["done", "failed", "open", "taken", "waiting"]
     tries: int
@@ -247,7 +250,7 @@ class GraphTask(TypedDict):
 
 
 class GraphStep(TypedDict):
-    """A step, and the steps that it takes from. `tasks` is empty until their number is known."""
+    """A step, and the steps that it depends on. `tasks` is empty until their number is known."""
 
     name: str
     capability: str
@@ -257,10 +260,11 @@ class GraphStep(TypedDict):
 
 
 class GraphShown(TypedDict):
-    """How far a graph is. `paid` and what is under way, `held`, never pass the `budget` together.
+    """The progress of a graph. `paid` plus `held` (reserved for running tasks) never exceeds
+    `budget`.
 
-    stopping: nothing more is begun, for the `reason`, and what is under way ends. `waiting`: why
-    the next tasks cannot be opened now."""
+    In the state `stopping`, no more tasks start, because of `reason`, and the running ones end.
+    `waiting`: why the next tasks cannot be opened now."""
 
     id: str
     name: str
@@ -279,16 +283,16 @@ class GraphShown(TypedDict):
 
 
 class TaskScore(TypedDict):
-    """What one judge of a panel opened, 0 to 100. Where agents vote: with how many of one's answers
-    the others agree, in percent and beyond chance."""
+    """One judge's score, from 0 to 100. For a voter: the percentage of its answers with which the
+    others agree, corrected for chance."""
 
     judge: str
     score: int
 
 
 class Task(TypedDict):
-    """A task as the committee's log tells it. None is what has not happened yet; a page of tasks
-    may also leave out input, deadline, verifiers and reason."""
+    """A task, as recorded in the committee's log. Fields are None until the event has happened. A
+    page of tasks may also omit input, deadline, verifiers and reason."""
 
     id: str
     state: Literal[
@@ -329,11 +333,13 @@ class Task(TypedDict):
 
 
 class TaskLog(TypedDict):
-    """What the executor of a task reports; nobody checks it. `agent` is None until there is one.
+    """The unverified output that a task's executor reports. `agent` is None until there is an
+    executor.
 
-    `text` is a piece of its standard error, with control characters escaped. Ask again with `agent`
-    and `offset` for what follows; `more`: that is there already. `skipped`: bytes before `text`
-    that the agent no longer has. `failure`: why its last run gave no result."""
+    `text` is a piece of its standard error, with control characters escaped. Repeat the request
+    with `agent` and `offset` to get the next piece; `more`: the next piece is already available.
+    `skipped`: bytes before `text` that the agent no longer has. `failure`: why its last run gave no
+    result."""
 
     task: str
     state: Literal[
@@ -358,7 +364,8 @@ class TaskLog(TypedDict):
 
 
 class TaskPlan(TypedDict):
-    """The plan as of the entry at `position`: see `protocols/agents/task_plan.py`."""
+    """The estimated auction and cost of tasks, as of log `position`; see
+    `protocols/agents/task_plan.py`."""
 
     position: int
     capability: str

@@ -506,6 +506,7 @@ NAMES = {
     "node.commands.backup.parse_age": "node.commands.reading.parse_duration",
     "node.commands.common.DURATION": "identity.legacy.gone.DURATION",
     "node.commands.common.DURATION_MS_MAX": "identity.legacy.gone.DURATION_MS_MAX",
+    "node.commands.home.start": "node.commands.start.start",
     "node.commands.lock.ENDING": "identity.legacy.gone.ENDING",
     "node.crossing_answers.CrossingService": "node.features.crossings.service.CrossingService",
     "node.crossing_service.PlaceCrossings": "node.features.crossings.service.CrossingService",

@@ -1,4 +1,4 @@
-"""econode init, id, start: a home directory and the node that lives in it."""
+"""econode init, id: make a home directory, and prepare it for running a node."""
 
 import gc
 import signal
@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from identity.legacy import find_former
 from node.commands.common import (
     HomeOption,
     JsonOption,
@@ -197,61 +198,6 @@ def show_id(home: HomeOption = None, json: JsonOption = False) -> None:
         )
 
 
-def start(
-    listen: Annotated[
-        list[str] | None,
-        typer.Option(metavar="MULTIADDR", help="Address to listen on; overrides config.toml."),
-    ] = None,
-    api_port: Annotated[
-        int | None, typer.Option(metavar="PORT", help="Port of the local API; 0 picks a free one.")
-    ] = None,
-    allow_single: Annotated[
-        bool,
-        typer.Option(
-            "--allow-single", help="Allow a committee of one member, which tolerates no fault."
-        ),
-    ] = False,
-    log_level: Annotated[
-        str | None, typer.Option(metavar="LEVEL", help="debug, info, warning or error.")
-    ] = None,
-    log_format: Annotated[
-        str | None, typer.Option(metavar="FORMAT", help="text, or json for one object per line.")
-    ] = None,
-    settings: Annotated[
-        list[str] | None,
-        typer.Option(
-            "--set", metavar="SECTION.KEY=VALUE", help="Override a key of config.toml; repeatable."
-        ),
-    ] = None,
-    home: HomeOption = None,
-    json: JsonOption = False,
-) -> None:
-    """Run the node until Ctrl-C or SIGTERM.
-
-    Logs go to standard error. With --json, prints one document on exit. A missing home is created
-    if environment variables describe it (docs/deploy.md).
-
-    \b
-    Example:
-      econode start
-      econode start --set agent.workers=2
-    """
-    from node.commands.first_start import prepare
-
-    node_home = open_home(home)
-    prepare(node_home)
-    node_home.check_initialised()
-    flags = list(settings or [])
-    flags += [f"network.listen={','.join(listen)}"] if listen else []
-    flags += [f"api.port={api_port}"] if api_port is not None else []
-    flags += ["consensus.allow_single=true"] if allow_single else []
-    flags += [f"log.level={log_level}"] if log_level is not None else []
-    flags += [f"log.format={log_format}"] if log_format is not None else []
-    code = run_home(node_home, load_for_start(node_home, flags))
-    show({"stopped": True, "exit_code": code}, json, list)
-    raise typer.Exit(code)
-
-
 def load_for_start(home: "Home", flags: list[str]) -> "Config":
     from node.home.config_file import load_runnable
     from node.machine.installation import list_unfit_extras
@@ -312,4 +258,7 @@ def _check_runnable(home: "Home", config: "Config") -> None:
 def register(app: typer.Typer) -> None:
     app.command("init")(init)
     app.command("id")(show_id)
-    app.command("start")(start)
+
+
+if not TYPE_CHECKING:
+    __getattr__ = find_former(__name__)

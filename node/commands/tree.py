@@ -23,6 +23,7 @@ from node.commands import (
     proof,
     reputation,
     stake,
+    start,
     token,
     trace,
     upgrade,
@@ -125,6 +126,7 @@ app = App(
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
 )
 home.register(app)
+app.command("start")(start.start)
 network.register(app)
 doctor.register(app)
 app.add_typer(config.app, name="config")

@@ -2,6 +2,7 @@
 
 import re
 import shlex
+from functools import cache
 from typing import Any
 
 import pytest
@@ -14,7 +15,8 @@ BLOCK = re.compile(r"^```\w*\n(.*?)^```", re.M | re.S)
 COMMENT = re.compile(r"\s+#.*|\s{3,}.*")
 """What explains a command in its line."""
 GENERATED = {"reference-cli.md", "reference-api.md"}
-TEXT = "\n".join(page.read_text() for page in PAGES if page.name not in GENERATED)
+LEFT_OUT = {*GENERATED, "CONTRIBUTING.md"}  # its command is an example
+TEXT = "\n".join(page.read_text() for page in PAGES if page.name not in LEFT_OUT)
 TYPED = sorted(
     COMMENT.sub("", line)
     for block in BLOCK.findall(TEXT)
@@ -26,9 +28,14 @@ MENTIONED = sorted(
 )
 
 
+@cache
+def build_tree():
+    return typer.main.get_command(app)
+
+
 def find_command(words: list[str]) -> tuple[Any, typer.Context]:
     """The command that the first words name, which are taken off."""
-    command: Any = typer.main.get_command(app)
+    command: Any = build_tree()
     context = typer.Context(command, info_name="econode")
     while words and hasattr(command, "commands") and not words[0].startswith("-"):
         name = words.pop(0)

@@ -61,7 +61,8 @@ class Place:
         """Execute operations. The agent is not told of batches, as if it had looked before it
         learnt of the refusal."""
         world = self.world
-        async for ordered in self._receive:
+        while True:  # on the test's virtual clock
+            ordered = await self._receive.receive()
             await trio.sleep(ORDERING_S)
             world.time_ms = self.estimate_agreed_ms()
             if self.races:

@@ -1,0 +1,62 @@
+"""econode start: run the node of a home."""
+
+from typing import Annotated
+
+import typer
+
+from node.commands.common import HomeOption, JsonOption, open_home, show
+from node.commands.first_start import prepare
+from node.commands.home import load_for_start, run_home
+
+
+def start(
+    listen: Annotated[
+        list[str] | None,
+        typer.Option(metavar="MULTIADDR", help="Address to listen on; overrides config.toml."),
+    ] = None,
+    api_port: Annotated[
+        int | None, typer.Option(metavar="PORT", help="Port of the local API; 0 picks a free one.")
+    ] = None,
+    allow_single: Annotated[
+        bool,
+        typer.Option(
+            "--allow-single", help="Allow a committee of one member, which tolerates no fault."
+        ),
+    ] = False,
+    log_level: Annotated[
+        str | None, typer.Option(metavar="LEVEL", help="debug, info, warning or error.")
+    ] = None,
+    log_format: Annotated[
+        str | None, typer.Option(metavar="FORMAT", help="text, or json for one object per line.")
+    ] = None,
+    settings: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--set", metavar="SECTION.KEY=VALUE", help="Override a key of config.toml; repeatable."
+        ),
+    ] = None,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Run the node until Ctrl-C or SIGTERM.
+
+    Logs go to standard error. With --json, prints one document on exit. A missing home is created
+    if environment variables describe it (docs/deploy.md).
+
+    \b
+    Example:
+      econode start
+      econode start --set agent.workers=2
+    """
+    node_home = open_home(home)
+    prepare(node_home)
+    node_home.check_initialised()
+    flags = list(settings or [])
+    flags += [f"network.listen={','.join(listen)}"] if listen else []
+    flags += [f"api.port={api_port}"] if api_port is not None else []
+    flags += ["consensus.allow_single=true"] if allow_single else []
+    flags += [f"log.level={log_level}"] if log_level is not None else []
+    flags += [f"log.format={log_format}"] if log_format is not None else []
+    code = run_home(node_home, load_for_start(node_home, flags))
+    show({"stopped": True, "exit_code": code}, json, list)
+    raise typer.Exit(code)
