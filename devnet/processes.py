@@ -15,7 +15,7 @@ from typing import Any
 
 from devnet.warm import WarmProcess, can_start
 from node.home.config_file import ENVIRONMENT_PREFIX
-from node.machine.installation import make_command
+from node.machine.installation import _check_libp2p, make_command
 
 STOP_S_MAX = 10.0
 """How long nodes have to end after SIGTERM, before SIGKILL."""
@@ -64,6 +64,7 @@ class NodeProcess:
         return self._process.pid if self._process else None
 
     def start(self) -> None:
+        _check_libp2p()
         environment = build_environment(os.environ) | self._environment
         program = make_command("node.cli")
         with open(self.log_path, "ab") as log:

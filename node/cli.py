@@ -58,6 +58,14 @@ def run(arguments: Sequence[str]) -> int:
         from node.machine.disk_words import find_remedy
 
         return _report(Problem("failed", str(error), remedy=find_remedy(error)), as_json)
+    except ModuleNotFoundError:
+        from node.machine.installation import _check_libp2p
+
+        try:
+            _check_libp2p()
+        except Problem as problem:
+            return _report(problem, as_json)
+        raise
     except BrokenPipeError:
         # The reader went away, as `| head` does; nothing is to be said, at exit neither.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())

@@ -56,6 +56,13 @@ def _describe_installer() -> str:
     return f"{sys.executable} -m pip install"
 
 
+def _check_libp2p() -> None:
+    """Raise Problem where libp2p is missing: on Python 3.14 only the lock brings it."""
+    if find_spec("libp2p") is None:
+        detail = "the Python module libp2p is not installed"
+        raise Problem("not-installed", detail, remedy=describe_install())
+
+
 def check_extra(module: str, name: str, package: str = "") -> None:
     """Raise Problem where the extra `name`, which brings `module`, is not installed, or not in a
     version that this program works with. `package` is not used: EXTRAS names it."""

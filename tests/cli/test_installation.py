@@ -6,7 +6,7 @@ import sys
 import pytest
 
 from node.commands.copying import complete_commands
-from node.machine.installation import find_shared, make_command
+from node.machine.installation import describe_extra, find_shared, make_command
 
 OURS = ("node", "identity", "crdt", "protocols", "devnet")
 COMMAND = """
@@ -68,6 +68,22 @@ def test_the_command_without_its_libraries_says_how_to_install_them(tmp_path):
     assert done.stderr == (
         "error: the Python module typer is not installed\n  remedy: make setup\n"
     )
+
+
+@pytest.mark.parametrize("verb", [("start", "--allow-single"), ("devnet", "--exit")], ids=" ".join)
+def test_without_libp2p_a_node_says_how_to_install_it(verb, tmp_path, monkeypatch):
+    monkeypatch.setenv("ECONODE_HOME", str(tmp_path / "home"))
+    for words in (("init",), ("genesis", "new", "trial")):
+        assert _run([*make_command("node.cli"), *words], tmp_path).returncode == 0
+    code = "import sys; sys.modules['libp2p'] = None; from node.entry import main; main()"
+    done = _run([sys.executable, "-c", code, *verb], tmp_path)
+    assert done.returncode == 1
+    assert done.stderr.endswith("libp2p is not installed\n  remedy: make setup\n"), done.stderr
+
+
+def test_an_environment_without_pip_is_told_to_use_uv(monkeypatch):
+    monkeypatch.setitem(sys.modules, "pip", None)
+    assert f"uv pip install --python {sys.executable} 'mcp" in describe_extra("mcp")
 
 
 def test_pages_in_messages_are_where_they_are_said_to_be():
