@@ -95,6 +95,12 @@ test: setup-dev ## Run the tests; ARGS="-k word" chooses
 test-full: setup-dev ## Run the tests, the long ones too
 	@$(BIN)/python -m pytest $(ON_TWO) $(ARGS)
 
+.PHONY: generate
+generate: setup-dev ## Regenerate the blocking client, its response types and docs/reference-*.md
+	@$(BIN)/python tools/generate_blocking.py
+	@$(BIN)/python tools/generate_responses.py
+	@$(BIN)/python docs/generate.py
+
 lint: setup-dev ## Check style and formatting
 	@$(BIN)/ruff check .
 	@$(BIN)/ruff format --check .
@@ -159,6 +165,14 @@ lock: ## Resolve requirements/*.in into the locks; ARGS=--upgrade lifts pins
 
 guest: ## Build the Python that runs scripts anew, and print its digest
 	@sh requirements/guest.sh
+
+.venv/docs.stamp: .venv/run.stamp requirements/requirements-docs.lock
+	@sh requirements/install.sh docs
+	@touch $@
+
+.PHONY: docs
+docs: .venv/docs.stamp ## Build the manual as a site in out/site; a broken link or anchor fails
+	@$(BIN)/mkdocs build $(ARGS)
 
 alerts-check: ## Check and test docs/alerts.yml with Prometheus' promtool, if it is there
 	@if command -v promtool >/dev/null; then \

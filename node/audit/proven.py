@@ -15,7 +15,7 @@ import msgspec
 
 from crdt.auctions import get_subject
 from crdt.facts import AnyFact, CellEnded, CellWritten, Fact, MarketHalted, Slashed, TaskEnded
-from econode.proofs import Subject
+from econode.subject import Subject
 from identity.errors import EconodeError, InvalidBytes, InvalidSchema
 from identity.keys import compute_peer_id, parse_peer_id
 from node.audit.verify import make_chain
@@ -103,7 +103,7 @@ def check_document(data: bytes, trust: Trust, now_ms: int) -> Proven:
         raise InvalidSchema(f"not an answer with a proof: {reason}") from None
     made = make_document(told.about, told.id, proof, trust, now_ms)
     if _sort(data) != _sort(msgspec.json.encode(made)):
-        raise InvalidSchema("it says something else than its proof")
+        raise InvalidSchema("its content does not match its proof")
     return made
 
 

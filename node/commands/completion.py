@@ -12,6 +12,7 @@ from typing import Annotated, Any
 import typer
 
 from node.commands.common import JsonOption, hint, show
+from node.commands.copying import get_root
 from node.problem import Problem
 from node.text.shell import quote
 
@@ -50,7 +51,7 @@ complete -o bashdefault -o default -F _econode econode
 """,
         words="    [{path}]={words}",
         file="bash-completion/completions/econode",
-        start="new shells complete now; this one after: source {file}",
+        start="completion works in new shells; for this one, run: source {file}",
     ),
     "zsh": _Shell(
         script="""\
@@ -95,25 +96,25 @@ complete -c econode -f -a '(__econode_complete)'
 """,
         words="        case {path}\n            string split -- ' ' {words}",
         file="fish/vendor_completions.d/econode.fish",
-        start="new shells complete now; this one after: source {file}",
+        start="completion works in new shells; for this one, run: source {file}",
     ),
 }
 
 
 def completion(
     install: Annotated[
-        bool, typer.Option("--install", help="Write it where new shells find it.")
+        bool, typer.Option("--install", help="Install the script so that new shells load it.")
     ] = False,
     shell: Annotated[
         str | None,
-        typer.Option(metavar="NAME", help="bash, zsh or fish; yours, if it is one of them."),
+        typer.Option(metavar="NAME", help="bash, zsh or fish. [your shell]"),
     ] = None,
     json: JsonOption = False,
 ) -> None:
-    """Complete commands in your shell.
+    """Set up tab completion for your shell.
 
-    Prints the script for bash, zsh or fish, or installs it for this user with --install. Bash loads
-    it by the package bash-completion; where that is missing, `source` it in ~/.bashrc.
+    Prints the script for bash, zsh or fish, or installs it for this user with --install. Bash needs
+    the package bash-completion to load it; without that package, `source` the script in ~/.bashrc.
 
     \b
     Example:
@@ -149,9 +150,7 @@ def _choose(name: str | None) -> _Shell:
 
 
 def _list_words() -> Iterator[tuple[str, list[str]]]:
-    from node.commands.tree import app
-
-    return _walk("econode", typer.main.get_command(app))
+    return _walk("econode", get_root())
 
 
 def _walk(path: str, command: Any) -> Iterator[tuple[str, list[str]]]:

@@ -24,7 +24,7 @@ def status(
 ) -> None:
     """Show the state of the running node.
 
-    Its committee, how far its log is, its links and memory.
+    Includes its committee, log position, connections and memory use.
 
     \b
     Example:
@@ -48,7 +48,7 @@ def status(
         ("peers", f"{now.connected_peers} connected"),
         ("reached", _tell_reach(now.dialable, now.relays)),
         ("pending", f"{now.pending_operations} operations"),
-        ("refused", f"{now.faults} messages of faulty peers"),
+        ("refused", f"{now.faults} messages from faulty peers"),
         ("memory", f"{now.rss_bytes / (1 << 20):.1f} MiB"),
         ("up", f"{now.uptime_s:.0f} s"),
         ("version", now.version),
@@ -57,7 +57,7 @@ def status(
     pairs += [("warning", warning) for warning in now.warnings]
     pairs += [("ALARM", alarm) for alarm in now.alarms]
     if now.frozen_borders:
-        pairs.append(("ALARM", f"frozen: the border to {', '.join(now.frozen_borders)}"))
+        pairs.append(("ALARM", f"frozen: the bridge to {', '.join(now.frozen_borders)}"))
     show(now, json, lambda: render_pairs(pairs))
 
 
@@ -65,8 +65,8 @@ def _tell_reach(dialable: bool | None, relays: tuple[str, ...]) -> str:
     if relays:
         return f"through {', '.join(relays)}"
     if dialable is None:
-        return "no member has said yet whether it can dial this node"
-    return "directly" if dialable else "only over links that it opened: see `econode doctor`"
+        return "no member has reported yet whether it can reach this node"
+    return "directly" if dialable else "only over outgoing connections: see `econode doctor`"
 
 
 def peers(home: HomeOption = None, json: JsonOption = False) -> None:
@@ -92,15 +92,15 @@ def peers(home: HomeOption = None, json: JsonOption = False) -> None:
 
 def dashboard(
     browse: Annotated[
-        bool, typer.Option("--open", help="Open it in this machine's browser too.")
+        bool, typer.Option("--open", help="Also open it in this machine's browser.")
     ] = False,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Print the address of the dashboard.
+    """Print the URL of the dashboard.
 
-    It holds the API token: whoever has it spends this node's credits. The part behind # stays in
-    the browser.
+    The URL contains the API token: anyone who has it can spend this node's credits. The part after
+    # stays in the browser.
 
     \b
     Example:

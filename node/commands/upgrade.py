@@ -4,7 +4,6 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from crdt.facts.upgrades import SEMANTICS_MAX
 from node.commands.common import (
     MAIN,
     CommitteeOption,
@@ -21,14 +20,17 @@ from node.commands.common import (
 if TYPE_CHECKING:
     from node.schemas.upgrades import Upgrades, Version
 
-app = make_app("Versions of the rules: list, switch.")
+SEMANTICS_MAX = 65_535
+"""A copy of `crdt.facts.upgrades.SEMANTICS_MAX`, which is slow to import."""
+
+app = make_app("Upgrade the network's rules.")
 
 
 @app.command("status")
 def status(
     committee: CommitteeOption = MAIN, home: HomeOption = None, json: JsonOption = False
 ) -> None:
-    """Show which version is in force, and which ones the members' programs execute.
+    """Show the active version of the rules, and the versions that each member supports.
 
     \b
     Example:
@@ -43,7 +45,7 @@ def status(
     ]
     pairs = [
         ("semantics", f"version {now.semantics}, since epoch {_find_epoch(now)}"),
-        ("this program", f"{now.program}, executes up to version {now.supported}"),
+        ("this program", f"{now.program}, supports up to version {now.supported}"),
         ("a switch needs", f"{now.q} of {now.n} members who announced and consented"),
     ]
     show(now, json, lambda: [*render_table(head, rows), "", *render_pairs(pairs)])
@@ -78,11 +80,11 @@ def consent(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Have this node, a member, consent to the switch to a newer version.
+    """Vote, as a member, to switch to a newer version of the rules.
 
-    The first consent proposes it. With the consents of a quorum the epoch ends, and what follows is
-    executed by the new version; there is no way back. A member whose program does not execute it
-    takes no part from there on, until it runs one that does.
+    The first consent proposes the switch. Once a quorum has consented, the epoch ends and the new
+    version takes effect; this cannot be undone. A member whose software does not support the
+    version stops taking part until it is upgraded.
 
     \b
     Example:

@@ -1,4 +1,5 @@
-"""The form of a backup: a plain tar file whose last member, manifest.json, says what must be in it.
+"""The backup format: a plain tar file whose last member, manifest.json, lists the required
+contents.
 
 Any tar program lists and unpacks it. This reader takes regular members with short names alone, one
 header block each: what a stranger's file claims is bounded before anything is read or written.
@@ -14,6 +15,7 @@ from typing import Annotated, BinaryIO
 import msgspec
 
 from identity.errors import EconodeError
+from node.feature import load_features
 from node.text.files import explain_binary, explain_change
 
 MANIFEST = "manifest.json"
@@ -23,15 +25,16 @@ SMALL_PARTS = {
     "genesis.json": 4 << 20,
     "node.key": 64 * 1024,
     "ask.toml": 256 * 1024,
-    "invitations.json": 1 << 20,
+    **{name: size for each in load_features() for name, size in each.files.items()},
     "api.token": 64 * 1024,
     "api.port": 64 * 1024,
     "unanswered.json": 16 << 20,
 }
 """Parts that are read whole, with the bytes that each may have."""
 VOTES, LEDGER = "votes.sqlite3", "ledger.sqlite3"
-DATABASES = (VOTES, "hooks.sqlite3", "actors.sqlite3", LEDGER, "grants.sqlite3", "a2a.sqlite3")
-"""In the order in which they are copied. Votes, hooks and actors must not be ahead of the ledger;
+_OF_FEATURES = [name for each in load_features() for name in each.databases]
+DATABASES = (VOTES, *_OF_FEATURES, LEDGER, "grants.sqlite3", "a2a.sqlite3")
+"""In the order in which they are copied. Votes and features must not be ahead of the ledger;
 what tokens have spent must not be behind it."""
 UNANSWERED = "unanswered.json"
 """The names and times of the notes in the home's folder `unanswered`."""
@@ -52,7 +55,7 @@ class InvalidBackup(EconodeError):
 
 
 class Part(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A member other than a blob: a blob's name is its SHA-256 already."""
+    """A manifest entry for a tar member other than a blob; a blob's name is already its SHA-256."""
 
     name: Annotated[str, msgspec.Meta(max_length=64)]
     size: Annotated[int, msgspec.Meta(ge=0)]
@@ -68,7 +71,7 @@ class Tip(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Manifest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
-    """What a backup holds. Times in milliseconds since 1970."""
+    """The list of a backup's contents. Times are milliseconds since 1970."""
 
     format: Annotated[str, msgspec.Meta(pattern=r"^econode/backup\Z")] = "econode/backup"
     version: int = VERSION
@@ -147,7 +150,7 @@ class Member:
 
     def read(self, size_max: int) -> bytes:
         if self.size > size_max:
-            raise InvalidBackup(f"{self.name} has {self.size} bytes, at most {size_max} are taken")
+            raise InvalidBackup(f"{self.name} has {self.size} bytes, but the limit is {size_max}")
         return b"".join(self.read_chunks())
 
     def finish(self) -> str:
@@ -180,19 +183,17 @@ def read_backup(path: Path, take: Take, progress: Progress) -> Manifest:
             if blob := BLOB.fullmatch(member.name):
                 blobs, blob_bytes = blobs + 1, blob_bytes + member.size
                 if digest != blob[1]:
-                    raise InvalidBackup(f"{member.name} holds other bytes than its name says")
+                    raise InvalidBackup(f"the content of {member.name} does not match its name")
             else:
                 found.append(Part(member.name, member.size, digest))
             progress("reading", file.tell(), total)
         else:
-            raise InvalidBackup("the file ends before its manifest: it was not written to the end")
+            raise InvalidBackup("the file ends before its manifest: the backup is incomplete")
     if tuple(found) != manifest.parts or (blobs, blob_bytes) != (
         manifest.blobs,
         manifest.blob_bytes,
     ):
-        raise InvalidBackup(
-            f"its parts are not those of its manifest{_name_first(found, manifest)}"
-        )
+        raise InvalidBackup(f"its contents do not match its manifest{_name_first(found, manifest)}")
     return manifest
 
 
@@ -217,7 +218,7 @@ def _read_header(file: BinaryIO) -> Member | None:
         reason = explain_binary(block, explain_change(str(error)))
         raise InvalidBackup(f"not a backup of Econode: {reason}") from None
     if info.type != tarfile.REGTYPE or info.size < 0:
-        raise InvalidBackup(f"not a backup of Econode: {info.name!r} is no regular member")
+        raise InvalidBackup(f"not a backup of Econode: {info.name!r} is not a regular file")
     return Member(info.name, info.size, file)
 
 
@@ -226,7 +227,7 @@ def _check_name(member: Member, found: list[Part]) -> None:
     if not is_part and not BLOB.fullmatch(member.name):
         raise InvalidBackup(f"an unknown member {member.name!r}")
     if member.name in {part.name for part in found}:
-        raise InvalidBackup(f"{member.name} stands twice")
+        raise InvalidBackup(f"{member.name} appears twice")
 
 
 def _decode(data: bytes) -> Manifest:

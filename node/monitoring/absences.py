@@ -1,9 +1,9 @@
-"""Members that have been silent for long. Their owners may be gone for good, and until the others
-vote them out they use up what the committee tolerates."""
+"""Detects members that have been offline for a long time. Until they are voted out, they use up the
+committee's fault tolerance."""
 
 from identity.keys import compute_peer_id
 from node.machine.clock import read_timer_ms
-from node.place import Means, Place
+from node.place import NodeContext, Place
 from protocols.bounded import put_newest
 from protocols.economy.members.votes import SINCE
 from protocols.genesis import MAIN_COMMITTEE
@@ -15,9 +15,10 @@ LOST_MAX = 1_024
 
 
 class Absences:
-    """Since when each member has had no link to this node, as far as this process knows."""
+    """Tracks how long each member has been disconnected from this node, since this process
+    started."""
 
-    def __init__(self, node: Means) -> None:
+    def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._lost_ms: dict[bytes, int] = {}
 
@@ -48,6 +49,6 @@ def _explain(place: Place, member: bytes, silent_ms: int) -> str:
     if place.committee.semantics < SINCE:
         command = f"econode upgrade consent {SINCE}, then {command}"
     return (
-        f"member {name} of {place.name} has been silent for {silent_ms // HOUR_MS} h; if it is "
-        f"gone for good, {place.committee.q} other members vote it out: {command}"
+        f"member {name} of {place.name} has been silent for {silent_ms // HOUR_MS} h; if it is"
+        f" permanently gone, {place.committee.q} other members vote it out: {command}"
     )

@@ -1,13 +1,12 @@
-"""Metrics in Prometheus' text format: what a node counts, and what it reads when it is asked.
+"""Exports the node's counters and gauges in Prometheus' text format.
 
 Nothing is sampled between two scrapes: gauges are read from the running parts at each scrape,
-counters and the histogram count as things happen. `METRICS` is the whole list, and
-docs/reference-metrics.md is written from it.
+counters and the histogram count as things happen. docs/reference-metrics.md is written from
+`list_metrics`.
 """
 
 from collections.abc import Iterator
-from dataclasses import dataclass
-from typing import Any, Literal
+from typing import Any
 
 import trio
 from prometheus_client import CollectorRegistry, Histogram, ProcessCollector, generate_latest
@@ -16,52 +15,49 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from crdt.facts import Settled
 from crdt.reputation import PPM
 from identity.keys import compute_peer_id
-from node.features.actors.driver import Actors
-from node.features.market.anomalies import AnomalyDesk
-from node.features.market.anomaly_rules import RULES
+from node.feature import Metric, load_features
 from node.monitoring.alarms import list_alarms
 from node.monitoring.disk import DiskWatch
-from node.place import Means, Place
+from node.place import NodeContext, Place
+from node.service_set import Sample
 from node.version import get_version
 from protocols.step import Certified, Executed, Transferred
 
 LATENCY_BUCKETS_S = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
 COMMIT_LATENCY = "econode_commit_latency_seconds"
-COMMIT_LATENCY_HELP = "From an operation's submission by this node until it is executed here."
-
-
-@dataclass(frozen=True, slots=True)
-class Metric:
-    """One metric: Prometheus' name (with its unit), kind, labels, and what it says."""
-
-    name: str
-    kind: Literal["gauge", "counter"]
-    labels: tuple[str, ...]
-    help: str
+COMMIT_LATENCY_HELP = "Time from submitting an operation on this node until it is executed here."
 
 
 _PLACE = ("committee",)
 _PEER = ("peer",)
 METRICS = (
     Metric(
-        "econode_node_info", "gauge", ("version", "peer", "network"), "1, with who this node is."
+        "econode_node_info",
+        "gauge",
+        ("version", "peer", "network"),
+        "Always 1; the labels identify this node.",
     ),
-    Metric("econode_consensus_view", "gauge", _PLACE, "The view of the committee's PBFT."),
-    Metric("econode_consensus_epoch", "gauge", _PLACE, "Changes of the committee's members."),
+    Metric("econode_consensus_view", "gauge", _PLACE, "The committee's current PBFT view."),
+    Metric(
+        "econode_consensus_epoch",
+        "gauge",
+        _PLACE,
+        "The current epoch: the number of membership changes.",
+    ),
     Metric("econode_consensus_members", "gauge", _PLACE, "Members of the epoch (n)."),
-    Metric("econode_consensus_is_leader", "gauge", _PLACE, "1 while this node leads the view."),
+    Metric("econode_consensus_is_leader", "gauge", _PLACE, "1 while this node is the primary."),
     Metric(
         "econode_consensus_is_observing",
         "gauge",
         _PLACE,
-        "1 while this node signs nothing: it follows only, or has forgotten what it signed.",
+        "1 while this node signs nothing: it is an observer, or has lost the record of its votes.",
     ),
     Metric("econode_consensus_position", "gauge", _PLACE, "The last executed position."),
     Metric(
         "econode_consensus_certified_position",
         "gauge",
         _PLACE,
-        "Up to here a quorum's certificate is held.",
+        "The highest position for which this node has a quorum's certificate.",
     ),
     Metric("econode_consensus_checkpoint_position", "gauge", _PLACE, "The last stable checkpoint."),
     Metric(
@@ -84,7 +80,7 @@ METRICS = (
         "econode_facts_total",
         "counter",
         ("committee", "kind"),
-        "Facts since the start, by kind: docs/protocol-operations.md tells each.",
+        "Facts since the start, by kind: docs/protocol-operations.md describes each.",
     ),
     Metric(
         "econode_tasks_settled_total",
@@ -92,16 +88,14 @@ METRICS = (
         ("committee", "grade"),
         "Agreements graded since the start.",
     ),
-    Metric(
-        "econode_tasks_open", "gauge", ("committee", "stage"), "Tasks under way by their stage."
-    ),
+    Metric("econode_tasks_open", "gauge", ("committee", "stage"), "Open tasks, by stage."),
     Metric(
         "econode_account_credits",
         "gauge",
         ("committee", "bucket"),
         "Credits of this node's account.",
     ),
-    Metric("econode_account_score_ratio", "gauge", _PLACE, "Its reputation, from 0 to 1."),
+    Metric("econode_account_score_ratio", "gauge", _PLACE, "This node's reputation, from 0 to 1."),
     Metric(
         "econode_account_pending_operations",
         "gauge",
@@ -114,7 +108,7 @@ METRICS = (
         ("committee", "bucket"),
         "Credits of the whole committee by bucket; they add up to `minted`.",
     ),
-    Metric("econode_link_up", "gauge", _PEER, "1 while the link to a peer stands."),
+    Metric("econode_link_up", "gauge", _PEER, "1 while the peer is connected."),
     Metric("econode_link_rtt_seconds", "gauge", _PEER, "Round trip of the last ping."),
     Metric("econode_link_frames_total", "counter", ("peer", "direction"), "Frames in and out."),
     Metric("econode_link_bytes_total", "counter", ("peer", "direction"), "Bytes in and out."),
@@ -125,19 +119,14 @@ METRICS = (
         "Frames that were not sent because a queue was full.",
     ),
     Metric("econode_link_queued_bytes", "gauge", _PEER, "Bytes that wait to be sent."),
-    Metric("econode_gossip_drops_total", "counter", ("reason",), "Gossip lost on this side."),
-    Metric("econode_faults_total", "counter", (), "Messages refused that no honest peer sends."),
-    Metric("econode_alarms", "gauge", (), "Alarms that `econode status` shows."),
     Metric(
-        "econode_anomalies",
-        "gauge",
-        ("committee", "kind"),
-        "Anomalies as of the last look, every 30 s: docs/anomalies.md tells each.",
+        "econode_gossip_drops_total",
+        "counter",
+        ("reason",),
+        "Gossip messages dropped by this node.",
     ),
-    Metric("econode_actor_groups", "gauge", (), "Groups of actors that this node has a copy of."),
-    Metric("econode_actor_groups_held", "gauge", (), "Those of them that it runs."),
-    Metric("econode_actor_backlog", "gauge", (), "Calls and mail that wait for actors here."),
-    Metric("econode_actor_messages_total", "counter", (), "Messages that actors ran here."),
+    Metric("econode_faults_total", "counter", (), "Messages refused as protocol violations."),
+    Metric("econode_alarms", "gauge", (), "Alarms that `econode status` shows."),
     Metric("econode_blobs_bytes", "gauge", (), "Bytes of blobs that are stored."),
     Metric("econode_ledger_bytes", "gauge", (), "Size of ledger.sqlite3."),
     Metric("econode_disk_free_bytes", "gauge", (), "Free bytes of the disk that the home is on."),
@@ -145,18 +134,20 @@ METRICS = (
         "econode_disk_left_seconds",
         "gauge",
         (),
-        "Until that disk is full, if it goes on as in the last six hours; +Inf while it does"
-        " not fill up, and in the first half hour after a start.",
+        "Time until that disk is full at the rate of the last six hours; +Inf if it is not filling"
+        " up, and in the first half hour after a start.",
     ),
 )
-_BY_NAME = {metric.name: metric for metric in METRICS}
+"""The core's metrics."""
 
-Sample = tuple[str, tuple[str, ...], float]
-"""Metric, values of its labels in their order, value."""
+
+def list_metrics() -> list[Metric]:
+    """The metrics of the core and of all features."""
+    return [*METRICS, *(metric for feature in load_features() for metric in feature.metrics)]
 
 
 class PlaceMeter:
-    """Counts what happens in one committee. A driver's listener."""
+    """Counts the events of one committee for the metrics."""
 
     def __init__(self) -> None:
         self.batches = 0
@@ -181,12 +172,13 @@ class PlaceMeter:
 
 
 class Telemetry:
-    """The metrics of one node; `render` gives them as text. All in the node's own task."""
+    """The metrics of one node; `render` returns them as text. Use it only from the node's own
+    task."""
 
-    def __init__(self, node: Means, disk: DiskWatch, actors: Actors) -> None:
-        self._node, self._disk, self._actors = node, disk, actors
+    def __init__(self, node: NodeContext, disk: DiskWatch) -> None:
+        self._node, self._disk = node, disk
+        self._by_name = {metric.name: metric for metric in list_metrics()}
         self._meters: dict[bytes, PlaceMeter] = {}
-        self._anomalies: dict[bytes, AnomalyDesk] = {}
         self._registry = CollectorRegistry()
         self._registry.register(self)
         ProcessCollector(registry=self._registry)
@@ -194,9 +186,8 @@ class Telemetry:
             COMMIT_LATENCY, COMMIT_LATENCY_HELP, buckets=LATENCY_BUCKETS_S, registry=self._registry
         )
 
-    def meter(self, place: Place, anomalies: AnomalyDesk) -> PlaceMeter:
+    def meter(self, place: Place) -> PlaceMeter:
         """The meter of a place, to be told what happens there."""
-        self._anomalies[place.id] = anomalies
         return self._meters.setdefault(place.id, PlaceMeter())
 
     def observe_commit(self, submitted_at: float) -> None:
@@ -213,7 +204,7 @@ class Telemetry:
     def collect(self) -> Iterator[Any]:
         families: dict[str, Any] = {}
         for name, labels, value in self._read():
-            metric = _BY_NAME[name]
+            metric = self._by_name[name]
             if name not in families:
                 kind = GaugeMetricFamily if metric.kind == "gauge" else CounterMetricFamily
                 families[name] = kind(name, metric.help, labels=metric.labels)
@@ -227,26 +218,17 @@ class Telemetry:
         for place in node.places.values():
             yield from _read_consensus(place)
             yield from _read_account(place)
-            counts = self._anomalies[place.id].count()
-            for kind in RULES:
-                yield "econode_anomalies", (place.name, kind), counts[kind]
             yield from _read_meter(place.name, self._meters.get(place.id))
         yield from _read_links(node)
-        yield from _read_actors(self._actors)
+        for services in (node.services, *(place.services for place in node.places.values())):
+            for list_samples in services.samplers:
+                yield from list_samples()
         yield "econode_faults_total", (), node.transport.faults.total
         yield "econode_alarms", (), len(list_alarms(node))
         yield "econode_blobs_bytes", (), node.blobs.store.store.bytes_used
         yield "econode_ledger_bytes", (), node.home.ledger_path.stat().st_size
         yield "econode_disk_free_bytes", (), self._disk.look()
         yield "econode_disk_left_seconds", (), self._disk.compute_left_s()
-
-
-def _read_actors(actors: Actors) -> Iterator[Sample]:
-    held = [group.mailroom for group in actors.groups.values() if group.mailroom]
-    yield "econode_actor_groups", (), len(actors.groups)
-    yield "econode_actor_groups_held", (), len(held)
-    yield "econode_actor_backlog", (), sum(mailroom.count_backlog() for mailroom in held)
-    yield "econode_actor_messages_total", (), actors.messages
 
 
 def _read_consensus(place: Place) -> Iterator[Sample]:
@@ -292,7 +274,7 @@ def _read_meter(name: str, meter: PlaceMeter | None) -> Iterator[Sample]:
         yield "econode_tasks_settled_total", (name, grade), count
 
 
-def _read_links(node: Means) -> Iterator[Sample]:
+def _read_links(node: NodeContext) -> Iterator[Sample]:
     for link in node.transport.links():
         peer = compute_peer_id(link.peer)
         yield "econode_link_up", (peer,), link.connected

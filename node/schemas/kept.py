@@ -14,9 +14,9 @@ LONG_ANSWERS_BYTES_MAX = 64 << 20
 
 
 class KeptAnswer(msgspec.Struct, frozen=True):
-    """What is known of a key: its request's SHA-256, and the answer. Until that is there, with
-    status 0: what was begun. `is_routine` marks writes that programs repeat all day, such as the
-    renewal of a lock: they do not push out the keys of payments."""
+    """The record of an idempotency key: the request's SHA-256, and the response. Until there is a
+    response, the status is 0 and the record describes the operation that was started. `is_routine`
+    marks frequent writes, such as lock renewals, which do not evict the keys of payments."""
 
     request: bytes
     status: int = 0
@@ -27,7 +27,7 @@ class KeptAnswer(msgspec.Struct, frozen=True):
 
 def make_done(request: bytes, why: str, remedy: str) -> KeptAnswer:
     """Stands for the response to a request that was carried out, where that is not kept."""
-    detail = f"the request of this Idempotency-Key was carried out, and {why}"
+    detail = f"the request with this Idempotency-Key was carried out, and {why}"
     problem = Problem("done-already", detail, where="Idempotency-Key", remedy=remedy, status=409)
     body = msgspec.json.encode(problem.to_document())
     return KeptAnswer(request, problem.status, "application/problem+json", body)

@@ -1,4 +1,4 @@
-"""The views of one committee behind the local API, over chain, logs and ledger."""
+"""Implements the API for one committee's views, from its state, peers' logs and the ledger."""
 
 from contextlib import AbstractContextManager
 
@@ -23,7 +23,8 @@ ID_CHARS = 64
 
 
 class ViewsService:
-    """The views of one committee. See NodeService for what holds for all methods."""
+    """Serves one committee's reputation, directory and account views. NodeService's conventions
+    apply."""
 
     def __init__(self, place: Place) -> None:
         self._node = place.node
@@ -103,7 +104,7 @@ class ViewsService:
         key = parse_peer_id(agent)
         offer = self._node.logs.directory.get_offer(key)
         if offer is None:
-            raise not_found("agent card", agent, "`econode directory find` shows those there are")
+            raise not_found("agent card", agent, "`econode directory find` shows all agents")
         return self._describe_card(offer, self._get_standing(key))
 
     async def stake_facts(self, account: str, limit: int, cursor: str | None) -> service.StakeFacts:

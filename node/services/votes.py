@@ -1,4 +1,4 @@
-"""Votes about members of one committee behind the local API."""
+"""Implements the API for votes to remove or replace a committee's members."""
 
 from crdt.facts import AccountSucceeded, MemberVoted
 from identity.keys import parse_peer_id
@@ -11,7 +11,7 @@ from protocols.economy.semantics import SUPPORTED
 
 
 class VoteService:
-    """See NodeService for what holds for all methods."""
+    """Submits votes to remove or replace members. NodeService's conventions apply."""
 
     def __init__(self, place: Place) -> None:
         self._place = place
@@ -20,7 +20,7 @@ class VoteService:
         """Vote that `successor` takes the place of `member`; None: it is removed; itself: it stays.
         Problems: rules-too-old, not-a-member, own-membership, no-such-member, already-member,
         already-voted."""
-        require_rules(self._place, SINCE, "members vote about each other")
+        require_rules(self._place, SINCE, "members can vote on each other")
         wanted = None if successor is None else parse_peer_id(successor)
         me = self._place.node.key.public
         return await order_fact(
@@ -32,7 +32,7 @@ class VoteService:
     async def take_place(self, member: str) -> Executed:
         """Become a member in the place of another one, with its credits. Problems: rules-too-old,
         too-few-votes, already-member, banned."""
-        require_rules(self._place, SINCE, "members vote about each other")
+        require_rules(self._place, SINCE, "members can vote on each other")
         me = self._place.node.key.public
         return await order_fact(
             self._place,

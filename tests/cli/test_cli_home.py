@@ -8,11 +8,13 @@ import subprocess
 import sys
 
 import pytest
-from people import ROOT, Person, make_environment, run, run_forked
 
+from crdt.facts.upgrades import SEMANTICS_MAX
 from identity import keys
+from node.commands import upgrade
 from node.home.folder import Home
 from node.problem import Problem
+from tests.cli.people import ROOT, Person, make_environment, run, run_forked
 
 OTHER = keys.compute_peer_id(keys.PrivateKey(bytes(31) + b"\1").public)
 
@@ -237,7 +239,8 @@ def test_help_imports_nothing_heavy():
     loaded = set(done.stderr.decode().split())
     heavy = {"libp2p", "trio", "fastapi", "hypercorn", "httpx", "nacl", "sqlite3", "rich"}
     assert "typer" in loaded
-    assert not loaded & heavy
+    assert not loaded & {*heavy, "crdt.facts", "protocols", "node.routes"}
+    assert upgrade.SEMANTICS_MAX == SEMANTICS_MAX  # copied to keep `crdt.facts` out
 
 
 def test_wrong_usage_ends_with_2():
@@ -246,7 +249,7 @@ def test_wrong_usage_ends_with_2():
         assert (done.code, done.out) == (2, "")
         assert done.err
     assert run("nonsense", "--json").document["error"]["type"].endswith(":usage")
-    assert "-5 is below zero" in run("stake", "transfer", "x", "-5").err
+    assert "-5 is negative" in run("stake", "transfer", "x", "-5").err
 
 
 def test_verbs_of_other_packages_join_and_broken_ones_hurt_nobody(tmp_path):

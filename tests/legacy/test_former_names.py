@@ -1,18 +1,20 @@
-"""What programs could import from the first release on, they still can: `names.json` lists it."""
+"""The names and parameters of earlier releases, recorded in `names/`, still work."""
 
 import dataclasses
 import importlib.util
-import json
 import subprocess
 import sys
-import warnings
 from pathlib import Path
+from types import ModuleType
 
 import pytest
 
 from identity.legacy.moved import MODULES, NAMES
+from tests.legacy import compare, record
+from tests.legacy.left import LEFT
 
-FORMER = json.loads(Path(__file__).with_name("names.json").read_text())
+COMMITS = sorted(path.stem for path in record.FOLDER.glob("*.txt"))
+FORMER = {module for commit in COMMITS for module in record.read(commit)}
 
 
 def take(module, name):
@@ -21,24 +23,32 @@ def take(module, name):
     return getattr(found, name)
 
 
-@pytest.mark.parametrize("top", ["identity", "crdt", "protocols", "node", "devnet"])
-def test_every_name_is_still_there(top):
-    modules = {name: names for name, names in FORMER.items() if name.split(".")[0] == top}
-    assert modules
-    with warnings.catch_warnings():
-        warnings.simplefilter("ignore", DeprecationWarning)
-        for module, names in modules.items():
-            importlib.import_module(module)
-            missing = [name for name in names if not _has(module, name)]
-            assert missing == [], module
+@pytest.mark.parametrize("commit", COMMITS)
+def test_every_recorded_name_and_parameter_is_still_there(commit):
+    losses = {each for package in record.PACKAGES for each in compare.list_losses(commit, package)}
+    left = [each for explained in LEFT.get(commit, {}).values() for each in explained]
+    assert sorted(losses) == sorted(left)
 
 
-def _has(module, name):
-    try:
-        take(module, name)
-    except AttributeError:
-        return False
-    return True
+@pytest.mark.parametrize(
+    ("today", "losses"),
+    [
+        ("def f(a, b=0, c=0): ...", []),
+        ("", ["f"]),
+        ("def f(a, c=0): ...", ["f(b)"]),
+        ("def f(a, b): ...", ["f requires b"]),
+        ("def f(a, c=0, b=0): ...", ["f(b) moved"]),
+        ("def f(a, b=0, *, c): ...", ["f requires c"]),
+        ("def f(a, b=0): ...\ndel K, C.m", ["K", "C.m"]),
+        ("def f(a, b=0): ...\nC.m = lambda self, y: 0", ["C.m(x)", "C.m requires y"]),
+    ],
+)
+def test_a_loss_is_noticed(today, losses):
+    kept = "K = 1\nclass C:\n    def m(self, x): ...\n"
+    module = ModuleType("sample")
+    exec(kept + today, vars(module))
+    entries = record.list_entries(kept + "def f(a, b=0): ...")
+    assert list(compare.compare_module(module, entries)) == losses
 
 
 def test_a_former_name_gives_the_same_thing_and_names_the_new_one():
@@ -79,7 +89,7 @@ def test_nothing_unknown_is_found():
 
 def test_the_tables_name_what_was_there():
     assert all(importlib.util.find_spec(now) for now in MODULES.values())
-    assert {name.rpartition(".")[0] for name in NAMES} <= set(FORMER)
+    assert {name.rpartition(".")[0] for name in NAMES} - FORMER == set()
 
 
 @pytest.mark.parametrize(

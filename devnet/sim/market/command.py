@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Annotated
 import msgspec
 import typer
 
+from devnet.sim.progress import open_progress
 from node.commands.common import JsonOption, render_pairs, render_table, show
 
 if TYPE_CHECKING:
@@ -28,7 +29,8 @@ def market(
         bool,
         typer.Option(
             "--defects",
-            help="Put defects into the market instead, and search for a seed that finds each.",
+            help="Inject known defects into the market instead, and search for a seed that detects"
+            " each.",
         ),
     ] = False,
     json: JsonOption = False,
@@ -36,7 +38,7 @@ def market(
     """Test whether cheating pays in the market, with cheats of every kind and independent judges.
 
     Each seed is a world in which anybody may cheat, and an attack that runs twice: with honest
-    attackers and with attacking ones. Ends with 1 if an invariant is violated, or a defect is not
+    attackers and with attacking ones. Exits with 1 if an invariant is violated, or a defect is not
     found.
 
     \b
@@ -44,7 +46,6 @@ def market(
       econode sim market --seeds 1000 --jobs 2
       econode sim market --replay 17
     """
-    from devnet.sim.cli import open_progress
 
     if replay is not None:
         _replay(replay, json)

@@ -5,6 +5,7 @@ from typing import Annotated
 import msgspec
 import typer
 
+from devnet.sim.progress import open_progress
 from node.commands.common import JsonOption, render_table, show
 
 
@@ -21,14 +22,13 @@ def years(
     """Simulate years of a default network of four: members buy work from each other, with days of
     silence between. Then attackers try to earn from fees.
 
-    Ends with 1 if such an attack pays.
+    Exits with 1 if such an attack pays.
 
     \b
     Example:
       econode sim years --years 10 --tasks 500
       econode sim years --free 1000 --semantics 1
     """
-    from devnet.sim.cli import open_progress
     from devnet.sim.market.cheats.fees import ATTACKS, FeeAttack, try_attack
     from devnet.sim.market.years import Village, Year, live
 

@@ -1,12 +1,12 @@
-"""What cells of the founding committee say about actors: deployments, who hosts for whom, and what
-callers have paid."""
+"""The actor registry, stored in cells of the founding committee: deployments, hosting consent and
+prepayments."""
 
 import secrets
 from functools import lru_cache
 
 from crdt.facts import CellWritten
 from identity.keys import compute_peer_id
-from node.place import Means
+from node.place import NodeContext
 from protocols.actors import signed
 from protocols.actors.deployment import ActorAddress, Deployment
 from protocols.economy.cells import rules
@@ -23,9 +23,10 @@ _open_deployment = lru_cache(1_024)(signed.open_deployment)
 
 
 class Registry:
-    """Reads the committee's state as it is now, and makes the operations that change it."""
+    """Reads the actor registry from the committee's current state, and builds operations that
+    change it."""
 
-    def __init__(self, node: Means) -> None:
+    def __init__(self, node: NodeContext) -> None:
         self._node, self._me = node, node.key.public
 
     @property

@@ -1,4 +1,4 @@
-"""`ask` behind the local API: gathers what the rules look at, and opens the task they choose."""
+"""Implements `ask`: gathers the inputs of the rules, and opens the task that they choose."""
 
 from collections import Counter
 from collections.abc import Callable, Sequence
@@ -11,13 +11,13 @@ from msgspec.structs import replace
 from crdt.facts import OfferedCapability, TaskTerms
 from identity.schema import U63_MAX
 from node.agents.supply import gather_supply, quote_task
-from node.api.committee_service import CommitteeService
 from node.features.ask.schemas import Asked, AskOrder, AskPlan, AskPlanOrder
 from node.features.tasks.capability_names import choose_capability, list_names
+from node.features.tasks.service import TaskService
 from node.features.tasks.specs import is_sealed_here
 from node.home.ask_rules import load_rules
 from node.ledger.history import read_cost, read_own_tasks
-from node.place import Means, Place
+from node.place import NodeContext, Place
 from node.problem import Problem, not_found
 from node.schemas.service import TaskBatch, TaskRequest
 from node.schemas.task_options import VERIFICATIONS, TaskOptions
@@ -31,11 +31,11 @@ from protocols.economy.state import EconomyState
 
 
 class AskService:
-    """See NodeService for what holds for all methods. `committee` None: any that this node takes
-    part in. Problems: not-found, unknown-capability, invalid-rules, no-rule-fits,
-    no-second-attempt."""
+    """Plans and opens tasks by the rules of `ask`. NodeService's conventions apply. `committee`
+    None means any that this node takes part in. Problems: not-found, unknown-capability,
+    invalid-rules, no-rule-fits, no-second-attempt."""
 
-    def __init__(self, node: Means, at: Callable[[str], CommitteeService]) -> None:
+    def __init__(self, node: NodeContext, at: Callable[[str], TaskService]) -> None:
         self._node, self._at = node, at
 
     async def plan(self, wanted: AskPlanOrder, committee: str | None) -> AskPlan:
@@ -48,7 +48,7 @@ class AskService:
             wanted = await self._deduct(wanted, wanted.after)
         digest, store = bytes.fromhex(wanted.input), self._node.blobs.store.store
         if not store.has(digest):
-            raise not_found("blob", wanted.input, "put the input first (PUT /v1/blobs)")
+            raise not_found("blob", wanted.input, "upload the input first (PUT /v1/blobs)")
         size, sealed = store.size(digest), await is_sealed_here(self._node.main, digest)
         plan = await self._choose(wanted, committee, size, sealed)
         batch = TaskBatch(
@@ -82,10 +82,10 @@ class AskService:
                     return replace(wanted, budget=budget, duration_ms=left_ms)
         raise Problem(
             "no-second-attempt",
-            f"{task[:16]} is no task of this node that nobody took or could repeat, or it left "
-            "no credits or no time",
+            f"task {task[:16]} cannot be retried: it must be this node's, have found no executor"
+            " or no reproducible result, and have credits and time left",
             where="after",
-            remedy="ask anew, without `after`",
+            remedy="send a new request, without `after`",
             status=409,
         )
 

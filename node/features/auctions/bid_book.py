@@ -1,4 +1,4 @@
-"""The node's bids in general auctions, in memory and on disk: what it sealed, and what it won."""
+"""Stores this node's sealed and winning bids in general auctions, in memory and on disk."""
 
 import logging
 from collections import Counter
@@ -67,13 +67,19 @@ class BidBook:
     def count_taken(self) -> Counter[str]:
         """Units by what they are wanted for: those won, and those that bids under way may win."""
         taken = Counter(self._won)
-        open_: dict[tuple[bytes, bytes, str], int] = {}
-        for note in self._open.values():
-            wanted = (note.committee, note.auction, note.want)
-            open_[wanted] = max(open_.get(wanted, 0), count_units(note.bundles))
-        for (_, _, want), units in open_.items():
-            taken[want] += units
+        for committee in {note.committee for note in self._open.values()}:
+            for (_, want), units in self.count_reserved(committee).items():
+                taken[want] += units
         return taken
+
+    def count_reserved(self, committee: bytes) -> dict[tuple[bytes, str], int]:
+        """Units that bids under way in a committee may win, by auction and name of the want."""
+        reserved: dict[tuple[bytes, str], int] = {}
+        for note in self._open.values():
+            if note.committee == committee:
+                key = (note.auction, note.want)
+                reserved[key] = max(reserved.get(key, 0), count_units(note.bundles))
+        return reserved
 
     async def keep(self, committee: bytes, auction: bytes, bundles: Bundles, want: str) -> None:
         """Note a bid before it is sent; returns when it is on disk. Raises Problem, LedgerError."""
@@ -90,7 +96,8 @@ class BidBook:
         if not self.has_room(committee, auction):
             raise Problem(
                 "too-many-bids",
-                f"this node has {len(self._open)} bids under way, or as many as it may here",
+                f"this node has {len(self._open)} open bids and cannot place more in this"
+                " committee",
                 remedy="wait until some auctions have ended",
                 status=409,
             )

@@ -5,58 +5,25 @@ from typing import Annotated
 from fastapi import Query, Request, Response
 from msgspec.structs import replace
 
-from node.api.bodies import AddRoute, answer, give_bytes, parse
+from node.api.bodies import answer, give_bytes, parse
 from node.api.checks import CommitteeName, HexCursor, PeerId, Prefix, Proof, check_peer
-from node.api.node_service import NodeService
+from node.api.handlers.base import Handlers, handles
 from node.api.rights import includes
-from node.features.auctions import schemas
+from node.features.auctions import routes, schemas
 from node.grants.purse import ASKER
 from protocols.genesis import MAIN_COMMITTEE
 
 
-class AuctionRoutes:
-    """Handlers over `node`; `add` registers them."""
+class AuctionHandlers(Handlers):
+    """Answers the routes of this feature's routes.py."""
 
-    def __init__(self, node: NodeService) -> None:
-        self._node = node
-
-    def add(self, route: AddRoute) -> None:
-        route(
-            "POST", "/v1/tasks/plan", self._plan_tasks, schemas.TaskPlan, body=schemas.TaskPlanOrder
-        )
-        route("POST", "/v1/auctions", self._open, schemas.AuctionOpened, body=schemas.AuctionOrder)
-        route("GET", "/v1/auctions", self._list, schemas.AuctionPage)
-        route("GET", "/v1/auctions/{prefix}", self._show, schemas.Auction)
-        route(
-            "POST",
-            "/v1/auctions/{prefix}/bids",
-            self._bid,
-            schemas.AuctionBidDone,
-            body=schemas.AuctionBidOrder,
-        )
-        route("POST", "/v1/auctions/{prefix}/cancel", self._cancel, schemas.AuctionSummary)
-        route(
-            "POST",
-            "/v1/auctions/{prefix}/deliveries",
-            self._deliver,
-            schemas.AuctionAward,
-            body=schemas.AuctionDeliverOrder,
-        )
-        route(
-            "POST",
-            "/v1/auctions/{prefix}/acceptances",
-            self._accept,
-            schemas.AuctionAward,
-            body=schemas.AuctionAcceptOrder,
-        )
-        route("GET", "/v1/auctions/{prefix}/result", self._result, bytes, problems=(409,))
-        route("GET", "/v1/auctions/{prefix}/certificate", self._certificate, bytes, problems=(409,))
-
+    @handles(routes.OPEN)
     async def _open(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """Open an auction (body: AuctionOrder); answers once it is executed."""
+        """Open an auction (body: AuctionOrder); responds once it is executed."""
         wanted = parse(await request.body(), schemas.AuctionOrder)
         return answer(await self._node.at(committee).auctions.open(wanted))
 
+    @handles(routes.LIST)
     async def _list(
         self,
         state: schemas.AuctionState | None = None,
@@ -69,11 +36,12 @@ class AuctionRoutes:
         found = await self._node.at(committee).auctions.list(state, mine, limit, cursor)
         return answer(found)
 
+    @handles(routes.SHOW)
     async def _show(
         self, prefix: Prefix, proof: Proof = False, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """All of an auction; `own` bids only for a token that may trade. With `proof`: the last
-        facts about it."""
+        """Get an auction's details; `own` bids are included only for a token that may trade. With
+        `proof`: the latest facts about it."""
         found = await self._node.at(committee).auctions.show(prefix.lower())
         if proof:
             committee_id, id_ = self._node.at(committee).get_id(), found.summary.id
@@ -83,56 +51,64 @@ class AuctionRoutes:
             found = replace(found, own=())  # sealed bids are secret
         return answer(found)
 
+    @handles(routes.BID)
     async def _bid(
         self, request: Request, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """Bid (body: AuctionBidOrder); answers once it is executed. The node opens what it seals
-        when the time has come, also after a restart."""
+        """Place a bid (body: AuctionBidOrder); responds once it is executed. The node reveals a
+        sealed bid automatically, even after a restart."""
         wanted = parse(await request.body(), schemas.AuctionBidOrder)
         auctions = self._node.at(committee).auctions
         return answer(await auctions.bid(prefix.lower(), wanted))
 
+    @handles(routes.CANCEL)
     async def _cancel(self, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """Take back an auction that nobody has bid in."""
+        """Cancel an auction that has no bids."""
         return answer(await self._node.at(committee).auctions.cancel(prefix.lower()))
 
+    @handles(routes.DELIVER)
     async def _deliver(
         self, request: Request, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """Say that what was sold was delivered (body: AuctionDeliverOrder)."""
+        """Report the delivery of a sold item (body: AuctionDeliverOrder)."""
         wanted = parse(await request.body(), schemas.AuctionDeliverOrder)
         auctions = self._node.at(committee).auctions
         return answer(await auctions.deliver(prefix.lower(), wanted))
 
+    @handles(routes.ACCEPT)
     async def _accept(
         self, request: Request, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """Say what a delivery is worth (body: AuctionAcceptOrder)."""
+        """Accept a delivery, fully or in part (body: AuctionAcceptOrder)."""
         wanted = parse(await request.body(), schemas.AuctionAcceptOrder)
         auctions = self._node.at(committee).auctions
         return answer(await auctions.accept(prefix.lower(), wanted))
 
+    @handles(routes.RESULT)
     async def _result(
         self,
         prefix: Prefix,
         winner: PeerId | None = None,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """The file that was delivered, as raw bytes; with several winners say whose."""
+        """Download the delivered file as raw bytes; if there are several winners, name one."""
         if winner is not None:
             check_peer("winner", winner)
         return give_bytes(await self._node.at(committee).auctions.result(prefix.lower(), winner))
 
+    @handles(routes.CERTIFICATE)
     async def _certificate(
         self, prefix: Prefix, wait: bool = False, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """The result with all that proves it, as raw bytes; `wait` until it is certified."""
+        """Download the certificate of the result as raw bytes; with `wait`, wait until it is
+        certified."""
         data = await self._node.at(committee).auctions.certificate(prefix.lower(), wait)
         return give_bytes(data)
 
+    @handles(routes.PLAN_TASKS)
     async def _plan_tasks(
         self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """What tasks would cost and need (body: TaskPlanOrder). Nothing is submitted."""
+        """Estimate the auction and cost of tasks (body: TaskPlanOrder). Nothing is submitted."""
         wanted = parse(await request.body(), schemas.TaskPlanOrder)
         return answer(await self._node.at(committee).auctions.plan_tasks(wanted))

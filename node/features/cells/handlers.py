@@ -8,7 +8,7 @@ from pydantic import BeforeValidator
 
 from crdt.facts.cells import NAME_CHARS_MAX, NAME_PATTERN, VALUE_BYTES_MAX
 from identity.schema import U63_MAX
-from node.api.bodies import AddRoute, answer, parse
+from node.api.bodies import answer, parse
 from node.api.checks import (
     PAGE_MAX,
     CommitteeName,
@@ -20,10 +20,9 @@ from node.api.checks import (
     check_peer,
     invalid,
 )
-from node.api.node_service import NodeService
-from node.features.cells import schemas
+from node.api.handlers.base import Handlers, handles
+from node.features.cells import routes, schemas
 from node.pages import cut_page
-from node.schemas.service import Executed
 from protocols.genesis import MAIN_COMMITTEE
 
 WAIT_S_MAX = 30
@@ -35,24 +34,15 @@ _Name = Annotated[
 ]
 _Revision = Annotated[
     int | None,
-    Query(ge=0, le=U63_MAX, description="The cell's present revision; 0: there is none."),
+    Query(ge=0, le=U63_MAX, description="The cell's current revision; 0 if it does not exist."),
     BeforeValidator(check_digits),
 ]
 
 
-class CellRoutes:
-    """Handlers over `node`; `add` registers them."""
+class CellHandlers(Handlers):
+    """Answers the routes of this feature's routes.py."""
 
-    def __init__(self, node: NodeService) -> None:
-        self._node = node
-
-    def add(self, route: AddRoute) -> None:
-        route("GET", "/v1/cells", self._list, schemas.Cells, problems=(409,))
-        route("GET", "/v1/cells/value", self._get, schemas.Cell)
-        route("PUT", "/v1/cells/value", self._write, schemas.CellWritten, body=bytes)
-        route("DELETE", "/v1/cells/value", self._delete, schemas.CellWritten)
-        route("POST", "/v1/cells/writers", self._name, Executed, body=schemas.CellWriter)
-
+    @handles(routes.LIST)
     async def _list(
         self,
         owner: PeerId | None = None,
@@ -60,11 +50,12 @@ class CellRoutes:
         cursor: Cursor = None,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """Cells of an account, without `owner` of this node, and who may write them."""
+        """List the cells of `owner` (default: this node), and the accounts that may write them."""
         found = await self._node.at(committee).cells.list(_check(owner))
         page, following = cut_page(found.cells, lambda cell: cell.name, limit, cursor)
         return answer(msgspec.structs.replace(found, cells=page, next=following))
 
+    @handles(routes.GET)
     async def _get(
         self,
         name: _Name,
@@ -74,8 +65,8 @@ class CellRoutes:
         proof: Proof = False,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """What a cell holds. With `changed_from` once its revision is another, or after so many
-        `seconds`. With `proof`: its last change."""
+        """Read a cell. With `changed_from`, wait up to `seconds` until its revision differs from
+        that one. With `proof`: its last change."""
         at = self._node.at(committee)
         found = await at.cells.get(_check(owner), name, changed_from, seconds)
         if proof:
@@ -83,6 +74,7 @@ class CellRoutes:
             return answer(await self._node.proofs.prove(at.get_id(), "cell", id_))
         return answer(found)
 
+    @handles(routes.WRITE)
     async def _write(
         self,
         request: Request,
@@ -92,14 +84,15 @@ class CellRoutes:
         lasts_ms: Annotated[int, Query(ge=0, le=LASTS_MS_MAX), BeforeValidator(check_digits)] = 0,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """Write a value (body: its bytes). With `expected` only where the cell has that revision.
-        The cell ends after `lasts_ms` unless it is written again; 0: never."""
+        """Write a cell (body: the value's bytes). With `expected`, only if the cell has that
+        revision. The cell expires after `lasts_ms` unless it is written again; 0: never."""
         value = await request.body()
         if len(value) > VALUE_BYTES_MAX:
             raise invalid("the value", f"at most {VALUE_BYTES_MAX} bytes")
         cells = self._node.at(committee).cells
         return answer(await cells.write(_check(owner), name, value, expected, lasts_ms))
 
+    @handles(routes.DELETE)
     async def _delete(
         self,
         name: _Name,
@@ -107,12 +100,13 @@ class CellRoutes:
         expected: _Revision = None,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """Delete a cell. With `expected` only where it has that revision."""
+        """Delete a cell. With `expected`, only if it has that revision."""
         cells = self._node.at(committee).cells
         return answer(await cells.write(_check(owner), name, None, expected))
 
+    @handles(routes.NAME)
     async def _name(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """Let an account write this node's cells, or no longer."""
+        """Grant or revoke an account's write access to this node's cells."""
         wanted = parse(await request.body(), schemas.CellWriter)
         check_peer("writer", wanted.writer)
         cells = self._node.at(committee).cells

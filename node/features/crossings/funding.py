@@ -1,4 +1,4 @@
-"""Tasks in one committee that are paid with credits from another: a saga of ordered steps.
+"""Funds tasks in one committee with credits from another, as a saga of committed steps.
 
 Credits leave `source`, arrive in `target`, pay the tasks there, and what is left goes back. Each
 step is an operation of this node's account or something that others do; the node notes a signed
@@ -26,7 +26,7 @@ from node.ledger.funding_notes import ENDED, Funding
 from node.ledger.projections import compute_deltas
 from node.ledger.troubles import is_fatal
 from node.logger.lines import about
-from node.place import Means, Place
+from node.place import NodeContext, Place
 from node.problem import Problem
 from node.replication.receipts import NotHeld
 from node.schemas.refusals import Rejection
@@ -49,13 +49,13 @@ PREPARE_PAUSE_SECONDS = 0.2
 
 
 class _Failed(EconodeError):
-    """The step cannot be done; its message is the reason."""
+    """A funding step failed; the message gives the reason."""
 
 
 class Funder:
-    """A driver's listener in every committee; `run` takes the steps."""
+    """Runs the steps of each cross-committee funding in the background."""
 
-    def __init__(self, node: Means) -> None:
+    def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._open: dict[bytes, Funding] = {}
         self._resumed: dict[bytes, Ordered] = {}
@@ -98,7 +98,7 @@ class Funder:
         if len(self._open) >= OPEN_MAX:
             raise Problem(
                 "too-many-fundings",
-                f"{OPEN_MAX} submissions paid from other committees are under way",
+                f"{OPEN_MAX} submissions paid from other committees are in progress",
                 remedy="wait until one has ended",
                 status=409,
             )
@@ -110,7 +110,7 @@ class Funder:
         async with reserving(source, parts) as hold:
             ordered = source.account.prepare(body)
             if ordered is None:
-                detail = "too many operations are under way"
+                detail = "too many operations are in progress"
                 raise Problem("too-many-operations", detail, status=409)
             funding = Funding(
                 id=ordered.request.digest,
@@ -285,7 +285,7 @@ class Funder:
         try:
             fact, position = await self._order(funding, target, Export(source.id, me, amount))
         except Rejection as refused:
-            raise _Failed(f"{target.name} refused the way back: {refused.reason}") from None
+            raise _Failed(f"{target.name} refused the return transfer: {refused.reason}") from None
         assert isinstance(fact, Exported)
         return replace(
             funding,
@@ -357,8 +357,8 @@ class Funder:
         gaps = await ledger.read_gaps(place.id)
         if any(end > funding.signed_at for _, end in gaps):
             raise _Failed(
-                f"this node fetched a state of {place.name} across the operation: see the log of "
-                "another node, and `econode stake show`"
+                f"this node skipped the operation by fetching a state of {place.name}: see the log"
+                " of another node, and `econode stake show`"
             )
         return None
 
@@ -409,7 +409,7 @@ class Funder:
         await self._wait_for(is_over)
         border = target.chain.state.get_border(source.id)
         if border is not None and border.imported < number:
-            raise _Failed(f"{target.name} has frozen the border: the credits stay in transit")
+            raise _Failed(f"{target.name} has frozen the bridge: the credits stay in transit")
 
     async def _wait_for(self, is_done: Callable[[], bool]) -> None:
         while not is_done():

@@ -1,4 +1,4 @@
-"""Evidence for this node's owner: what is known, as a file, and what the owner submits."""
+"""Implements the API for evidence: listing it, exporting it as files, and submitting it."""
 
 from collections.abc import Sequence
 
@@ -10,10 +10,9 @@ from crdt.replica import ReplicaFull
 from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id
 from node.features.evidence.schemas import EvidenceItem, EvidenceList, EvidenceState, Punishment
-from node.monitoring.evidence import Case
-from node.node import Node
+from node.monitoring.evidence import Case, Docket
 from node.pages import cut_page
-from node.place import Place
+from node.place import NodeContext, Place
 from node.problem import Problem, not_found
 from node.services.orders import order
 from protocols import evidence
@@ -24,9 +23,9 @@ SLASHES_READ_MAX = 1_000
 
 
 class EvidenceService:
-    """Evidence that this node knows of. See NodeService for what holds for all methods."""
+    """Lists, exports and submits evidence. NodeService's conventions apply."""
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: NodeContext) -> None:
         self._node = node
 
     async def recent(self, limit: int, cursor: str | None = None) -> EvidenceList:
@@ -70,7 +69,7 @@ class EvidenceService:
     # --- submitting ---------------------------------------------------------------------------
 
     async def _check(self, told: Evidence) -> Claim:
-        docket = self._node.docket
+        docket = self._node.services[Docket]
         try:
             claim = evidence.read_claim(told, self._node.network)
             if docket.is_punished(claim):
@@ -88,9 +87,9 @@ class EvidenceService:
         except InvalidBytes as error:
             raise Problem(
                 "no-evidence",
-                f"it proves nothing: {error.reason}",
-                remedy="evidence is two different statements of one signer for one slot, both "
-                "with good signatures: docs/protocol.md, Evidence",
+                f"the evidence is invalid: {error.reason}",
+                remedy="evidence is two different, validly signed statements by one signer for one"
+                " slot: docs/protocol.md, Evidence",
             ) from None
 
     def _explain_unknown(self, claim: Claim) -> Problem:
@@ -111,7 +110,7 @@ class EvidenceService:
         if claim.kind == "votes":
             courts = [self._node.places[claim.committee]]
         else:
-            courts = self._node.docket.list_bordering(claim.offender)
+            courts = self._node.services[Docket].list_bordering(claim.offender)
         if committee is None:
             return courts
         chosen = [place for place in courts if committee in (place.name, place.id.hex())]
@@ -119,8 +118,8 @@ class EvidenceService:
             names = ", ".join(place.name for place in courts) or "none of this node's"
             raise Problem(
                 "another-committee",
-                f"committee {committee!r} cannot punish that",
-                remedy=f"those that can: {names}",
+                f"committee {committee!r} cannot punish that offence",
+                remedy=f"committees that can: {names}",
                 status=409,
             )
         return chosen
@@ -129,8 +128,8 @@ class EvidenceService:
         if place.accuser.is_ordered(claim.offender):
             raise Problem(
                 "already-ordered",
-                f"an accusation by this node is under way in committee {place.name}",
-                remedy="see what comes of it: econode evidence show " + claim.id.hex()[:16],
+                f"this node already has an accusation pending in committee {place.name}",
+                remedy="see its outcome: econode evidence show " + claim.id.hex()[:16],
                 status=409,
             )
         if not place.accuser.can_pay():
@@ -161,7 +160,9 @@ class EvidenceService:
     def _list_known(self) -> list[Case]:
         """Cases, the newest first, then forks of peers' logs."""
         cases = sorted(
-            self._node.docket.cases.values(), key=lambda case: case.seen_ms or 0, reverse=True
+            self._node.services[Docket].cases.values(),
+            key=lambda case: case.seen_ms or 0,
+            reverse=True,
         )
         return cases + [self._to_case(fork) for fork in self._node.logs.replica.get_forks()]
 
@@ -173,7 +174,7 @@ class EvidenceService:
     def _find(self, prefix: str) -> Case:
         found = [case for case in self._list_known() if case.claim.id.hex().startswith(prefix)]
         if not found:
-            raise not_found("evidence", prefix, "`econode evidence list` shows what is known here")
+            raise not_found("evidence", prefix, "`econode evidence list` shows the known offences")
         if len(found) > 1:
             detail = f"the ids of {len(found)} offences begin with {prefix}"
             raise Problem("ambiguous", detail, remedy="give more digits")
@@ -233,14 +234,14 @@ class EvidenceService:
                 else [Punishment(what="frozen-log", committee="", position=fork.position)]
             )
         if claim.kind == "committee":
-            courts = node.docket.list_bordering(claim.offender)
+            courts = node.services[Docket].list_bordering(claim.offender)
             borders = [(each, each.chain.state.get_border(claim.offender)) for each in courts]
             return [
                 Punishment(what="frozen-border", committee=place.name)
                 for place, border in borders
                 if border is not None and border.frozen
             ]
-        if not node.docket.is_punished(claim):
+        if not node.services[Docket].is_punished(claim):
             return []
         place = node.places[claim.committee]
         unknown = Punishment(what="slashed", committee=place.name)
@@ -253,6 +254,6 @@ class EvidenceService:
         if any(place.accuser.is_ordered(claim.offender) for place in places):
             return "ordered"
         if claim.kind == "votes":
-            members = self._node.docket.find_committee(claim.committee, claim.epoch)
+            members = self._node.services[Docket].find_committee(claim.committee, claim.epoch)
             return "seen" if members is not None else "expired"
         return "seen"

@@ -4,14 +4,13 @@ from typing import Annotated
 
 from fastapi import Query, Request, Response
 
-from node.api.bodies import AddRoute, answer, give_bytes, parse
+from node.api.bodies import answer, give_bytes, parse
 from node.api.checks import NAME_CHARS_MAX, CommitteeName, Prefix
-from node.api.node_service import NodeService
+from node.api.handlers.base import Handlers, handles
+from node.features.graphs import routes
 from node.features.graphs.schemas import (
     GRAPHS_PER_PAGE_MAX,
     GraphOrder,
-    Graphs,
-    GraphShown,
 )
 from protocols.genesis import MAIN_COMMITTEE
 
@@ -19,7 +18,7 @@ Before = Annotated[
     str | None,
     Query(
         pattern="^[0-9]{1,18}$",
-        description="The `next` of the page before; without it the first page.",
+        description="The `next` of the previous page; omit it for the first page.",
     ),
 ]
 StepName = Annotated[
@@ -27,33 +26,24 @@ StepName = Annotated[
     Query(
         min_length=1,
         max_length=NAME_CHARS_MAX,
-        description="A step; without it the only one that no other takes from.",
+        description="A step's name; defaults to the only step that no other depends on.",
     ),
 ]
 
 
-class GraphRoutes:
-    """Handlers over `node`; `add` registers them."""
+class GraphHandlers(Handlers):
+    """Answers the routes of this feature's routes.py."""
 
-    def __init__(self, node: NodeService) -> None:
-        self._node = node
-
-    def add(self, route: AddRoute) -> None:
-        route("POST", "/v1/graphs", self._submit, GraphShown, body=GraphOrder)
-        route("GET", "/v1/graphs", self._list, Graphs)
-        route("GET", "/v1/graphs/{prefix}", self._show, GraphShown)
-        route("GET", "/v1/graphs/{prefix}/result", self._result, bytes, problems=(409,))
-        route("GET", "/v1/graphs/{prefix}/receipt", self._receipt, bytes, problems=(409,))
-        route("POST", "/v1/graphs/{prefix}/cancel", self._cancel, GraphShown)
-
+    @handles(routes.SUBMIT)
     async def _submit(
         self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """Walk a graph of tasks; answers once it is stored. The node then opens its tasks, also
-        after a restart, and never pays more than its budget."""
+        """Run a graph of tasks; responds once it is stored. The node then opens its tasks, even
+        after a restart, and never exceeds the graph's budget."""
         wanted = parse(await request.body(), GraphOrder)
         return answer(await self._node.at(committee).graphs.submit(wanted))
 
+    @handles(routes.LIST)
     async def _list(
         self,
         limit: Annotated[int, Query(ge=1, le=GRAPHS_PER_PAGE_MAX)] = GRAPHS_PER_PAGE_MAX,
@@ -63,25 +53,30 @@ class GraphRoutes:
         """This node's graphs, the newest first."""
         return answer(await self._node.at(committee).graphs.list(limit, cursor))
 
+    @handles(routes.SHOW)
     async def _show(self, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
         """A graph with its steps and their tasks."""
         return answer(await self._node.at(committee).graphs.show(prefix.lower()))
 
+    @handles(routes.RESULT)
     async def _result(
         self,
         prefix: Prefix,
         step: StepName = None,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """What a step gave, as raw bytes: of several tasks one after the other, of a script what it
-        printed."""
+        """Download a step's result as raw bytes. The results of several tasks are concatenated; a
+        script's result is its standard output."""
         return give_bytes(await self._node.at(committee).graphs.result(prefix.lower(), step))
 
+    @handles(routes.RECEIPT)
     async def _receipt(self, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """Proves which tasks made the results, from what, and for how much: `econode proof verify`
-        checks it without a node. It holds what passed between the steps."""
+        """Get a receipt that proves which tasks produced the results, from which inputs, at what
+        cost. It includes the data passed between steps; `econode proof verify` checks it
+        offline."""
         return give_bytes(await self._node.at(committee).graphs.receipt(prefix.lower()))
 
+    @handles(routes.CANCEL)
     async def _cancel(self, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """Begin no more tasks, and take back those that can be."""
+        """Cancel a graph: start no more tasks, and cancel the running ones where possible."""
         return answer(await self._node.at(committee).graphs.cancel(prefix.lower()))

@@ -1,4 +1,4 @@
-"""Opens tasks of graphs: makes their inputs, has members hold them, and pays once."""
+"""Opens a graph's tasks: builds their inputs, stores them with members, and pays exactly once."""
 
 import contextlib
 from collections.abc import Callable, Iterable, Sequence
@@ -16,7 +16,7 @@ from node.grants import purse
 from node.grants.book import GrantBook
 from node.grants.purse import ASKER, Asker
 from node.ledger.graph_notes import Work
-from node.place import Means, Place
+from node.place import NodeContext, Place
 from node.problem import Problem
 from node.replication.blob_store import BlobError, StoreFull
 from node.replication.receipts import NotHeld
@@ -39,9 +39,9 @@ ACCEPT_MS = 60_000
 
 
 class TaskOpener:
-    """`wake` is called when something has changed."""
+    """Opens the tasks of a graph that are ready to run. `wake` is called after each change."""
 
-    def __init__(self, node: Means, grants: GrantBook, wake: Callable[[], None]) -> None:
+    def __init__(self, node: NodeContext, grants: GrantBook, wake: Callable[[], None]) -> None:
         self._node, self._grants, self._wake = node, grants, wake
 
     def take(self, run: Run, place: Place) -> list[At]:
@@ -194,7 +194,7 @@ class TaskOpener:
             contents = known | await run.read(needed - known.keys())
             data = contents[whole] if whole else run.inputs.make(at, contents)
             if len(data) > BLOB_BYTES_MAX:
-                detail = f"the input has {len(data)} bytes, at most {BLOB_BYTES_MAX}"
+                detail = f"the input has {len(data)} bytes, but the limit is {BLOB_BYTES_MAX}"
                 raise GraphError(detail, f"step.{at[0]}")
             made.append(data)
         return await self._put_all(made)

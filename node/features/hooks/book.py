@@ -1,4 +1,4 @@
-"""All hooks: added and removed by the owner, who alone says where this node sends events."""
+"""The list of webhooks. Only the node's owner can add and remove them."""
 
 import contextlib
 import logging
@@ -32,7 +32,8 @@ SECRET_BYTES = 32
 
 
 class HookBook:
-    """See `open_hooks`. Events are sent while `run` runs."""
+    """Manages the node's webhooks, and delivers events while `run` is running. Created by
+    `open_hooks`."""
 
     def __init__(self, store: HookStore, path: Path) -> None:
         """Raises Problem."""
@@ -51,8 +52,8 @@ class HookBook:
         for hook in self.list():
             if hook.failing:
                 yield (
-                    f"hook {hook.name} takes no events: {hook.failure}; they wait in the log: mend "
-                    f"the receiver, or remove the hook: econode hook remove {hook.name}"
+                    f"hook {hook.name} accepts no events: {hook.failure}; they are kept in the"
+                    f" log: fix the receiver, or remove the hook: econode hook remove {hook.name}"
                 )
 
     async def add(self, order: HookOrder, committee: str, position: int) -> tuple[str, Hook]:
@@ -83,7 +84,7 @@ class HookBook:
         """End a hook, and return it. Raises Problem; then nothing has changed."""
         async with self._changing:
             if name not in self._couriers:
-                raise not_found("hook", name, "`econode hook list` shows those there are")
+                raise not_found("hook", name, "`econode hook list` shows all hooks")
             await self._write(self._store.remove, name)
             courier = self._couriers.pop(name)
             courier.stop()

@@ -1,4 +1,4 @@
-"""Moves the credits of an invitation to the account of the node that joins by it.
+"""Moves an invitation's credits to the account of the joining node.
 
 Whoever has the line signs for its account. A second node would leave a log and a card of that
 account with all peers, so this follows the founding committee and does nothing else.
@@ -16,7 +16,7 @@ from node.features.invitations.genesis import LISTEN
 from node.home.config import Config, Network
 from node.home.folder import Home
 from node.ledger.ledger import Ledger
-from node.place import Means, Place, open_place
+from node.place import NodeContext, Place, open_place
 from node.problem import Problem
 from node.schemas.refusals import Rejection, explain_refusal
 from node.work.executor import Executor, read_limits
@@ -40,7 +40,7 @@ async def claim(invitation: Invitation, genesis: Genesis, to: bytes) -> int:
     if not credits:
         raise Problem(
             "used-invitation",
-            "this invitation was used, or its credits were taken back",
+            "this invitation was already used or revoked",
             remedy="ask for another one",
             status=410,
         )
@@ -55,7 +55,7 @@ async def _claim(invitation: Invitation, genesis: Genesis, to: bytes, home: Home
     async with Ledger.open(home.ledger_path, network) as ledger:
         vote_log = VoteLog(home.votes_path, network, key.public)
         try:
-            means = Means(home, config, key, genesis, ledger, vote_log, executor)
+            means = NodeContext(home, config, key, genesis, ledger, vote_log, executor)
             place = await open_place(means, MAIN_COMMITTEE, genesis, genesis.make_committee())
             means.places[place.id] = place
             means.driver.add_listener(place.id, place.account)
@@ -88,10 +88,10 @@ async def _move_all(place: Place, source: bytes, to: bytes) -> int:
         if trio.current_time() >= deadline:
             raise Problem(
                 "no-progress",
-                f"the network's log stands at position {position} for {STUCK_SECONDS_MAX:.0f} s, "
-                "and the invitation's credits are not moved",
-                remedy="give the same command again; if that does not help, ask who invited you "
-                "whether enough members run",
+                f"the network's log has been stuck at position {position} for"
+                f" {STUCK_SECONDS_MAX:.0f} s, and the invitation's credits have not arrived",
+                remedy="run the same command again; if that fails, ask the person who invited you"
+                " whether enough members are running",
                 status=504,
             )
         await trio.sleep(LOOK_SECONDS)

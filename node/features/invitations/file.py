@@ -16,7 +16,7 @@ FILE_BYTES_MAX = 1 << 20
 
 
 class Kept(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """What the node remembers of an invitation. `returned` is what it took back."""
+    """The stored record of an invitation. `returned` is the amount reclaimed."""
 
     id: Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{32}$")]
     credits: Positive
@@ -56,8 +56,8 @@ def read_file(path: Path) -> dict[str, Kept]:
             "damaged-invitations",
             f"the invitations cannot be read, so none expires: {reason}",
             where=str(path),
-            remedy="put back a copy of the file; without one, move it away: what nobody has taken "
-            "of the credits is lost then",
+            remedy="restore the file from a copy; otherwise move it away, which loses the"
+            " unclaimed credits",
             status=409,
         ) from None
 

@@ -1,13 +1,13 @@
-"""Makes invitations: pays the credits, and writes the line."""
+"""Creates invitations: pays the credits, and builds the line to share."""
 
 import hashlib
 import secrets
 
-from node.features.invitations.book import ID_DIGITS, derive_key
+from node.features.invitations.book import ID_DIGITS, InvitationBook, derive_key
 from node.features.invitations.schemas import Invitation, InvitationLine, InvitationOrder
 from node.home.addresses import is_wildcard
 from node.links.circuit import is_circuit
-from node.node import Node
+from node.place import NodeContext
 from node.problem import Problem
 from node.services.orders import order
 from protocols import invitation
@@ -19,10 +19,10 @@ CONTACTS_MAX = 4
 
 
 class InvitationService:
-    """See NodeService for what holds for all methods."""
+    """Submits votes to remove or replace members. NodeService's conventions apply."""
 
-    def __init__(self, node: Node) -> None:
-        self._node, self._book = node, node.invitations
+    def __init__(self, node: NodeContext) -> None:
+        self._node, self._book = node, node.services[InvitationBook]
 
     def list(self) -> list[Invitation]:
         return self._book.list()
@@ -35,9 +35,9 @@ class InvitationService:
         if wanted.credits <= fee:
             raise Problem(
                 "invalid-request",
-                f"whoever takes {wanted.credits} credits pays a fee of {fee}: nothing is left",
+                f"claiming {wanted.credits} credits costs a fee of {fee}, so nothing would be left",
                 where="credits",
-                remedy="give more",
+                remedy="give more credits",
             )
         _list_contacts(node)  # nothing is paid for a line that cannot be written
         asked = secrets.token_bytes() if key is None else key.encode()
@@ -72,7 +72,7 @@ class InvitationService:
         return await self._book.take_back(id_)
 
 
-def _list_contacts(node: Node) -> tuple[Contact, ...]:
+def _list_contacts(node: NodeContext) -> tuple[Contact, ...]:
     """This node, and members that are linked now. Raises Problem."""
     told = {peer.public_key: peer.multiaddr for peer in reversed(node.list_peers())}
     addresses = {node.key.public: node.list_own_addresses()}
@@ -88,7 +88,8 @@ def _list_contacts(node: Node) -> tuple[Contact, ...]:
     if not contacts:
         raise Problem(
             "no-contact",
-            "this node listens nowhere, and no member is linked: a newcomer could call nobody",
+            "this node has no listening address and no connected member, so a newcomer could not"
+            " reach the network",
             remedy="see `econode peers`, and [network] listen in config.toml",
             status=409,
         )

@@ -1,4 +1,4 @@
-"""Finds the capability id that a committee orders from the name that a person gives.
+"""Resolves the capability name that a user gives to a capability id.
 
 A name belongs to nobody: any agent may offer something else under it, by mistake or on purpose. So
 a name means what most agents offer by it; for another capability, give the version or the id.
@@ -22,7 +22,8 @@ _BUILT_IN_IDS = frozenset(make_spec(item).id for item in BUILT_IN.values())
 
 @dataclass(frozen=True, slots=True)
 class Chosen:
-    """`note` tells a person of the choice, where there was one."""
+    """The capability that a name resolved to. `note` explains the choice if the name was
+    ambiguous."""
 
     id: bytes
     verification: Verification
@@ -33,7 +34,7 @@ class Chosen:
 
 @dataclass(frozen=True, slots=True)
 class _Claim:
-    """A capability as these agents describe it."""
+    """A capability, with the agents that describe it identically."""
 
     item: OfferedCapability
     agents: list[bytes]
@@ -119,8 +120,13 @@ def _is_built_in(item: OfferedCapability) -> bool:
 
 def _explain_absence(state: EconomyState, named: str, verification: Verification | None) -> Problem:
     names = sorted({claim.item.name for claim in _list_claims(state)})
-    detail = f"no agent offers {named!r}" + (f" to be {verification}" if verification else "")
+    detail = f"no agent offers {named!r}" + (
+        f" with verification {verification}" if verification else ""
+    )
     if named in BUILT_IN and named in list_names(state).values() and named not in names:
-        detail = f"no agent offers {named!r} to be checked, and it always is: results are exact"
+        detail = (
+            f"no agent offers {named!r} with exact verification, which this built-in capability"
+            " always requires"
+        )
     remedy = f"offered now: {', '.join(names) or 'nothing'}"
     return Problem("unknown-capability", detail, remedy=remedy, status=404)

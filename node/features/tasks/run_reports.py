@@ -1,14 +1,14 @@
-"""This node's side of task logs: what it reports of its own runs, and how it gets others'."""
+"""Serves the logs of this node's task runs, and fetches those of other agents."""
 
-from node.place import Means
+from node.place import NodeContext
 from node.replication.task_logs import TaskLogs
 from protocols.task_logs import FAILURE_CHARS_MAX, TEXT_BYTES_MAX, RunReport, WantTaskLog
 
 
 class RunReports:
-    """`links` carries the questions and answers."""
+    """Exchanges task logs with other nodes; `links` carries the requests and responses."""
 
-    def __init__(self, node: Means) -> None:
+    def __init__(self, node: NodeContext) -> None:
         self._node = node
         self.links = TaskLogs(node.key, node.transport, self._list_members, self._answer)
 

@@ -1,4 +1,4 @@
-"""econode auction watch: an auction, live."""
+"""econode auction watch: follows an auction live."""
 
 import json as json_module
 import sys
@@ -33,21 +33,21 @@ def watch(
         str,
         typer.Argument(
             metavar="ID",
-            help="An auction's id, or its first digits (at least 4).",
+            help="An auction's id, or a prefix of at least 4 digits.",
             parser=read_id,
         ),
     ],
     result: Annotated[
-        bool, typer.Option("--result", help="End at the result, without waiting for deliveries.")
+        bool, typer.Option("--result", help="Stop at the result, without waiting for deliveries.")
     ] = False,
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Follow an auction until it has ended: every bid as it is ordered, the price, the result.
+    """Follow an auction live until it ends: bids, price and result.
 
-    With --json one document a line: first the auction, then each fact about it, then the auction
-    again. Ends with 1 if nothing was sold.
+    With --json, prints one document per line: the auction, each fact about it, then the auction
+    again. Exits with 1 if nothing was sold.
 
     \b
     Example:
@@ -94,7 +94,7 @@ def _has_ended(found: "Auction", to_result: bool) -> bool:
 
 
 class _Lines:
-    """Lines for a file or a pipe, each at once."""
+    """Prints each update as a line at once, for a file or a pipe."""
 
     def show(self, found: "Auction") -> None:
         for line in render_auction(found):
@@ -124,7 +124,7 @@ class _JsonLines(_Lines):
 
 
 class _Panel(_Lines):
-    """One picture on a terminal that changes in place; the last one stays."""
+    """Redraws one panel in place on a terminal, and leaves the last one on screen."""
 
     def __init__(self, found: "Auction") -> None:
         from rich.console import Console
@@ -193,7 +193,7 @@ def describe_fact(time_ms: int, fact: dict[str, Any]) -> str:
         "auction_bid_committed": f"{who} sealed a bid"
         if fact.get("commitment")
         else f"{who} passed",
-        "auction_bids_closed": "no further bid counts; seals are opened",
+        "auction_bids_closed": "bidding is closed; sealed bids are being revealed",
         "auction_bid_revealed": f"{who} opened its bid: {_render_bid(fact)}",
         "bid_placed": f"{who} bids {fact.get('price')}",
         "auction_ended": _describe_result(fact),

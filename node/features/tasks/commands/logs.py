@@ -32,7 +32,7 @@ _OVER = ("delivered", "settled", "failed", "cancelled")
 def logs(
     task: TaskArgument,
     follow: Annotated[
-        bool, typer.Option("--follow", "-f", help="Go on until the task has ended.")
+        bool, typer.Option("--follow", "-f", help="Keep printing until the task has ended.")
     ] = False,
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
@@ -40,8 +40,8 @@ def logs(
 ) -> None:
     """Show the standard error and progress of a task's run.
 
-    The executor sends them to the requester alone, and nobody checks them. It keeps the last 64 KiB
-    of its recent runs until it is restarted.
+    The executor sends this output only to the requester, and it is not verified. The executor keeps
+    the last 64 KiB of each recent run until it restarts.
 
     \b
     Example:
@@ -68,8 +68,8 @@ def logs(
         hint(f"no agent has run it: it is {last.state}", json)
     elif not text:
         hint(
-            "the run wrote no standard error, or the executor no longer has it: it keeps that of "
-            "recent runs only, and none over a restart",
+            "the run wrote no standard error, or the executor no longer has it: executors keep"
+            " only recent output, and lose it on restart",
             json,
         )
 

@@ -1,4 +1,4 @@
-"""econode task plan: what tasks would come to, before any credits move."""
+"""econode task plan: estimates the cost of tasks without submitting them."""
 
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
@@ -37,12 +37,12 @@ COUNT_MAX = 100_000
 
 def plan(
     capability: Annotated[str, typer.Option(metavar="NAME", help="The capability to run.")],
-    count: Annotated[int, typer.Option(min=1, max=COUNT_MAX, help="How many tasks.")] = 1,
+    count: Annotated[int, typer.Option(min=1, max=COUNT_MAX, help="The number of tasks.")] = 1,
     budget: BudgetOption = None,
     deadline: DeadlineOption = None,
     file: Annotated[
         Path | None,
-        typer.Option("--input", metavar="FILE", help="An input whose size the prices are for."),
+        typer.Option("--input", metavar="FILE", help="Compute prices for the size of this input."),
     ] = None,
     votes: VotesOption = None,
     voters: VotersOption = None,
@@ -51,9 +51,9 @@ def plan(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show what `task submit` would auction, why, and what it would cost. Nothing is submitted.
+    """Preview the auction and cost of `task submit`, without submitting anything.
 
-    Ends with 1 if it would be refused now.
+    Exits with 1 if the task would be refused now.
 
     \b
     Example:
@@ -77,7 +77,7 @@ def _render(plan: "TaskPlan") -> list[str]:
         source = "by the asks" if plan.price_from == "asks" else "median of recent awards"
         expected = f"{plan.price} each ({source})"
         if plan.price > plan.budget:
-            expected += f": more than the budget of {plan.budget}, perhaps nobody bids"
+            expected += f": above the budget of {plan.budget}, so there may be no bids"
     operations = f"{plan.operations_min} to {plan.operations_max}"
     if plan.operations_min == plan.operations_max:
         operations = str(plan.operations_min)
@@ -99,7 +99,10 @@ def _render(plan: "TaskPlan") -> list[str]:
         ("operations", f"{operations}, by all together"),
         ("messages", f"{plan.messages_min} at least; {plan.messages_per_batch} for each batch"),
         ("waves", plan.waves),
-        ("time", f"{plan.round_ms_max / 1000:g} s a round at most, much less if nobody is silent"),
+        (
+            "time",
+            f"{plan.round_ms_max / 1000:g} s a round at most, much less if every agent responds",
+        ),
         ("deadline", f"{plan.duration_ms // 1000} s; {plan.shortest_ms / 1000:g} s at least"),
     ]
     return render_pairs([*pairs, *_list_obstacles(plan)])
@@ -114,7 +117,7 @@ def _count_paid(plan: "TaskPlan") -> tuple[int, int]:
 
 def _tell_verifiers(plan: "TaskPlan") -> str:
     least, most = _count_paid(plan)
-    other = f"; {most} if the executor is no member" if most != least else ""
+    other = f"; {most} if the executor is not a member" if most != least else ""
     return f"{least} paid for each result, of {plan.verifiers_eligible} eligible{other}"
 
 

@@ -1,0 +1,239 @@
+"""Converts between A2A's types and the node's: messages, ids, states, results, errors and the agent
+card.
+
+The conversions are stateless: an A2A task id encodes both the node's task id and the A2A context.
+"""
+
+import re
+from base64 import urlsafe_b64decode, urlsafe_b64encode
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import Annotated
+
+from a2a.types import a2a_pb2 as a2a
+from a2a.utils.errors import (
+    A2AError,
+    ContentTypeNotSupportedError,
+    InternalError,
+    InvalidParamsError,
+    TaskNotFoundError,
+    UnsupportedOperationError,
+)
+from a2a.utils.proto_utils import validate_proto_required_fields
+from google.protobuf.json_format import MessageToDict
+from pydantic import BaseModel, Field, ValidationError
+
+from econode import responses
+from econode.async_node import Document
+from econode.errors import Error, Refused
+
+EXTENSION = "urn:econode:a2a:work:1"
+"""The metadata key that holds an `Order` in a message, and a receipt in an artifact."""
+PROTOCOL_VERSION = "1.0"
+SECONDS_MAX = 10**9
+CONTEXT_CHARS = 16
+"""The length of a context id that is generated because the client sent none."""
+MEDIA_TYPES = ("text/plain", "application/octet-stream")
+_STATES: Mapping[str, a2a.TaskState] = {
+    "opened": a2a.TASK_STATE_SUBMITTED,
+    "bidding": a2a.TASK_STATE_SUBMITTED,
+    "working": a2a.TASK_STATE_WORKING,
+    "verifying": a2a.TASK_STATE_WORKING,
+    "delivered": a2a.TASK_STATE_WORKING,
+    "accepted": a2a.TASK_STATE_WORKING,
+    "settled": a2a.TASK_STATE_COMPLETED,
+    "failed": a2a.TASK_STATE_FAILED,
+    "cancelled": a2a.TASK_STATE_CANCELED,
+}
+_ID = re.compile(r"([0-9a-f]{64})\.([A-Za-z0-9_-]+)")
+
+
+class Order(BaseModel, extra="forbid"):
+    """The capability to run, its budget in credits and its deadline in seconds. The node chooses
+    omitted values."""
+
+    capability: str
+    budget: int | None = None
+    seconds: Annotated[float, Field(gt=0, le=SECONDS_MAX)] | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class TaskName:
+    """The node's task id and its A2A context. An A2A id encodes both, as the node stores no
+    contexts."""
+
+    task: str
+    context: str
+
+    @property
+    def id(self) -> str:
+        return f"{self.task}.{urlsafe_b64encode(self.context.encode()).decode().rstrip('=')}"
+
+
+def make_name(task: str, context: str = "") -> TaskName:
+    """Pair a task with its A2A context; without a context, derive a new one from the task's id."""
+    return TaskName(task, context or task[:CONTEXT_CHARS])
+
+
+def read_name(id_: str) -> TaskName:
+    """Decode an A2A task id. Raises TaskNotFoundError if the id is malformed."""
+    found = _ID.fullmatch(id_)
+    try:
+        if found is None:
+            raise ValueError(id_)
+        task, context = found.groups()
+        return TaskName(task, urlsafe_b64decode(context + "==").decode())
+    except ValueError:
+        raise TaskNotFoundError(f"there is no task {id_[:100]!r}") from None
+
+
+def read_states(status: a2a.TaskState) -> list[str]:
+    """Return the node's task states that correspond to an A2A state; the list may be empty."""
+    return [state for state, each in _STATES.items() if each == status]
+
+
+def read_order(message: a2a.Message, usual: Order | None) -> tuple[Order, bytes]:
+    """Return the order and the input of an A2A message. `usual` is the order if the message has
+    none.
+
+    Raises A2AError for an invalid message.
+    """
+    validate_proto_required_fields(message)
+    given = MessageToDict(message.metadata).get(EXTENSION)
+    if given is None:
+        if usual is None:
+            raise InvalidParamsError(
+                f"the message names no capability: its metadata needs {EXTENSION!r} with a "
+                "capability, which is the name of a skill on this agent's card; or the agent's "
+                "operator can set a default with --capability"
+            )
+        return usual, _read_input(message.parts)
+    try:
+        order = Order.model_validate(given)
+    except ValidationError as error:
+        wrong = [
+            {
+                "field": ".".join(["message", "metadata", EXTENSION, *map(str, each["loc"])]),
+                "message": each["msg"],
+            }
+            for each in error.errors()
+        ]
+        detail = "; ".join(f"{each['field']}: {each['message']}" for each in wrong)
+        raise InvalidParamsError(detail, {"errors": wrong}) from None
+    return order, _read_input(message.parts)
+
+
+def _read_input(parts: Iterable[a2a.Part]) -> bytes:
+    part, *others = parts
+    if others:
+        raise InvalidParamsError(
+            f"expected a message with one part, the task's input, got {len(others) + 1} parts"
+        )
+    match part.WhichOneof("content"):
+        case "text":
+            return part.text.encode()
+        case "raw":
+            return part.raw
+        case other:
+            raise ContentTypeNotSupportedError(f"send the input as text or raw, not as {other}")
+
+
+def make_task(name: TaskName, found: responses.Task, result: bytes | None) -> a2a.Task:
+    """Build an A2A task from the node's status of the task (`found`) and its result, if any."""
+    artifacts = [] if result is None else [make_artifact(found, result)]
+    return a2a.Task(
+        id=name.id, context_id=name.context, status=make_status(name, found), artifacts=artifacts
+    )
+
+
+def make_status(name: TaskName, found: responses.Task) -> a2a.TaskStatus:
+    """Build an A2A task status, with a message that gives the state or why the task failed or
+    waits."""
+    text = found["reason"] or found["waiting"] or found["state"]
+    message = a2a.Message(
+        message_id=f"{name.task}.{found['state']}",
+        task_id=name.id,
+        context_id=name.context,
+        role=a2a.ROLE_AGENT,
+        parts=[a2a.Part(text=text)],
+    )
+    status = a2a.TaskStatus(state=_STATES[found["state"]], message=message)
+    if found["ended_ms"] is not None:
+        status.timestamp.FromMilliseconds(found["ended_ms"])
+    return status
+
+
+def make_artifact(found: responses.Task, result: bytes) -> a2a.Artifact:
+    """Build the A2A artifact of a task's result, with the receipt in its metadata."""
+    try:
+        part = a2a.Part(text=result.decode(), media_type=MEDIA_TYPES[0])
+    except UnicodeDecodeError:
+        part = a2a.Part(raw=result, media_type=MEDIA_TYPES[1])
+    artifact = a2a.Artifact(
+        artifact_id="result", name="result", parts=[part], extensions=[EXTENSION]
+    )
+    receipt = {"task": found["id"], "price": found["price"], "executor": found["executor"]}
+    receipt["checked"] = bool(found.get("checked"))
+    artifact.metadata.update({EXTENSION: receipt})
+    return artifact
+
+
+def make_card(
+    url: str, version: str, offered: Iterable[Document], usual: Order | None
+) -> a2a.AgentCard:
+    """Build the A2A agent card, with one skill for each capability in `offered`."""
+    bearer = a2a.HTTPAuthSecurityScheme(
+        scheme="bearer", description="A token of this node: econode token new NAME --may trade"
+    )
+    extension = a2a.AgentExtension(
+        uri=EXTENSION,
+        description="In a message's metadata: the capability, budget and deadline. In an "
+        "artifact's metadata: the receipt, with task, price and executor.",
+    )
+    extension.params.update({"order": Order.model_json_schema()})
+    plain = "Each message must name a capability"
+    if usual is not None:
+        extension.params.update({"default": usual.model_dump()})
+        plain = (
+            f"A plain message is the input of {usual.capability}, for up to {usual.budget} credits"
+        )
+    return a2a.AgentCard(
+        name="Econode",
+        description="Runs tasks on other people's agents, verifies results and pays in credits. "
+        f"Others can read the input. {plain}: see the extension {EXTENSION}.",
+        version=version,
+        supported_interfaces=[
+            a2a.AgentInterface(url=url, protocol_binding=binding, protocol_version=PROTOCOL_VERSION)
+            for binding in ("JSONRPC", "HTTP+JSON")
+        ],
+        capabilities=a2a.AgentCapabilities(streaming=True, extensions=[extension]),
+        security_schemes={"token": a2a.SecurityScheme(http_auth_security_scheme=bearer)},
+        security_requirements=[a2a.SecurityRequirement(schemes={"token": a2a.StringList()})],
+        default_input_modes=MEDIA_TYPES,
+        default_output_modes=MEDIA_TYPES,
+        skills=map(_make_skill, offered),
+    )
+
+
+def _make_skill(offered: Document) -> a2a.AgentSkill:
+    count = len(offered["agents"])
+    return a2a.AgentSkill(
+        id=offered["id"],
+        name=offered["name"],
+        description=f"{offered['name']}, version {offered['version']}; agents offering it: {count}",
+        tags=["work"],
+    )
+
+
+def explain(error: Error) -> A2AError:
+    """Convert an error of the node or of the connection to the matching A2A error."""
+    if not isinstance(error, Refused) or error.status >= 500:  # its rest is for the node's owner
+        again = "try again later: messages with the same messageId take effect once"
+        return InternalError(f"{error.detail}; {again}", {"type": error.type})
+    if error.type == "key-reused":
+        detail = "this messageId was used for another message; use a new id for each message"
+        return InvalidParamsError(detail, {"type": error.type})
+    data = {"type": error.type, "where": error.where, "remedy": error.remedy}
+    if error.status in (401, 403):  # the token may not do it, or not for so much
+        return UnsupportedOperationError(str(error), data)
+    return InvalidParamsError(str(error), data)

@@ -1,0 +1,444 @@
+"""An A2A 1.0 server that runs each incoming message as a paid task on the node.
+
+`econode a2a` runs it. Each request connects to the node again with the caller's own token. So the
+server survives a restart of the node, and the token's rights and spending limit apply.
+"""
+
+import asyncio
+import hashlib
+import json
+import logging
+import re
+import socket
+import time
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping
+from contextlib import aclosing, asynccontextmanager, suppress
+from email.utils import formatdate
+from typing import Any, NoReturn, cast
+
+from a2a.server.context import ServerCallContext
+from a2a.server.events import Event
+from a2a.server.request_handlers import RequestHandler
+from a2a.server.routes import create_jsonrpc_routes, create_rest_routes
+from a2a.types import a2a_pb2 as a2a
+from a2a.utils.constants import AGENT_CARD_WELL_KNOWN_PATH, DEFAULT_LIST_TASKS_PAGE_SIZE
+from a2a.utils.errors import (
+    A2AError,
+    InvalidParamsError,
+    InvalidRequestError,
+    PushNotificationNotSupportedError,
+    TaskNotCancelableError,
+    TaskNotFoundError,
+    UnsupportedOperationError,
+)
+from a2a.utils.task import validate_history_length, validate_page_size
+from google.protobuf.json_format import MessageToDict
+from hypercorn.asyncio import serve as serve_http
+from hypercorn.config import Config
+from starlette.applications import Starlette
+from starlette.datastructures import Headers
+from starlette.requests import Request
+from starlette.responses import JSONResponse, Response
+from starlette.routing import Route
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
+
+from econode import responses
+from econode.async_node import AsyncNode, Document
+from econode.connection import Connection
+from econode.errors import Error, Refused
+from econode.gateways.a2a_forms import (
+    Order,
+    TaskName,
+    explain,
+    make_artifact,
+    make_card,
+    make_name,
+    make_status,
+    make_task,
+    read_name,
+    read_order,
+    read_states,
+)
+from econode.gateways.a2a_tasks import TaskBook
+from econode.serving import INPUT_BYTES_MAX
+from econode.work import FINAL_STATES
+
+logger = logging.getLogger("econode.a2a")
+
+IDLE_S_MAX = 125.0
+"""Seconds that an idle connection stays open, longer than common proxies keep theirs."""
+CARD_S = 60
+"""Seconds for which clients may cache the agent card."""
+STOP_GRACE_S = 0.5
+"""Seconds that responses in progress get to finish when the server stops."""
+BODY_BYTES_MAX = INPUT_BYTES_MAX * 4 // 3 + (1 << 20)
+"""The largest request body: the largest input in base64, plus room for the rest of the message."""
+Connect = Callable[[str | None], Connection]
+"""A function that connects to the node with a given token, or with the owner's token for None."""
+
+
+class Door(RequestHandler):
+    """Handles A2A requests. `usual` is the order for messages whose metadata contains none."""
+
+    def __init__(self, connect: Connect, usual: Order | None, book: TaskBook | None = None) -> None:
+        self._connect, self._usual, self._book = connect, usual, book or TaskBook()
+
+    async def on_message_send(
+        self, params: a2a.SendMessageRequest, context: ServerCallContext
+    ) -> a2a.Task:
+        async with self._ask(context) as node:
+            name = await self._submit(node, params, context)
+            async with aclosing(_follow(node, name)) as steps:
+                async for found in steps:
+                    if params.configuration.return_immediately or found["state"] in FINAL_STATES:
+                        return make_task(name, found, await _fetch(node, found))
+            raise AssertionError("the task's updates ended before the task did")
+
+    async def on_message_send_stream(
+        self, params: a2a.SendMessageRequest, context: ServerCallContext
+    ) -> AsyncGenerator[Event, None]:
+        async with self._ask(context) as node:
+            name = await self._submit(node, params, context)
+            async with aclosing(_tell(node, name)) as events:
+                async for event in events:
+                    yield event
+
+    async def on_subscribe_to_task(
+        self, params: a2a.SubscribeToTaskRequest, context: ServerCallContext
+    ) -> AsyncGenerator[Event, None]:
+        async with self._ask(context) as node:
+            name = await self._read_own(node, params.id, context)
+            if (await _find(node, name))["state"] in FINAL_STATES:
+                raise UnsupportedOperationError("the task has ended; fetch it with GetTask")
+            async with aclosing(_tell(node, name)) as events:
+                async for event in events:
+                    yield event
+
+    async def on_get_task(self, params: a2a.GetTaskRequest, context: ServerCallContext) -> a2a.Task:
+        async with self._ask(context) as node:
+            name = await self._read_own(node, params.id, context)
+            found = await _find(node, name)
+            if found["state"] == "delivered":
+                found = await _pay(node, found)
+            return make_task(name, found, await _fetch(node, found))
+
+    async def on_cancel_task(
+        self, params: a2a.CancelTaskRequest, context: ServerCallContext
+    ) -> a2a.Task:
+        async with self._ask(context) as node:
+            name = await self._read_own(node, params.id, context)
+            if (await _find(node, name))["state"] in FINAL_STATES:
+                raise TaskNotCancelableError("the task has ended")
+            try:
+                return make_task(name, await node.cancel(name.task), None)
+            except Refused as refusal:
+                if refusal.status in (401, 403):
+                    raise
+                raise TaskNotCancelableError(str(refusal)) from None  # it ended meanwhile
+
+    async def on_list_tasks(
+        self, params: a2a.ListTasksRequest, context: ServerCallContext
+    ) -> a2a.ListTasksResponse:
+        """List the tasks that the caller's token opened through A2A, most recently changed
+        first."""
+        size = _read_page_size(params)
+        answer = a2a.ListTasksResponse(page_size=size)
+        async with self._ask(context) as node:
+            token = _read_token(context.state["headers"])
+            for task in self._book.list_unfinished(token):
+                await self._refresh(node, token, task)
+            rows, answer.total_size = self._book.find(
+                token,
+                context=params.context_id,
+                states=read_states(params.status) if params.status else None,
+                since_ms=params.status_timestamp_after.ToMilliseconds(),
+                before=_read_cursor(params.page_token),
+                limit=size + 1,
+            )
+            for row in rows[:size]:
+                if found := await self._refresh(node, token, row.task):
+                    result = await _fetch(node, found) if params.include_artifacts else None
+                    answer.tasks.append(make_task(TaskName(row.task, row.context), found, result))
+        if len(rows) > size:
+            answer.next_page_token = f"{rows[size - 1].changed_ms}.{rows[size - 1].number}"
+        return answer
+
+    async def _refresh(self, node: AsyncNode, token: str, task: str) -> responses.Task | None:
+        """Fetch a task's status and record it. Returns None if the node has pruned the task."""
+        try:
+            found = await _find(node, make_name(task))
+        except TaskNotFoundError:
+            self._book.forget(token, task)
+            return None
+        self._book.note(token, task, found["state"], found["ended_ms"])
+        return found
+
+    async def _read_own(self, node: AsyncNode, id_: str, context: ServerCallContext) -> TaskName:
+        """Decode a task id and check that the caller's token opened the task or is the owner's
+        token.
+
+        Raises TaskNotFoundError for another token's task, as if the task did not exist.
+        """
+        name = read_name(id_)
+        if not self._book.has(_read_token(context.state["headers"]), name.task):
+            try:
+                await node.ask("GET", "/v1/tokens", params={"limit": 1})  # only the owner may
+            except Refused as refusal:
+                if refusal.status != 403:
+                    raise
+                raise TaskNotFoundError(f"this token has no task {id_[:100]!r}") from None
+        return name
+
+    async def _submit(
+        self, node: AsyncNode, params: a2a.SendMessageRequest, context: ServerCallContext
+    ) -> TaskName:
+        if params.message.task_id:
+            await _find(node, await self._read_own(node, params.message.task_id, context))
+            raise UnsupportedOperationError(
+                "a task takes one message; send this one without taskId"
+            )
+        name = await _submit(node, params, self._usual)
+        token = _read_token(context.state["headers"])
+        self._book.add(token, name.task, name.context, time.time_ns() // 1_000_000)
+        return name
+
+    async def on_get_extended_agent_card(
+        self, params: a2a.GetExtendedAgentCardRequest, context: ServerCallContext
+    ) -> Any:
+        raise UnsupportedOperationError("there is no extended agent card; use the public one")
+
+    async def _refuse_push(self, params: Any, context: ServerCallContext) -> NoReturn:
+        raise PushNotificationNotSupportedError
+
+    on_create_task_push_notification_config = _refuse_push
+    on_get_task_push_notification_config = _refuse_push
+    on_list_task_push_notification_configs = _refuse_push
+    on_delete_task_push_notification_config = _refuse_push
+
+    @asynccontextmanager
+    async def _ask(self, context: ServerCallContext) -> AsyncIterator[AsyncNode]:
+        """Connect to the node with the caller's token, and convert the client's errors to A2A
+        errors."""
+        try:
+            async with self._connect(_read_token(context.state["headers"])) as node:
+                yield node
+        except Error as error:
+            raise explain(error) from error
+        except A2AError:
+            raise
+        except Exception:  # the SDK would only tell the caller
+            logger.exception("a request failed")
+            raise
+
+
+class Gate:
+    """ASGI middleware that requires a valid node token for every path except the agent card."""
+
+    def __init__(self, app: ASGIApp, connect: Connect) -> None:
+        self._app, self._connect = app, connect
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        if scope["type"] == "http" and scope["path"] != AGENT_CARD_WELL_KNOWN_PATH:
+            refusal = await self._check(Headers(scope=scope))
+            if refusal is not None:
+                error = {"code": 401, "status": "UNAUTHENTICATED", "message": str(refusal)}
+                answer = JSONResponse({"error": error}, 401, {"www-authenticate": "Bearer"})
+                await answer(scope, receive, send)
+                return
+        await self._app(scope, _limit(receive), send)
+
+    async def _check(self, headers: Mapping[str, str]) -> Refused | None:
+        """Return the node's refusal if the request's token is invalid, otherwise None.
+
+        Other errors are ignored here: the request's handler meets them again and reports them as
+        A2A errors.
+        """
+        try:
+            async with self._connect(_read_token(headers)) as node:
+                await node.ask("GET", "/v1/status")
+        except Refused as refusal:
+            return refusal if refusal.status == 401 else None
+        except Error:
+            return None
+        return None
+
+
+def make_app(
+    connect: Connect,
+    version: str,
+    url: str | None,
+    usual: Order | None = None,
+    book: TaskBook | None = None,
+) -> ASGIApp:
+    """Make the ASGI application of the A2A server.
+
+    Args:
+        connect: Connects to the node with a token.
+        version: The version to show on the agent card.
+        url: The public URL for the agent card, or None for the URL at which the card was requested.
+        usual: The order for messages whose metadata contains none. Default: refuse such messages.
+        book: Records which token opened each task. Default: in memory, lost when the process exits.
+    """
+
+    async def show_card(request: Request) -> Response:
+        try:
+            async with connect(None) as node:
+                offered = (await node.ask("GET", "/v1/capabilities"))["capabilities"]
+        except Error as error:
+            return JSONResponse({"error": {"code": 503, "message": error.detail}}, 503)
+        place = (url or str(request.base_url)).rstrip("/")
+        return _answer_card(request, MessageToDict(make_card(place, version, offered, usual)))
+
+    door = Door(connect, usual, book)
+    routes = [
+        Route(AGENT_CARD_WELL_KNOWN_PATH, show_card),
+        *create_jsonrpc_routes(door, "/"),
+        *create_rest_routes(door),
+    ]
+    return Gate(Starlette(routes=routes), connect)
+
+
+def _answer_card(request: Request, card: Document) -> Response:
+    """Respond with the agent card and its cache headers, or with 304 if the client's copy is
+    current."""
+    tag = f'"{hashlib.sha256(json.dumps(card, sort_keys=True).encode()).hexdigest()[:32]}"'
+    headers = {
+        "cache-control": f"max-age={CARD_S}",
+        "etag": f"W/{tag}",
+        "last-modified": formatdate(usegmt=True),
+    }
+    if tag in request.headers.get("if-none-match", ""):
+        return Response(status_code=304, headers=headers)
+    return JSONResponse(card, headers=headers)
+
+
+async def serve(app: ASGIApp, listener: socket.socket) -> None:
+    """Serve the application on `listener` until the process receives SIGINT or SIGTERM."""
+    logging.getLogger("a2a").setLevel(logging.CRITICAL)  # it logs what callers do wrong
+    config = Config()
+    config.bind = [f"fd://{listener.detach()}"]
+    config.loglevel = "WARNING"
+    config.keep_alive_timeout = IDLE_S_MAX
+    config.graceful_timeout = STOP_GRACE_S
+    asyncio.get_running_loop().set_exception_handler(_report)
+    await serve_http(app, config)  # type: ignore[arg-type]
+
+
+def _report(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+    """Log event loop errors, except the cancellations that some Python versions report at
+    shutdown."""
+    if not isinstance(context.get("exception"), asyncio.CancelledError):
+        loop.default_exception_handler(context)
+
+
+def _read_token(headers: Mapping[str, str]) -> str:
+    """Return the request's bearer token.
+
+    Raises Refused if there is none, because connecting without a token would act as the node's
+    owner.
+    """
+    scheme, _, token = headers.get("authorization", "").partition(" ")
+    if scheme.lower() != "bearer" or not token.strip():
+        remedy = "send 'Authorization: Bearer TOKEN', with a token of `econode token new`"
+        raise Refused(401, "unauthorised", "the request has no bearer token", "", remedy)
+    return token.strip()
+
+
+def _limit(receive: Receive) -> Receive:
+    seen = 0
+
+    async def receive_limited() -> Message:
+        nonlocal seen
+        message = await receive()
+        seen += len(message.get("body", b""))
+        if seen > BODY_BYTES_MAX:
+            while message.get("more_body", False):  # else the connection were of no use any more
+                message = await receive()
+            raise InvalidRequestError(f"the request exceeds the limit of {BODY_BYTES_MAX} bytes")
+        return message
+
+    return receive_limited
+
+
+def _read_page_size(params: a2a.ListTasksRequest) -> int:
+    """Return the page size of a ListTasks request. Raises A2AError if the request is invalid."""
+    validate_history_length(params)
+    if not params.HasField("page_size"):
+        return DEFAULT_LIST_TASKS_PAGE_SIZE
+    validate_page_size(params.page_size)
+    return params.page_size
+
+
+def _read_cursor(page_token: str) -> tuple[int, int]:
+    if not page_token:
+        return 1 << 62, 0
+    if not re.fullmatch(r"[0-9]{1,18}\.[0-9]{1,18}", page_token):
+        raise InvalidParamsError(
+            f"expected a nextPageToken from this agent as pageToken, got {page_token[:100]!r}"
+        )
+    changed_ms, number = map(int, page_token.split("."))
+    return changed_ms, number
+
+
+async def _submit(node: AsyncNode, params: a2a.SendMessageRequest, usual: Order | None) -> TaskName:
+    """Open the task that an A2A message asks for. Resending the message opens no second task."""
+    message = params.message
+    if params.configuration.HasField("task_push_notification_config"):
+        raise PushNotificationNotSupportedError
+    order, data = read_order(message, usual)
+    key = hashlib.sha256(message.message_id.encode()).hexdigest()
+    task = await node.submit(
+        order.capability, data, budget=order.budget, seconds=order.seconds, key=f"a2a.{key}"
+    )
+    return make_name(task, message.context_id)
+
+
+async def _find(node: AsyncNode, name: TaskName) -> responses.Task:
+    try:
+        return await node.task(name.task)
+    except Refused as refusal:
+        if refusal.status == 404:
+            raise TaskNotFoundError(str(refusal)) from None
+        raise
+
+
+async def _fetch(node: AsyncNode, found: responses.Task) -> bytes | None:
+    """Return a task's result if the task is settled, otherwise None."""
+    return await node.wait(found["id"]) if found["state"] == "settled" else None
+
+
+async def _pay(node: AsyncNode, found: responses.Task) -> responses.Task:
+    """Pay for a delivered result that no other agent verifies, and return the task's new status."""
+    with suppress(Refused):  # whoever may not pay it waits until silence has
+        body = {"paid_ppm": 1_000_000}
+        return cast(
+            responses.Task, await node.ask("POST", f"/v1/tasks/{found['id']}/answer", body=body)
+        )
+    return found
+
+
+async def _follow(node: AsyncNode, name: TaskName) -> AsyncGenerator[responses.Task, None]:
+    """Yield each status of a task until it ends, and pay for its result if nobody verifies it."""
+    async with aclosing(node.watch(name.task)) as steps:
+        async for found in steps:
+            yield found
+            if found["state"] == "delivered":
+                await _pay(node, found)
+
+
+async def _tell(node: AsyncNode, name: TaskName) -> AsyncGenerator[Event, None]:
+    """Yield a task's A2A events: the current task, each status change, and the result before the
+    last."""
+    is_first = True
+    async with aclosing(_follow(node, name)) as steps:
+        async for found in steps:
+            result = await _fetch(node, found)
+            if is_first:
+                is_first = False
+                yield make_task(name, found, result)
+                continue
+            ids: dict[str, Any] = {"task_id": name.id, "context_id": name.context}
+            if result is not None:
+                artifact = make_artifact(found, result)
+                yield a2a.TaskArtifactUpdateEvent(**ids, artifact=artifact, last_chunk=True)
+            yield a2a.TaskStatusUpdateEvent(**ids, status=make_status(name, found))

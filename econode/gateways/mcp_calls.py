@@ -1,0 +1,101 @@
+"""Maps repeated calls of the MCP tool `delegate` to one task, because agents retry after
+timeouts."""
+
+import hashlib
+import time
+import uuid
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Any
+
+import anyio
+
+from econode.async_node import AsyncNode
+from econode.errors import Error, Refused
+
+REPEAT_S = 600.0
+"""Seconds after a result was returned during which an identical call gets the same result."""
+CALLS_MAX = 4_096
+CANCEL_S_MAX = 10.0
+
+
+@dataclass(slots=True)
+class Call:
+    """The task shared by identical `delegate` calls.
+
+    `key` is the idempotency key that opens the task. `is_told` is True once a response has given
+    the task's id to the client.
+    """
+
+    key: str = field(default_factory=lambda: uuid.uuid4().hex)
+    task: str = ""
+    is_told: bool = False
+    waiting: int = 0
+    given_at: float = float("inf")
+    lock: anyio.Lock = field(default_factory=anyio.Lock)
+
+    async def open(self, node: AsyncNode, capability: str, text: str, **terms: Any) -> bool:
+        """Open the call's task, or a new one if the last one failed or expired.
+
+        Returns False if the existing task is reused.
+        """
+        async with self.lock:
+            if self.task:
+                is_old = time.monotonic() - self.given_at > REPEAT_S
+                if not is_old and (await node.task(self.task))["state"] not in _WITHOUT_RESULT:
+                    return False
+                self._renew()
+            try:
+                self.task = await node.submit(capability, text, key=self.key, **terms)
+            except Refused as refused:
+                if _is_definite(refused):  # the node would give it for this key again
+                    self._renew()
+                raise
+            return True
+
+    async def give_up(self, node: AsyncNode) -> None:
+        """Cancel the task, unless a client knows its id or another call is waiting for it."""
+        with anyio.move_on_after(CANCEL_S_MAX, shield=True):
+            async with self.lock:
+                if self.task and not self.is_told and self.waiting == 1:
+                    with suppress(Error):  # it is done: a repetition gets the result
+                        await node.cancel(self.task)
+
+    def _renew(self) -> None:
+        self.key, self.task = uuid.uuid4().hex, ""
+        self.is_told, self.given_at = False, float("inf")
+
+
+_WITHOUT_RESULT = ("failed", "cancelled")
+
+
+def _is_definite(refused: Refused) -> bool:
+    """Return whether a refusal proves that neither this attempt nor an earlier one opened a
+    task."""
+    return (
+        refused.status < 500
+        and refused.status not in (401, 403, 408, 421, 429)
+        and refused.type not in ("outcome-unknown", "done-already")
+    )
+
+
+class Calls:
+    """A cache of the last CALLS_MAX distinct `delegate` calls."""
+
+    def __init__(self) -> None:
+        self._calls: dict[bytes, Call] = {}
+
+    def find(self, *arguments: object) -> Call:
+        """Return the record of the call with these arguments, creating it if the call is new."""
+        name = hashlib.sha256(ascii(arguments).encode()).digest()
+        call = self._calls[name] = self._calls.pop(name) if name in self._calls else Call()
+        if len(self._calls) > CALLS_MAX:
+            del self._calls[next(iter(self._calls))]
+        return call
+
+    def note_given(self, task: str) -> None:
+        """Record that a response has delivered the task's result, which starts the REPEAT_S
+        timer."""
+        for call in self._calls.values():
+            if call.task == task:
+                call.given_at = min(call.given_at, time.monotonic())
