@@ -8,7 +8,9 @@ into the real schema in memory, and must agree with the state.
 
 import logging
 import sqlite3
+import weakref
 from collections.abc import Callable, Coroutine, Iterator
+from contextlib import closing
 from functools import lru_cache
 from types import SimpleNamespace
 from typing import Any, cast
@@ -59,6 +61,7 @@ class Aftermath:
         """`me` is the node's account; `state` is that after the genesis."""
         self._committee, self._state = committee.id, state
         self._db = _open_ledger()
+        weakref.finalize(self, self._db.close)
         self._tip = CommitteeTip(-1, log.GENESIS_PREVIOUS, CHAIN_START)
         self._watch, self._screening = Watch(), Screening()
         self._explanation = Explanation(me, None)
@@ -229,7 +232,7 @@ def _write_lines(executed: Executed) -> None:
 
 def _open_ledger() -> sqlite3.Connection:
     """An empty ledger in memory."""
-    connection = sqlite3.connect(":memory:", isolation_level=None)
+    connection = sqlite3.connect(":memory:", isolation_level=None, check_same_thread=False)
     connection.deserialize(_make_empty())
     return connection
 
@@ -237,6 +240,6 @@ def _open_ledger() -> sqlite3.Connection:
 @lru_cache(maxsize=1)
 def _make_empty() -> bytes:
     """The file of an empty ledger: copying it is faster than running the schema."""
-    connection = sqlite3.connect(":memory:", isolation_level=None)
-    connection.executescript(SCHEMA.read_text())
-    return connection.serialize()
+    with closing(sqlite3.connect(":memory:", isolation_level=None)) as connection:
+        connection.executescript(SCHEMA.read_text())
+        return connection.serialize()

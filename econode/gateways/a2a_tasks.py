@@ -3,6 +3,7 @@
 import hashlib
 import os
 import sqlite3
+import weakref
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -40,6 +41,7 @@ class TaskBook:
         if home is not None:
             os.close(os.open(home / FILE, os.O_CREAT | os.O_RDWR, 0o600))
         self._db = sqlite3.connect(home / FILE if home else ":memory:", check_same_thread=False)
+        weakref.finalize(self, self._db.close)
         self._db.executescript(_SCHEMA)
 
     def add(self, token: str, task: str, context: str, now_ms: int) -> None:

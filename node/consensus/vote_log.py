@@ -60,7 +60,11 @@ class VoteLog:
                     extra=about("votes_migrated", schema=SCHEMA_VERSION),
                 )
             self._db = sqlite3.connect(path, isolation_level=None, check_same_thread=False)
-            self._prepare(network, account)
+            try:
+                self._prepare(network, account)
+            except BaseException:  # nobody else could close it
+                self._db.close()
+                raise
         except (sqlite3.Error, OSError) as error:
             raise VoteLogError(
                 f"{path}: {error}. The vote log is damaged or the disk is full; without it this "

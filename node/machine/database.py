@@ -16,6 +16,17 @@ def open_private(path: Path, tables: Iterable[str], version: int, newer: str) ->
     and a Problem of type `newer` for a file of a newer release."""
     os.close(os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, PRIVATE_MODE))
     db = sqlite3.connect(path, isolation_level=None, check_same_thread=False)
+    try:
+        _prepare(db, path, tables, version, newer)
+    except BaseException:  # nobody else could close it
+        db.close()
+        raise
+    return db
+
+
+def _prepare(
+    db: sqlite3.Connection, path: Path, tables: Iterable[str], version: int, newer: str
+) -> None:
     db.execute("PRAGMA journal_mode = WAL")  # one sync for each change, not three
     db.execute("PRAGMA synchronous = FULL")
     db.execute(LIMIT_LOG)
@@ -33,7 +44,6 @@ def open_private(path: Path, tables: Iterable[str], version: int, newer: str) ->
             where=str(path),
             remedy="install that release again",
         )
-    return db
 
 
 def explain_damage(error: Exception, path: Path, what: str, verb: str) -> Problem:

@@ -5,6 +5,7 @@ import socket
 import sqlite3
 import subprocess
 import sys
+from contextlib import closing
 
 from tests.cli.people import ROOT, Person, make_environment
 from tests.waiting import wait_until
@@ -66,7 +67,7 @@ def test_a_node_starts_stops_and_leaves_a_ledger_that_proves_itself(person):
 
 
 def _flip_a_byte(path):
-    with sqlite3.connect(path) as database:
+    with closing(sqlite3.connect(path)) as database, database:
         database.execute("DROP TRIGGER records_update")
         (data,) = database.execute("SELECT data FROM records LIMIT 1").fetchone()
         changed = data[:-1] + bytes([data[-1] ^ 1])

@@ -46,8 +46,15 @@ def _write_command(checkout, folder):
     (checkout / ".venv" / "bin" / "econode").write_text(f"#!{folder}/.venv/bin/python\n")
 
 
+def _write_python(checkout, options=""):
+    """This environment's Python. Through a symbolic link it would not find its packages."""
+    python = checkout / ".venv" / "bin" / "python"
+    python.write_text(f'#!/bin/sh\nexec {sys.executable} {options} "$@"\n')
+    python.chmod(0o755)
+
+
 def test_a_whole_one_stays(checkout):
-    (checkout / ".venv" / "bin" / "python").symlink_to(sys.executable)
+    _write_python(checkout)
     _write_command(checkout, checkout)
     assert not _set_up(checkout)
 
@@ -58,13 +65,11 @@ def test_one_whose_python_was_removed(checkout):
 
 
 def test_one_whose_python_is_another_version_without_the_packages(checkout):
-    python = checkout / ".venv" / "bin" / "python"
-    python.write_text(f'#!/bin/sh\nexec {sys.executable} -S "$@"\n')
-    python.chmod(0o755)
+    _write_python(checkout, "-S")
     assert _set_up(checkout)
 
 
 def test_one_that_was_made_in_another_folder(checkout):
-    (checkout / ".venv" / "bin" / "python").symlink_to(sys.executable)
+    _write_python(checkout)
     _write_command(checkout, "/some/where/else")
     assert _set_up(checkout)

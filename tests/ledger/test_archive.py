@@ -2,6 +2,7 @@
 
 import random
 import sqlite3
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -50,7 +51,7 @@ def take(source: Path, target: Path) -> Imported:
 
 
 def dump(path: Path) -> dict[str, list[tuple[object, ...]]]:
-    with sqlite3.connect(path) as db:
+    with closing(sqlite3.connect(path)) as db, db:
         return {t: sorted(db.execute(f"SELECT * FROM {t}").fetchall(), key=repr) for t in TABLES}
 
 
@@ -252,7 +253,7 @@ def test_a_forked_committee_is_evidence_and_nothing_is_merged(
     with pytest.raises(Problem, match="certified two conflicting logs"):
         take(exported, target)
     assert dump(target) == before
-    with sqlite3.connect(target) as db:
+    with closing(sqlite3.connect(target)) as db, db:
         ((data,),) = db.execute("SELECT data FROM evidence").fetchall()
     told = schema.decode(data, Evidence, size_max=1 << 20)
     assert (told.kind, told.subject) == ("committee", NETWORK.committee.id)

@@ -64,3 +64,4 @@ def test_all_that_left_the_escrow_counts_and_what_came_back_does_not():
         make_row(AuctionRow, auction=PLAIN, state="sold", price=30),
     ]
     assert read_paid(connection, COMMITTEE, rows) == {TASK: 21, VOTED: 7, SALE: 40, PLAIN: 30}
+    connection.close()

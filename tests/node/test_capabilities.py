@@ -343,6 +343,9 @@ async def test_a_service_that_misbehaves(
                 await trio.sleep_forever()
             try:
                 await stream.send_all(answer)
+                await stream.send_eof()
+                async for _ in stream:  # closing with the body unread would reset the connection
+                    pass
             except trio.BrokenResourceError:
                 return  # the executor has seen enough
 

@@ -2,6 +2,7 @@
 
 import sqlite3
 import stat
+from contextlib import closing
 
 import pytest
 import trio
@@ -148,7 +149,7 @@ def test_a_file_of_a_newer_release_and_a_damaged_one_are_refused(tmp_path):
     path = tmp_path / "grants.sqlite3"
     with open_book(path):
         pass
-    with sqlite3.connect(path) as db:
+    with closing(sqlite3.connect(path)) as db, db:
         db.execute("PRAGMA user_version = 2")
     db.close()
     with pytest.raises(Problem, match="a newer release wrote it"), open_book(path):

@@ -1,6 +1,7 @@
 """A primary that proposes two batches for one position, among real processes with a real job."""
 
 import sqlite3
+from contextlib import closing
 
 from crdt.facts import Slashed
 from devnet import ledger_files, manifest
@@ -19,7 +20,7 @@ FILES = 12
 def read_accusations(folder, node):
     """The evidence that the node's ledger holds, in order."""
     path = manifest.get_home(folder, node).ledger_path
-    with sqlite3.connect(f"{path.as_uri()}?mode=ro", uri=True) as db:
+    with closing(sqlite3.connect(f"{path.as_uri()}?mode=ro", uri=True)) as db, db:
         rows = db.execute("SELECT operations FROM batches ORDER BY position").fetchall()
     for data in (data for (packed,) in rows for data in decode_list(packed)):
         statement = envelope.parse(data, size_max=OPERATION_BYTES_MAX)

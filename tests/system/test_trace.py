@@ -2,6 +2,7 @@
 
 import shutil
 import sqlite3
+from contextlib import closing
 
 from tests.system.network import wait_until
 
@@ -57,8 +58,10 @@ def test_a_ledger_that_was_changed_is_named(village, tmp_path):
         shutil.copy(honest / name, copied / name)
     target = f"file:{honest}/ledger.sqlite3?mode=ro"
     with (
-        sqlite3.connect(target, uri=True) as source,
-        sqlite3.connect(copied / "ledger.sqlite3") as other,
+        closing(sqlite3.connect(target, uri=True)) as source,
+        source,
+        closing(sqlite3.connect(copied / "ledger.sqlite3")) as other,
+        other,
     ):
         source.backup(other)
         for (name,) in other.execute(
