@@ -1,15 +1,13 @@
 # Everything a person or CI does with Econode; `make` lists it. Needs Python 3.11 to 3.14 with venv.
 .SUFFIXES:
 .NOTPARALLEL:
-.PHONY: help setup setup-dev setup-market setup-mcp setup-a2a setup-otel setup-scripts example examples-test guest test test-networks test-full lint types api-test browser-test check devnet jobs soak chaos bench sim-nightly market-nightly fuzz fuzz-nightly lock debian-test image-test install-test clean alerts-check deploy-check
+.PHONY: help setup setup-dev setup-market setup-mcp setup-a2a setup-otel setup-scripts example examples-test guest test test-full lint types api-test browser-test check devnet jobs soak chaos bench sim-nightly market-nightly fuzz fuzz-nightly lock debian-test image-test install-test clean alerts-check deploy-check
 
 BIN = .venv/bin
 ARGS =
 NAME =
 NODES = $(if $(filter ensemble federated,$(NAME)),8,4)
-ON_TWO = -n 2 --dist loadgroup
-# A path or -k in ARGS selects among the tests of networks, too.
-QUICK = not full$(if $(filter tests% -k%,$(ARGS)),, and not networks)
+ON_TWO = -n 2 --dist loadfile
 
 # The extras that .venv has: `make setup` lifts them with the rest, and puts them into a new .venv.
 EXTRAS := $(wildcard $(patsubst %,.venv/%.stamp,market mcp a2a otel scripts))
@@ -91,13 +89,10 @@ setup-scripts: .venv/project.stamp .venv/scripts.stamp ## The same as setup, wit
 	@sh requirements/install.sh project
 	@touch $@
 
-test: setup-dev ## Run the quick tests; ARGS="-k word" selects
-	@$(BIN)/python -m pytest $(ON_TWO) -m "$(QUICK)" $(ARGS)
+test: setup-dev ## Run the tests; ARGS="-k word" chooses
+	@$(BIN)/python -m pytest $(ON_TWO) -m "not full" $(ARGS)
 
-test-networks: setup-dev .venv/browser.stamp ## Run the tests of whole networks, real and simulated
-	@$(BIN)/python -m pytest $(ON_TWO) -m "networks and not full" $(ARGS)
-
-test-full: setup-dev .venv/browser.stamp ## Run the tests, the long ones too
+test-full: setup-dev ## Run the tests, the long ones too
 	@$(BIN)/python -m pytest $(ON_TWO) $(ARGS)
 
 .PHONY: generate
@@ -119,7 +114,7 @@ api-test: setup-dev ## Ask the local API more than 2,000 made-up requests; ECONO
 types: setup-dev ## Check types
 	@$(BIN)/mypy
 
-check: test test-networks lint types ## Tests, style and types
+check: test lint types ## Tests, style and types
 
 devnet: setup ## Run the main job on a local network; ARGS="--nodes 7 --exit"
 	@$(BIN)/econode devnet $(ARGS)

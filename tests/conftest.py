@@ -4,11 +4,9 @@ import gc
 import os
 import signal
 
-import pytest
 from hypothesis import settings
 
 import node.links  # noqa: F401  (lets libp2p load on Python 3.14)
-from tests import placing
 
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     # Whoever runs the tests in the background ignores Ctrl-C, and processes inherit that.
@@ -17,23 +15,6 @@ if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 os.environ.pop("COLUMNS", None)  # xdist sets it, and what no terminal shows has no width
 os.environ["OTEL_INSTRUMENTATION_A2A_SDK_ENABLED"] = "false"  # it warns of its own old tracing
-
-
-@pytest.hookimpl(tryfirst=True)  # before -m selects, and before xdist reads the groups
-def pytest_collection_modifyitems(items):
-    placing.place(items)
-
-
-@pytest.hookimpl(wrapper=True)
-def pytest_runtest_makereport():
-    placing.refuse_unexplained_skip(report := (yield))
-    return report
-
-
-@pytest.hookimpl(wrapper=True)
-def pytest_make_collect_report():
-    placing.refuse_unexplained_skip(report := (yield))
-    return report
 
 
 def pytest_collection_finish() -> None:

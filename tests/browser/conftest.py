@@ -26,11 +26,11 @@ def require_browser():
     if CHROMIUM is None:
         pytest.skip("there is no Chromium on this machine")
     return pytest.importorskip(
-        "playwright.sync_api", reason="playwright is not installed: make test-networks"
+        "playwright.sync_api", reason="playwright is not installed: make browser-test"
     )
 
 
-@pytest.fixture(scope="package")
+@pytest.fixture(scope="session")
 def network(tmp_path_factory):
     """Four running nodes of five members."""
     require_browser()
@@ -47,13 +47,13 @@ def network(tmp_path_factory):
         network.end()
 
 
-@pytest.fixture(scope="package")
+@pytest.fixture(scope="session")
 def scene(network):
     """The ids of what has happened."""
     return play(network, LIAR)
 
 
-@pytest.fixture(scope="package")
+@pytest.fixture(scope="session")
 def browser():
     with require_browser().sync_playwright() as driver:
         chromium = driver.chromium.launch(executable_path=CHROMIUM, args=["--no-sandbox"])

@@ -19,7 +19,7 @@ def fail_or_skip(reason: str) -> None:
     """A skip says why; REQUIRE_ALL=1 makes it a failure."""
     if os.environ.get("REQUIRE_ALL") == "1":
         pytest.fail(reason)
-    pytest.skip(f"JavaScript was not tested: {reason}")
+    pytest.skip(reason)
 
 
 def install_packages(npm: str, folder: Path, s_max: float) -> None:

@@ -1,7 +1,7 @@
 """The market on trial: worlds hold every invariant, attacks do not pay, mistakes are found.
 
-`make test-networks` runs some brawls, each attack once, and the quick defects here, within about a
-minute of one core; `make test-full` 1,000 seeds and every defect.
+`make test` runs some brawls, each attack once, and the quick defects here, within about a minute of
+one core; `make test-full` 1,000 seeds and every defect.
 """
 
 import json

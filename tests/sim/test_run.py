@@ -1,7 +1,7 @@
 """Seeds hold every invariant; a failure is shrunk and can be replayed; the commands say so.
 
-`make test-networks` runs 24 seeds here and 100 Twins scenarios in test_twins.py;
-`make test-full` 1,541 seeds more and 20,000 scenarios, within an hour.
+`make test` runs 24 seeds here and 100 Twins scenarios in test_twins.py; `make test-full` 1,541
+seeds more and 20,000 scenarios, within an hour.
 """
 
 import json

@@ -37,7 +37,7 @@ _libc = ctypes.CDLL(None, use_errno=True)
 def require(*, has_routers: bool = True) -> None:
     """Skip the test, with the reason, where this machine cannot have such a network."""
     if obstacle := _find_obstacle(has_routers):
-        pytest.skip(f"no network namespaces: {obstacle}")
+        pytest.skip(obstacle)
 
 
 def _find_obstacle(has_routers: bool) -> str:
