@@ -16,7 +16,7 @@ from protocols.agents.wants import Want, find_want
 from protocols.auction.commit_reveal import compute_auction_commitment
 from protocols.committee import Committee
 from protocols.economy.auction_model import OPEN_PHASES, AuctionView
-from protocols.economy.auctions.terms import compute_bid_deposit
+from protocols.economy.auctions.terms import compute_bid_deposit, count_bidders_max
 from protocols.economy.operations.auctions import (
     AcceptPrice,
     CommitAuctionBid,
@@ -132,6 +132,9 @@ class Trader:
             answered = (seen.stage, seen.auction) in said
             if not is_open or answered or not state.may_speak(seen.auction, self.me):
                 continue
+            is_full = len(seen.bidders) >= count_bidders_max(state.parameters, seen.terms)
+            if seen.stage == "auction_commit" and is_full:
+                continue  # the bid would be refused, for a fee
             fee = state.parameters.operation_fee * (len(plan.acts) + 1)
             room = {name: n + reserved.get((seen.auction, name), 0) for name, n in left.items()}
             act = self._answer(state, seen, room, now_ms, free - fee, plan)

@@ -76,6 +76,26 @@ async def test_a_funding_that_fails_goes_on_with_the_operation_it_signed(autojum
     assert "seeded" in troubles.list_alarms()[0]
 
 
+async def test_a_funding_whose_nonce_a_filler_holds_is_not_signed_again(autojump_clock):
+    """After a restart, a feature that resumes a later nonce fills the earlier ones."""
+    funder, account, _ = make_funder([], b"1")
+    funder._open[b"1"] = replace(funder._open[b"1"], statement=b"signed before the restart")
+    pending = [Fake(nonce=7)]
+
+    async def find_outcome(funding, place):
+        return None if pending else ("fact", 1)
+
+    account.get_pending, funder._get_nonce = lambda: pending, lambda funding: 7
+    funder._find_outcome = find_outcome
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(funder.run)
+        await trio.sleep(60)
+        pending.clear()  # peers have ordered the funding's own operation
+        await trio.sleep(60)
+        nursery.cancel_scope.cancel()
+    assert (account.signed, funder.is_busy(b"a")) == ([], False)
+
+
 async def test_a_graph_that_fails_is_resumed_and_stops_no_other(autojump_clock):
     troubles, seen = Troubles(), {b"bad": [], b"good": []}
     walker = Walker(Fake(ledger=Fake(troubles=troubles)), None)

@@ -101,8 +101,8 @@ class BidBook:
                 remedy="wait until some auctions have ended",
                 status=409,
             )
+        self._ledger.put_bid(id_, note)  # first: if it fails, the next call must write it
         self._open[id_] = note
-        self._ledger.put_bid(id_, note)
         await self._ledger.flush()
 
     def close(self, committee: bytes, auction: bytes, won: int) -> None:

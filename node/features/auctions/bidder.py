@@ -29,7 +29,7 @@ logger = logging.getLogger("econode.bidder")
 LOOK_SECONDS = 5.0
 """Longest time between two looks at what is under way."""
 RETRY_FIRST_SECONDS = 0.05
-RETRY_SECONDS = 1.0
+RETRY_SECONDS = 60.0
 """Each refused bid costs a fee, so the agent pauses in that auction. The pause doubles from
 RETRY_FIRST_SECONDS up to this, but takes at most half of the time left for bidding."""
 TRIED_MAX = 1_024

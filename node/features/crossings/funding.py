@@ -326,12 +326,20 @@ class Funder:
                 except EconodeError:
                     pass  # another operation took its nonce, or it was executed unseen
                 del self._resumed[funding.id]
+            else:
+                await self._wait_displaced(funding, place)
             await self._wait_for(lambda: not place.seat.catch_up.is_behind())
             await place.flush()
             found = await self._find_outcome(funding, place)
             if found is not None:
                 return found
             funding = replace(funding, statement=b"")
+
+    async def _wait_displaced(self, funding: Funding, place: Place) -> None:
+        """Wait while another operation of this node has the nonce of the noted one, as when another
+        feature has resumed a later nonce. Peers may still order the noted one in its place."""
+        nonce = self._get_nonce(funding)
+        await self._wait_for(lambda: all(x.nonce != nonce for x in place.account.get_pending()))
 
     async def _find_outcome(self, funding: Funding, place: Place) -> tuple[Fact, int] | None:
         """What the log says of the operation that was noted; None when it never took effect.

@@ -11,7 +11,9 @@ from node.features.auctions.bid_book import BidBook
 from node.features.auctions.bidder import Bidder
 from node.home.config import Config
 from node.home.config_trade import Want
-from protocols.economy.operations.auctions import OpenAuction, PlaceBid
+from node.ledger.rows import LedgerFull
+from protocols.agents import plan_auctions
+from protocols.economy.operations.auctions import CommitAuctionBid, OpenAuction, PlaceBid
 from tests.economy.auction_commands import make_terms
 from tests.economy.world import World, digest
 
@@ -111,8 +113,32 @@ async def test_a_refused_sealed_bid_is_repeated(autojump_clock):
     assert place.world.state.get_auction(place.opened.auction).bidders == (place.node.key.public,)
 
 
-async def test_lasting_refusals_cost_one_fee_a_second(autojump_clock):
+async def test_lasting_refusals_cost_few_fees(autojump_clock):
     place = Place("english", bid_ms=600_000)
     place.refusals = 1_000
-    await place.run(seconds=60)
-    assert 55 <= len(place.sent_ms) <= 65
+    await place.run(seconds=599)
+    assert 15 <= len(place.sent_ms) <= 30
+
+
+async def test_no_fee_is_spent_on_a_full_auction(autojump_clock, monkeypatch):
+    monkeypatch.setattr(plan_auctions, "count_bidders_max", lambda *_: 2)
+    place = Place("vickrey", bid_ms=600_000)
+    for name in ("m2", "m3"):
+        place.world.run(
+            place.world.sign(name, CommitAuctionBid(place.opened.auction, digest(name)))
+        )
+    await place.run(seconds=599)
+    assert place.sent_ms == []
+
+
+async def test_a_bid_whose_note_failed_is_noted_before_it_is_sent(autojump_clock):
+    place, sent_before_note = Place("vickrey", bid_ms=10_000), []
+
+    def put_bid(id_, note):
+        sent_before_note.append(len(place.sent_ms))
+        if len(sent_before_note) == 1:
+            raise LedgerFull("seeded")
+
+    place.put_bid = put_bid
+    await place.run(seconds=9)
+    assert (sent_before_note, len(place.sent_ms)) == ([0, 0], 1)
