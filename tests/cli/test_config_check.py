@@ -20,7 +20,7 @@ CAPABILITY = '[[capability]]\nname = "count"\n'
         (f'[network.peers]\n"{PEER}" = "/ip4/192.0.2.3/tcp/0"', 2, "dialled"),
         ('[network]\nlisten = [\n"x"]', 2, "no port"),
         ('[network]\nlisten = ["192.0.2.1:4710"]', 2, "cannot listen"),
-        ('[network]\nlisten = ["0.0.0.0:4710", "127.0.0.1:4710"]', 2, "taken"),
+        ('[network]\nlisten = ["0.0.0.0:4710", "127.0.0.1:4710"]', 2, "overlaps"),
         (f'{CAPABILITY}kind = "http"\ntarget = "http://127.0.0.1:99999/"', 4, "99999"),
         (f'{CAPABILITY}kind = "command"\ntarget = ["~/no/such"]', 4, "there is no program"),
         (f'{CAPABILITY}kind = "python"\ntarget = "node.file_stats:no"', 4, "no function no"),

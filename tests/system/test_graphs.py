@@ -105,8 +105,8 @@ def check_receipt(node, folder, receipt, ended):
 FORGERIES = [
     (lambda it: it["tasks"]["again"].reverse(), "not given what its step says"),
     (lambda it: it["tasks"]["words"].pop(), "another number of tasks"),
-    (lambda it: it["tasks"]["all"][0].update(paid=1), "does not match its proof"),
-    (lambda it: it["tasks"]["all"][0].update(output="0" * 64), "does not match its proof"),
+    (lambda it: it["tasks"]["all"][0].update(paid=1), "says something else"),
+    (lambda it: it["tasks"]["all"][0].update(output="0" * 64), "says something else"),
     (lambda it: it["tasks"]["all"][0].update(task="0" * 64), "nothing proves task"),
     (lambda it: it["tasks"].pop("all"), "not those of its steps"),
     (lambda it: it["graph"]["step"]["all"].update({"from": ["words"]}), "not given what its step"),

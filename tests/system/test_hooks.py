@@ -118,7 +118,7 @@ def test_every_event_arrives_in_order(node):
     assert once == drop_certified(read_events(node, hook.position + 1, last))
     assert {name for _, name, _ in once} == {"entry", "auction"}
     log = node.read_log()
-    assert (log.count("accepts no events: "), log.count("takes events again")) == (1, 1)
+    assert (log.count("takes no events: "), log.count("takes events again")) == (1, 1)
     node.client.hooks.remove("shop")
 
 

@@ -218,7 +218,7 @@ async def test_a_target_that_is_away_is_an_alarm_until_it_takes_events(receiver,
             nursery.start_soon(book.run, lambda _: log)
             await add(book, receiver, name="shop")
             await until(lambda: list(book.list_alarms()))
-            assert "hook shop takes no events: it answered with status 500" in next(
+            assert "hook shop accepts no events: it answered with status 500" in next(
                 book.list_alarms()
             )
             assert (book.list()[0].position, book.list()[0].taken_ms) == (-1, None)

@@ -44,7 +44,7 @@ def test_the_same_command_collects_without_paying(running, submit, tmp_path, mon
     interrupt(running, submit, monkeypatch)
     assert read_results(tmp_path) == {"0": "TEXT 0"}
     done = running.run(*submit)
-    assert (done.code, "collecting 3 of 3" in done.err) == (0, True)
+    assert (done.code, "resuming 3 of 3" in done.err) == (0, True)
     assert read_results(tmp_path) == {str(n): f"TEXT {n}" for n in range(3)}
     assert count_tasks(running) == 3
     running.do(*submit, "--force")  # it was collected: this is a new batch
