@@ -263,7 +263,7 @@ def test_on_a_terminal_the_others_go_on_when_somebody_kills_one(tmp_path):
     try:
         wait_until(lambda: has_shown(b"runs until Ctrl-C"), "the job's end", RUN_S_MAX)
         os.kill(Home(folder / "node-3").load_info().pid, signal.SIGKILL)
-        wait_until(lambda: has_shown(b"node-3 has ended, the others go on"), "word of it")
+        wait_until(lambda: has_shown(b"node-3 has ended, the others continue"), "word of it")
         bought = ("--capability", "file-stats", "--input", tmp_path / "job" / "text", "--wait")
         done = econode("task", "submit", *bought, "--home", folder / "node-1")
         assert done.code == 0, done.err
