@@ -125,7 +125,12 @@ def test_an_offence(network, scene, open_page, tmp_path):
 @pytest.mark.parametrize(
     ("text", "heading"),
     [
-        *(("task", "Task "), ("sold", "Auction "), ("account", "Account "), ("rate", "Results for")),
+        *(
+            ("task", "Task "),
+            ("sold", "Auction "),
+            ("account", "Account "),
+            ("rate", "Results for"),
+        ),
         *(("…account", "Account "), ("desk", "Auction "), ("count 1", "Market of count")),
         *(("entry 1", "Entry 1"), ("Task …", "Task "), ("variable rate", "Variable ")),
     ],
