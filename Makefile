@@ -7,7 +7,9 @@ BIN = .venv/bin
 ARGS =
 NAME =
 NODES = $(if $(filter ensemble federated,$(NAME)),8,4)
-ON_TWO = -n 2 --dist loadfile
+# More workers than cores, since many tests wait for timers and processes.
+WORKERS = 3
+PYTEST = $(BIN)/python -m pytest -n $(WORKERS) --dist loadgroup
 
 # The extras that .venv has: `make setup` lifts them with the rest, and puts them into a new .venv.
 EXTRAS := $(wildcard $(patsubst %,.venv/%.stamp,market mcp a2a otel scripts))
@@ -89,11 +91,17 @@ setup-scripts: .venv/project.stamp .venv/scripts.stamp ## The same as setup, wit
 	@sh requirements/install.sh project
 	@touch $@
 
-test: setup-dev ## Run the tests; ARGS="-k word" chooses
-	@$(BIN)/python -m pytest $(ON_TWO) -m "not full" $(ARGS)
+test: setup-dev ## Run the quick tests; ARGS="-k word" chooses
+	@$(PYTEST) -m "not full and not networks" $(ARGS)
 
+.PHONY: test-networks
+test-networks: WORKERS = 2
+test-networks: setup-dev .venv/browser.stamp ## Run the tests of real and simulated networks, the dashboard and the benchmarks
+	@$(PYTEST) -m "not full and networks" $(ARGS)
+
+test-full: WORKERS = 2
 test-full: setup-dev ## Run the tests, the long ones too
-	@$(BIN)/python -m pytest $(ON_TWO) $(ARGS)
+	@$(PYTEST) $(ARGS)
 
 .PHONY: generate
 generate: setup-dev ## Regenerate the blocking client, its response types and docs/reference-*.md

@@ -1,4 +1,4 @@
-"""What holds for all tests, also on the two processes that `make test` runs them on."""
+"""Settings for all tests, in each of the worker processes."""
 
 import gc
 import os
@@ -7,6 +7,8 @@ import signal
 from hypothesis import settings
 
 import node.links  # noqa: F401  (lets libp2p load on Python 3.14)
+
+pytest_plugins = ("tests.placing", "tests.skips")
 
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     # Whoever runs the tests in the background ignores Ctrl-C, and processes inherit that.

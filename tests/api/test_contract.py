@@ -1,6 +1,6 @@
 """The local API of a real node against its own OpenAPI document, by thousands of made-up requests.
 
-`make test` runs a part of the cases, `make api-test` and `make test-full` all; ECONODE_API_CASES
+`make test-networks` runs some cases, `make api-test` and `make test-full` all; ECONODE_API_CASES
 sets their number. Left out by name, with the reason, is what cannot be asked at random.
 """
 
@@ -17,6 +17,8 @@ from schemathesis.specs.openapi import checks
 from node.features.auctions.schemas import AuctionLot, AuctionOrder
 from node.home.config import Capability
 from tests.system.network import Network, wait_until
+
+pytestmark = pytest.mark.networks
 
 CASES, CASES_FULL = 150, int(os.environ.get("ECONODE_API_CASES", "2400"))
 ANSWER_S_MAX = 100

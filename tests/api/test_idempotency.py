@@ -215,6 +215,7 @@ async def test_a_secret_is_repeated_from_memory_and_never_stored(served):
     assert first["secret"] not in stored
 
 
+@pytest.mark.networks
 def test_an_answer_outlives_a_crash(tmp_path):
     network = Network(tmp_path, 1)
     node = network.nodes[0]

@@ -108,6 +108,7 @@ def test_a_refusal_for_now_leaves_the_note_of_a_lost_attempt(tmp_path, pay):
     assert len(list((tmp_path / FOLDER).iterdir())) == 1
 
 
+@pytest.mark.networks
 def test_a_payment_is_made_once_also_over_a_crash_of_the_node(tmp_path, monkeypatch):
     network = Network(tmp_path, 2)
     payer, asleep = network.nodes

@@ -37,7 +37,7 @@ def started(tmp_path, monkeypatch):
 
 def test_it_runs_in_a_namespace_with_loopback_alone(started):
     if obstacle := calls.find_ray_obstacle():
-        pytest.skip(obstacle)
+        pytest.skip(f"no network namespaces: {obstacle}")
     assert "ray_many" in calls._measure_others(Path(sys.executable), 0.01, started.parent)
     namespace, routes = json.loads(started.read_text())
     assert namespace != os.readlink("/proc/self/ns/net")

@@ -1,5 +1,6 @@
 """A network in which all that the dashboard shows has happened, and a browser to look at it."""
 
+import asyncio
 import shutil
 import subprocess
 import sys
@@ -14,6 +15,7 @@ from tests.system.conftest import FAST
 from tests.system.network import ROOT, Network, make_environment
 
 CHROMIUM = next(filter(None, map(shutil.which, ("chromium", "chromium-browser"))), None)
+QUIET = ["--disable-gpu", "--disable-quic"]
 SHOTS = ROOT / "build" / "screenshots"
 WAIT_MS = 30_000
 DESK = {"width": 1200, "height": 900}
@@ -30,7 +32,7 @@ def require_browser():
     )
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def network(tmp_path_factory):
     """Four running nodes of five members."""
     require_browser()
@@ -47,18 +49,25 @@ def network(tmp_path_factory):
         network.end()
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def scene(network):
     """The ids of what has happened."""
     return play(network, LIAR)
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def browser():
-    with require_browser().sync_playwright() as driver:
-        chromium = driver.chromium.launch(executable_path=CHROMIUM, args=["--no-sandbox"])
+    """Playwright keeps an event loop running in this thread, so it must end with these tests. It
+    cannot use the loops that asyncio makes once trio-asyncio is imported."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(asyncio, "new_event_loop", asyncio.SelectorEventLoop)
+        driver = require_browser().sync_playwright().start()
+    try:
+        chromium = driver.chromium.launch(executable_path=CHROMIUM, args=QUIET)
         yield chromium
         chromium.close()
+    finally:
+        driver.stop()
 
 
 @pytest.fixture

@@ -6,8 +6,12 @@ import sqlite3
 import subprocess
 import sys
 
+import pytest
+
 from tests.cli.people import ROOT, Person, make_environment
 from tests.waiting import wait_until
+
+pytestmark = pytest.mark.networks
 
 
 def _start(person, *arguments):

@@ -31,6 +31,7 @@ def test_versions_are_compared_by_their_numbers(monkeypatch, package, version, f
     assert (installation.list_unfit_extras() == []) == fits
 
 
+@pytest.mark.networks
 def test_check_doctor_and_start_say_the_same(tmp_path):
     about = tmp_path / "old" / "mcp-1.26.0.dist-info"
     about.mkdir(parents=True)

@@ -15,6 +15,8 @@ from devnet.sim.plan import Plan
 from devnet.sim.run import run_world
 from devnet.sim.twins import load_scenarios, run_scenario
 
+pytestmark = pytest.mark.networks
+
 FILES = sorted(Path(__file__).parent.glob("*.json"))
 TWINS = sorted(Path(__file__).parent.glob("twins/*.json"))
 

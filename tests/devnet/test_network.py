@@ -14,6 +14,8 @@ from devnet import ledger_files, manifest
 from devnet.ledger_files import UnreadableLedger
 from tests.waiting import wait_until
 
+pytestmark = pytest.mark.networks
+
 WAIT_S_MAX = 90.0
 
 

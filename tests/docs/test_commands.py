@@ -2,6 +2,7 @@
 
 import re
 import shlex
+from functools import cache
 from typing import Any
 
 import pytest
@@ -26,9 +27,14 @@ MENTIONED = sorted(
 )
 
 
+@cache
+def build_tree() -> Any:
+    return typer.main.get_command(app)
+
+
 def find_command(words: list[str]) -> tuple[Any, typer.Context]:
     """The command that the first words name, which are taken off."""
-    command: Any = typer.main.get_command(app)
+    command = build_tree()
     context = typer.Context(command, info_name="econode")
     while words and hasattr(command, "commands") and not words[0].startswith("-"):
         name = words.pop(0)

@@ -14,7 +14,7 @@ from identity import keys
 from identity.keys import PrivateKey, parse_peer_id
 from protocols.genesis import MAIN_COMMITTEE, compute_committee_id
 from tests.interop.conftest import HERE, INSTALL_S, fail_or_skip, install_packages
-from tests.system.network import FREE, Network, wait_until
+from tests.system.network import FREE, Network, wait_reached, wait_until
 
 PEER = Path(__file__).resolve().parent / "peer"
 FOREIGNER = PrivateKey(bytes(range(32)))
@@ -117,7 +117,7 @@ def test_it_joins_verifies_and_submits(peer_folder: Path, network: Network) -> N
     finally:
         peer.end()
     paid = peer.done["operation executed"]["seq"]
-    wait_until(lambda: first.client.status().position >= paid, "the same position here")
+    wait_reached(first, paid)
     fee = network.genesis.parameters.operation_fee
     peer_id = keys.compute_peer_id(FOREIGNER.public)
     (account,) = first.client.stake(peer_id).accounts

@@ -37,6 +37,7 @@ FIRST_KINDS = re.findall(
     agreement_cancelled semantics_announced upgrade_consented""",
 )
 """Kinds that stand in ledgers whose rows were written by the names of fields."""
+OLD_KINDS = [kind for kind in KINDS if kind.__struct_config__.tag in FIRST_KINDS]
 ONE = (
     *("account", "to", "agent", "requester", "bidder", "winner", "party", "executor"),
     *("offender", "opener"),
@@ -58,10 +59,8 @@ def list_by_names(fact):
     return sorted(found - {COMMON})
 
 
-@pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.__name__)
+@pytest.mark.parametrize("kind", OLD_KINDS, ids=lambda kind: kind.__name__)
 def test_rows_stay_what_they_are_in_old_ledgers(kind):
-    if kind.__struct_config__.tag not in FIRST_KINDS:
-        pytest.skip("no old ledger holds it")
     move = Move(b"a" * 32, "free", COMMON, "treasury", 1)
     for fact in make_facts(kind):
         for each in (fact, msgspec.structs.replace(fact, moves=(move,))):

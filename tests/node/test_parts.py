@@ -37,6 +37,7 @@ async def test_a_failed_ledger_or_a_vital_part_ends_all(start, error):
             getattr(parts, start)(fail)
 
 
+@pytest.mark.networks
 def test_a_member_goes_on_without_its_features(tmp_path):
     (tmp_path / "sitecustomize.py").write_text(
         "from node.features.auctions.collector import Collector\n"

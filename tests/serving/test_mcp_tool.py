@@ -14,6 +14,8 @@ from econode.serving import RunFailed
 from node.maintenance.doctor_network import try_connect
 from tests.waiting import wait_until
 
+pytestmark = pytest.mark.networks
+
 HERE = Path(__file__).parent
 
 

@@ -14,6 +14,8 @@ from devnet.sim.cli import app
 from devnet.sim.plan import Byzantine, Plan, make_plan
 from devnet.sim.run import run_world
 
+pytestmark = pytest.mark.networks
+
 ROOT = Path(__file__).resolve().parents[2]
 CODE = """
 from devnet.sim.run import run_seed

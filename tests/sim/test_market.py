@@ -1,7 +1,7 @@
 """The market on trial: worlds hold every invariant, attacks do not pay, mistakes are found.
 
-`make test` runs some brawls, each attack once, and the quick defects here, within about a minute of
-one core; `make test-full` 1,000 seeds and every defect.
+`make test` runs a few seeds, `make test-networks` each attack once and the quick defects, and
+`make test-full` 1,000 seeds and every defect.
 """
 
 import json
@@ -133,6 +133,7 @@ def make_former(seed, attack=None, *, version=4, usual=False):
 
 
 @pytest.mark.parametrize("name", sorted(n for n, a in ATTACKS.items() if a.is_tried))
+@pytest.mark.networks
 def test_an_attack_does_not_pay(name):
     """One world of each attack, beside the same one with the attackers honest."""
     twin, world, gain = run_scenario(name)
@@ -162,6 +163,7 @@ def test_a_seed_holds_every_invariant(seed, version):
 
 
 @pytest.mark.parametrize(("seed", "version"), [(6, 5), (19, 1), (1180, 4)])
+@pytest.mark.networks
 def test_nodes_live_with_any_rules(seed, version):
     """In the last one a verifier's fee is rounded down to nothing."""
     plan = make_former(seed, version=version) if version < 5 else make_plan(seed, None)
@@ -169,6 +171,7 @@ def test_nodes_live_with_any_rules(seed, version):
     assert MarketWorld(plan).run().referee.violations == []
 
 
+@pytest.mark.networks
 def test_a_score_that_is_opened_again_is_listed_once():
     """A second panel is drawn in this world, and the first one's judge opens its score again."""
     world = MarketWorld(make_plan(92, None)).run()
@@ -190,6 +193,7 @@ def test_rules_are_drawn_within_their_bounds():
 
 
 @pytest.mark.parametrize("seed", [20, 3033])
+@pytest.mark.networks
 def test_ids_stay_the_same_whatever_else_is_said(seed):
     """Both seeds paid while an id followed its author's nonce: other verifiers were drawn."""
     assert run_pair(make_former(seed, "undelivered_goods"))[2] <= 0
@@ -199,6 +203,7 @@ def test_ids_stay_the_same_whatever_else_is_said(seed):
     ("seed", "name"),
     [(1414, "censoring_leader"), (2497, "slow_executor"), (3687, "sniping_bid")],
 )
+@pytest.mark.networks
 def test_what_more_an_attack_earns_by_verifying_is_set_aside(seed, name):
     """Each lost tasks and was drawn to verify them: it has more, and nothing else than that."""
     twin, world, gain = run_pair(make_former(seed, name, version=1))
@@ -252,6 +257,7 @@ def test_what_ordered_code_raises_breaks_an_invariant(monkeypatch):
     ]
 
 
+@pytest.mark.networks
 def test_a_seed_gives_the_same_verdict_again():
     assert run_market_seed(9) == run_market_seed(9)
 
@@ -288,12 +294,14 @@ def test_a_defect_fits_and_leaves_no_trace(defect):
 
 
 @pytest.mark.parametrize("name", QUICK)
+@pytest.mark.networks
 def test_a_defect_is_found(name):
     seed, invariant = QUICK[name]
     with applied(next(each for each in DEFECTS if each.name == name)):
         assert find_violation(seed).startswith(invariant)
 
 
+@pytest.mark.networks
 def test_the_command_prints_one_document():
     done = CliRunner().invoke(app, ["market", "--seeds", "1", "--start", "22", "--json"])
     assert done.exit_code == 0, done.output
@@ -304,6 +312,7 @@ def test_the_command_prints_one_document():
     assert {"attacks_paid", "paid_ppm", "honest_parties", "honest_no_worse_ppm"} <= set(report)
 
 
+@pytest.mark.networks
 def test_a_failure_prints_how_to_see_it_again():
     defect = next(each for each in DEFECTS if each.name == "seed_before_the_close")
     with applied(defect):

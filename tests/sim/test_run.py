@@ -1,7 +1,7 @@
 """Seeds hold every invariant; a failure is shrunk and can be replayed; the commands say so.
 
-`make test` runs 24 seeds here and 100 Twins scenarios in test_twins.py; `make test-full` 1,541
-seeds more and 20,000 scenarios, within an hour.
+`make test-networks` runs 24 seeds here and 100 Twins scenarios in test_twins.py; `make test-full`
+1,541 seeds more and 20,000 scenarios, within an hour.
 """
 
 import json
@@ -14,6 +14,8 @@ from devnet.sim.defects.patch import applied
 from devnet.sim.defects.search import DEFECTS
 from devnet.sim.plan import COMMITS_MIN, make_plan
 from devnet.sim.run import run_seeds, run_world, shrink
+
+pytestmark = pytest.mark.networks
 
 
 @pytest.mark.timeout(300)

@@ -19,6 +19,8 @@ from devnet.sim.twins import (
     run_scenarios,
 )
 
+pytestmark = pytest.mark.networks
+
 
 @pytest.mark.timeout(300)
 def test_scenarios_commit_and_break_nothing():

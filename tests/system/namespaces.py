@@ -37,12 +37,12 @@ _libc = ctypes.CDLL(None, use_errno=True)
 def require(*, has_routers: bool = True) -> None:
     """Skip the test, with the reason, where this machine cannot have such a network."""
     if obstacle := _find_obstacle(has_routers):
-        pytest.skip(obstacle)
+        pytest.skip(f"no network namespaces: {obstacle}")
 
 
 def _find_obstacle(has_routers: bool) -> str:
     if os.geteuid() != 0:
-        return "network namespaces need root"
+        return "they need root"
     name = f"eco{os.getpid()}-probe"
     try:
         run("ip", "netns", "add", name)

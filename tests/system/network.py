@@ -35,6 +35,7 @@ from node.problem import Problem
 from protocols.economy.semantics import SUPPORTED
 from protocols.genesis import Allotment, Genesis, Member, Parameters
 from protocols.invitation import Contact, Invitation, write_line
+from tests.placing import require_networks_marker
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 WAIT_S_MAX = 40.0
@@ -52,6 +53,17 @@ def wait_until(is_done: Callable[[], Any], what: str, s_max: float = WAIT_S_MAX)
                 return value
         assert time.monotonic() < deadline, f"not within {s_max:.0f} s: {what}"
         time.sleep(POLL_S)
+
+
+def wait_reached(node: "RealNode", position: int, committee: str | None = None) -> None:
+    """Wait until the node has executed the batch at `position`. A write returns once its own node
+    has executed it: call this before reading its effect from another node."""
+
+    def has_reached() -> bool:
+        asked = node.client if committee is None else node.client.at(committee)
+        return asked.status().position >= position
+
+    wait_until(has_reached, f"position {position}: {node.log_path}")
 
 
 def make_environment(root: Path = ROOT) -> dict[str, str]:
@@ -159,6 +171,7 @@ class RealNode:
 
     def run(self, verb: str, *arguments: str) -> None:
         """A verb that runs the node, as `start` does."""
+        require_networks_marker()
         self.forget()
         words = (verb, "--home", self.home.path, *arguments)
         with open(self.log_path, "ab") as log:

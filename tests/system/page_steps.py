@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import econode
 from devnet.manifest import choose_ports
-from tests.system.network import ROOT, wait_until
+from tests.system.network import ROOT, wait_reached, wait_until
 from tests.system.own_service import OwnService
 
 EXAMPLES = ROOT / "docs" / "examples"
@@ -79,7 +79,7 @@ def do(node, *words):
 
 def catch_up(town, node):
     position = max(each.client.status().position for each in town.nodes)
-    wait_until(lambda: node.client.status().position >= position, "the newest entry")
+    wait_reached(node, position)
 
 
 def make_address():

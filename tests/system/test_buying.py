@@ -8,7 +8,7 @@ import econode
 from node.home.config import Capability
 from protocols.economy.semantics import SUPPORTED
 from tests.system.conftest import count_offers
-from tests.system.network import Network, wait_until
+from tests.system.network import Network, wait_reached, wait_until
 
 PICKY = """\
 def echo(data):
@@ -66,7 +66,7 @@ def poor(market):
     node.client.transfer(banker.peer_id, lent)
     yield node
     position = banker.client.transfer(node.peer_id, lent).position
-    wait_until(lambda: node.client.status().position >= position, "the credits back")
+    wait_reached(node, position)
 
 
 def test_a_task_without_terms_costs_what_sellers_ask(buyer):

@@ -3,7 +3,7 @@
 import pytest
 
 from node.problem import Problem
-from tests.system.network import RealNode, wait_until
+from tests.system.network import RealNode, wait_reached, wait_until
 from tests.system.town import Town, list_names
 from tests.system.town import form as form_of
 
@@ -42,7 +42,7 @@ def test_members_from_outside_find_each_other_and_others_follow(town):
     first.client.at("guild").transfer(second.peer_id, 100)
     position = second.client.at("guild").transfer(town.nodes[0].peer_id, 100).position
     follower = town.nodes[3]
-    wait_until(lambda: follower.client.at("guild").status().position >= position, "it follows")
+    wait_reached(follower, position, "guild")
     assert follower.client.at("guild").status().roles == ("observer",)
     with pytest.raises(Problem, match="no committee"):
         town.nodes[2].client.at("guild").status()
@@ -54,17 +54,13 @@ def test_a_formed_committee_forms_another(town):
     form(guild, "inner", "guild")
     position = town.nodes[0].client.at("guild/inner").transfer(town.nodes[1].peer_id, 1).position
     follower = town.nodes[3]
-    wait_until(
-        lambda: follower.client.at("guild/inner").status().position >= position, "it follows"
-    )
+    wait_reached(follower, position, "guild/inner")
     # the names of two committees that differ in their parents alone
     form(town.nodes, "inner")
     assert {"inner", "guild", "guild/inner"} <= set(list_names(town.nodes[0]))
     follower.kill()
     follower.start()
-    wait_until(
-        lambda: follower.client.at("guild/inner").status().position >= position, "it is back"
-    )
+    wait_reached(follower, position, "guild/inner")
     assert follower.stop() == 0
     report = follower.verify()
     assert report["valid"]

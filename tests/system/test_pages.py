@@ -41,7 +41,7 @@ NOT_RUN = {
 }
 """By the beginning of a command."""
 QUICK = ("programs.md", "scripts.md", "graphs.md", "integrations.md")
-"""The pages that `make test` goes through beside the README; `make test-full` takes all."""
+"""The pages that `make test-networks` follows beside the README; `make test-full` takes all."""
 MOOD = Capability(
     name="mood", kind="python", target="mood:find", verification="votes", answers="glad,sad,angry"
 )

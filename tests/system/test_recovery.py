@@ -5,7 +5,7 @@ import pytest
 from devnet.bench.recovery import WAYS, measure_recovery
 from protocols.genesis import Parameters
 from protocols.messages import BATCHES_MAX
-from tests.system.network import Network, RealNode, wait_until
+from tests.system.network import Network, RealNode, wait_reached
 
 CHECKPOINT_BATCHES = 10
 FAR = 8 * CHECKPOINT_BATCHES
@@ -84,7 +84,7 @@ def test_a_new_follower_begins_with_the_state(network):
         path.unlink()
     sleeper.start()
     network.wait_linked()
-    wait_until(lambda: sleeper.client.status().position >= FAR, "the state")
+    wait_reached(sleeper, FAR)
     network.wait_equal()
     held = sleeper.verify()["held"]
     assert held[0][0] == 0

@@ -20,6 +20,8 @@ from protocols.messages import FRAME_BYTES_MAX, Hop, Propose, Submit
 from protocols.router import AnyHop, decode_frame
 from tests.system.network import ROOT, make_environment
 
+pytestmark = pytest.mark.networks
+
 TAP = Path(__file__).resolve().parent / "tap"
 RUN_S_MAX = 200.0
 RULES = {str(kind.__struct_config__.tag): kind.__name__ for kind in get_args(AnyHop)}

@@ -1,0 +1,41 @@
+"""The suite's own guards: unlisted skips fail in CI, and `make test` starts no node."""
+
+import subprocess
+import sys
+
+import pytest
+
+from tests.placing import TESTS
+from tests.system.network import RealNode
+
+SKIPPING = {
+    "test_listed.py": "def test():\n    pytest.skip('only root makes devices')",
+    "test_in_call.py": "def test():\n    pytest.skip('later')",
+    "test_by_mark.py": "@pytest.mark.skip(reason='later')\ndef test():\n    pass",
+    "test_on_import.py": "pytest.importorskip('no_such_module')",
+}
+
+
+@pytest.mark.parametrize(
+    ("flags", "summary"),
+    [((), "4 skipped in"), (("--strict-skips",), "1 failed, 1 skipped, 2 errors in")],
+)
+def test_an_unlisted_skip_fails_only_with_the_option(tmp_path, flags, summary):
+    for name, text in SKIPPING.items():
+        (tmp_path / name).write_text(f"import pytest\n{text}\n")
+    done = subprocess.run(
+        [sys.executable, "-m", "pytest", "-p", "skips", "--continue-on-collection-errors", *flags],
+        env={"PYTHONPATH": str(TESTS), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"},
+        cwd=tmp_path,
+        capture_output=True,
+        text=True,
+        timeout=120,
+    )
+    assert f"= {summary}" in done.stdout
+
+
+def test_a_test_without_the_marker_cannot_start_a_node(tmp_path):
+    node = RealNode(tmp_path / "node")
+    with pytest.raises(pytest.fail.Exception, match="mark it with"):
+        node.start()
+    assert node.process is None
