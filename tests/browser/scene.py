@@ -43,7 +43,7 @@ def play(network: Network, liar: PrivateKey) -> Scene:
     file.write_text("what there is to count")
     task = do(first, "task", "submit", "--capability", "count", "--input", file)["tasks"][0]["id"]
     flags = ["--initial", "10", "--low", "10", "--high", "50", "--step", "10", "--pool", "1000"]
-    flags += ["--deposit", "100", "--term", "300s", "--bid-for", "6s", "--reveal-for", "3s"]
+    flags += ["--deposit", "100", "--term", "3600s", "--bid-for", "6s", "--reveal-for", "3s"]
     opened = do(first, "variable", "open", "rate", *flags)
     wait_until(lambda: second.client.market.variable("rate"), "the variable at the holder")
     second.client.auctions.bid(opened["auction"], 30)
@@ -85,7 +85,7 @@ def sell(opener: RealNode, others: list[RealNode]) -> str:
 
 def bid_openly(opener: RealNode, others: list[RealNode]) -> str:
     """An auction with rising bids that goes on."""
-    terms = ("--lot", "desk:10", "--cap", 1_000, "--increment", 5, "--bid-for", "600s")
+    terms = ("--lot", "desk:10", "--cap", 1_000, "--increment", 5, "--bid-for", "3600s")
     auction = do(opener, "auction", "open", "english", "--sell", *terms)["auction"]
     for turn, price in enumerate((10, 20, 40)):
         node = others[turn % len(others)]

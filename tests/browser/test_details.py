@@ -66,7 +66,7 @@ def test_auctions_and_their_bids(network, scene, open_page, tmp_path):
     shoot(page, "auction-english")
     go(page, f"auction/{scene.sold}")
     assert read_figure(page, "state") == "sold"
-    assert "gpu-hour: 90" in page.get_by_role("region", name="Sealed ones").inner_text()
+    assert "gpu-hour: 90" in page.get_by_role("region", name="Sealed bids").inner_text()
     shoot(page, "auction")
     assert check_elsewhere(page, network, tmp_path)["result"]["auction"] == scene.sold
 
@@ -125,7 +125,12 @@ def test_an_offence(network, scene, open_page, tmp_path):
 @pytest.mark.parametrize(
     ("text", "heading"),
     [
-        *(("task", "Task "), ("sold", "Auction "), ("account", "Account "), ("rate", "Found for")),
+        *(
+            ("task", "Task "),
+            ("sold", "Auction "),
+            ("account", "Account "),
+            ("rate", "Results for"),
+        ),
         *(("…account", "Account "), ("desk", "Auction "), ("count 1", "Market of count")),
         *(("entry 1", "Entry 1"), ("Task …", "Task "), ("variable rate", "Variable ")),
     ],

@@ -16,14 +16,17 @@ from tests.system.network import make_environment
 
 ADDRESS = re.compile(r"the dashboard, live: (http://127\.0\.0\.1:\d+/#token=[\w-]+)")
 FILES = 48
+LINES = 20_000
+"""Of each file: the tasks must be at work across several updates of the page."""
 START_S_MAX = 120
 
 
 @pytest.fixture
-def address(tmp_path):
-    """The address that `make devnet` has printed on a terminal, where it stays up after its job."""
+def devnet(tmp_path):
+    """The address that `make devnet` has printed on a terminal, and a function that lets its job
+    go on. The job is held, since it may be over before a browser has opened the page."""
     for number in range(FILES):
-        (tmp_path / f"{number}.txt").write_text(f"file {number} of the job\n" * 50)
+        (tmp_path / f"{number}.txt").write_text(f"file {number} of the job\n" * LINES)
     ours, terminal = pty.openpty()
     process = subprocess.Popen(
         ["make", "-s", "devnet", f"ARGS=--job {tmp_path}"],
@@ -38,8 +41,11 @@ def address(tmp_path):
     with open(ours, "rb", buffering=0) as screen:
         reader = Screen(screen)
         try:
-            yield reader.find(ADDRESS)
+            address = reader.find(ADDRESS)
+            os.killpg(process.pid, signal.SIGSTOP)  # the nodes have process groups of their own
+            yield address, lambda: os.killpg(process.pid, signal.SIGCONT)
         finally:
+            os.killpg(process.pid, signal.SIGCONT)
             os.killpg(process.pid, signal.SIGINT)
             process.wait(60)
             reader.thread.join(60)
@@ -68,7 +74,8 @@ class Screen:
             return pattern.search(self._text)[1]
 
 
-def test_its_dashboard_shows_the_job_in_every_view(browser, address):
+def test_its_dashboard_shows_the_job_in_every_view(browser, devnet):
+    address, resume = devnet
     errors = []
     page = browser.new_page(viewport={"width": 1200, "height": 900})
     page.set_default_timeout(WAIT_MS)
@@ -76,6 +83,7 @@ def test_its_dashboard_shows_the_job_in_every_view(browser, address):
     page.on("pageerror", lambda error: errors.append(str(error)))
     page.goto(address)
     page.wait_for_selector("#link.good")
+    resume()
     page.wait_for_selector(".flow [data-key=working] .chips a")
     shoot(page, "devnet", whole=False)  # docs/dashboard.png is this one
     for name in VIEWS:
