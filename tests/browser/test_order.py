@@ -83,7 +83,7 @@ def test_what_nobody_else_checks_is_judged_here(network, scene, open_page, tmp_p
         wait_until(lambda: f"'{name}'" in str(client.capabilities()), "an offer")
         page = open_page()
         fill(page, "<b>abc</b>", capability=f"{name} 1")
-        assert "Only one agent does it" in page.locator("main").inner_text()
+        assert "you decide whether to pay the agent" in page.locator("main").inner_text()
         task = start(page)
         page.get_by_role("region", name="Result").get_by_text(">b/<cba>b<").wait_for()
         page.get_by_role("button", name=button).click()

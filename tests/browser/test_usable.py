@@ -74,12 +74,12 @@ def test_the_keyboard_alone_will_do(open_page, scene):
     page.keyboard.press("Tab")
     assert page.evaluate("() => document.activeElement.className") == "skip"
     seen = []
-    for _ in range(8):
+    for _ in range(len(VIEWS) + 1):
         page.keyboard.press("Tab")
         seen.append(
             page.evaluate("() => document.activeElement.textContent || document.activeElement.name")
         )
-    assert seen[:7] == [*VIEWS, "text"]
+    assert seen == [*VIEWS, "text"]
     page.locator("nav a").first.focus()
     page.keyboard.press("Tab")
     assert page.evaluate("() => getComputedStyle(document.activeElement).outlineStyle") == "solid"
