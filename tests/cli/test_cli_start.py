@@ -7,8 +7,12 @@ import subprocess
 import sys
 from contextlib import closing
 
+import pytest
+
 from tests.cli.people import ROOT, Person, make_environment
 from tests.waiting import wait_until
+
+pytestmark = pytest.mark.networks
 
 
 def _start(person, *arguments):
