@@ -67,8 +67,8 @@ class Reporter(Woken):
                 remedy="wait until some terms have ended",
                 status=409,
             )
+        self._place.node.ledger.put_report(id_, note)  # first: if it fails, nothing is noted
         self._notes[id_] = note
-        self._place.node.ledger.put_report(id_, note)
         await self._place.node.ledger.flush()
 
     def compute_seal(self, variable: Variable, objective_ppm: int) -> bytes:
