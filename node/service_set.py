@@ -10,6 +10,7 @@ T = TypeVar("T")
 Sample = tuple[str, tuple[str, ...], float]
 """A metric's name, the values of its labels in their order, and its value."""
 Job = Callable[[], Awaitable[object]]
+_LISTENER = ("on_executed", "on_certified", "on_transferred")
 
 
 class ServiceSet:
@@ -52,8 +53,12 @@ class ServiceSet:
         return service
 
     def add(self, service: T) -> T:
-        """Share `service`, and have the node call each hook that it has."""
-        if hasattr(service, "on_executed"):
+        """Share `service`, and have the node call each hook that it has. Raises TypeError for a
+        service with only some of a listener's methods."""
+        missing = [name for name in _LISTENER if not hasattr(service, name)]
+        if 0 < len(missing) < len(_LISTENER):
+            raise TypeError(f"the listener {type(service).__name__} lacks {' and '.join(missing)}")
+        if not missing:
             self.listeners.append(cast(Listener, service))
         hooks: dict[str, list[Any]] = {
             "load": self.loads,

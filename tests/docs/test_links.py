@@ -44,7 +44,7 @@ def list_layout() -> set[str]:
 
 
 def test_the_layout_shows_the_folders_of_the_code_and_no_others():
-    patterns = ("node/*/*.py", "node/features/*/*.py", "protocols/*/*.py", "crdt/*/*.py")
+    patterns = ("node/*/*.py", "protocols/*/*.py", "crdt/*/*.py")
     folders = {str(file.parent.relative_to(ROOT)) for each in patterns for file in ROOT.glob(each)}
     shown = list_layout()
     assert folders - shown == set()

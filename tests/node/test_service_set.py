@@ -23,6 +23,8 @@ class Full(Plain):
     def on_executed(self, executed):
         self.context.append(executed)
 
+    on_certified = on_transferred = on_executed
+
     def list_alarms(self):
         return ["alarm"]
 
@@ -62,3 +64,11 @@ def test_a_committee_finds_its_own_service_before_that_of_the_node():
     assert (committee[Plain].context, node[Plain].context) == ("committee", "node")
     with pytest.raises(KeyError):
         committee[Full]
+
+
+def test_half_a_listener_is_refused_at_once():
+    class Half:
+        on_executed = print
+
+    with pytest.raises(TypeError, match="Half lacks on_certified and on_transferred"):
+        ServiceSet().add(Half())
