@@ -211,7 +211,9 @@ def _guard(
     today(self, app, owner_only, body_bytes_max, hosts, limits)
 
 
-@former_call("node.api.feeds:feed_views", when=lambda given: hasattr(given["node"], "views"))
+@former_call(
+    "node.api.feeds:feed_views", when=lambda given: not hasattr(given["node"], "watch_document")
+)
 def _feed_views(today: Function, node: Any) -> Any:
     return today(node.views)
 
