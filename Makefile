@@ -9,7 +9,7 @@ NAME =
 NODES = $(if $(filter ensemble federated,$(NAME)),8,4)
 # More workers than cores, since many tests wait for timers and processes.
 WORKERS = 3
-PYTEST = $(BIN)/python -m pytest -n $(WORKERS) --dist loadgroup
+PYTEST = $(BIN)/python -m pytest -n $(WORKERS) --dist loadfile
 
 # The extras that .venv has: `make setup` lifts them with the rest, and puts them into a new .venv.
 EXTRAS := $(wildcard $(patsubst %,.venv/%.stamp,market mcp a2a otel scripts))

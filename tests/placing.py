@@ -1,9 +1,14 @@
 """Assigns each test to `make test` or `make test-networks`, and to a group that one worker runs."""
 
-from collections import defaultdict
+import json
+import tempfile
+from functools import cached_property
 from pathlib import Path
 
 import pytest
+from xdist.remote import Producer
+from xdist.scheduler import LoadFileScheduling
+from xdist.workermanage import WorkerController
 
 TESTS = Path(__file__).resolve().parent
 NETWORK_FOLDERS = {"bench", "browser", "deploy", "interop", "system"}
@@ -11,28 +16,53 @@ NETWORK_FOLDERS = {"bench", "browser", "deploy", "interop", "system"}
 SHARED_NETWORKS = ("village", "network")
 """Fixtures of running networks that outlive a file."""
 
+_GROUPS = pytest.StashKey[Path]()
 _running: list[pytest.Item] = []
 
 
-@pytest.hookimpl(tryfirst=True)  # before -m selects, and before xdist reads the groups
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """A file is one group. The files that share a network form one group together, so that each of
-    their tests always runs after the same tests."""
-    files = defaultdict(list)
+@pytest.hookimpl(tryfirst=True)  # before -m selects
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Mark tests by their folder. Group the files that share a network, so that each of their
+    tests always runs after the same tests."""
+    groups = {}
     for item in items:
-        files[item.path].append(item)
-    for path, tests in files.items():
-        name = path.relative_to(TESTS)
-        folder = name.parts[0]
-        group = name.as_posix()
-        if folder == "browser":
-            group = folder
-        elif folder == "system":
-            group = next(filter(None, map(_find_shared, tests)), group)
-        for item in tests:
-            item.add_marker(pytest.mark.xdist_group(group))
-            if folder in NETWORK_FOLDERS:
-                item.add_marker(pytest.mark.networks)
+        folder = item.path.relative_to(TESTS).parts[0]
+        if folder in NETWORK_FOLDERS:
+            item.add_marker(pytest.mark.networks)
+        if group := folder if folder == "browser" else _find_shared(item):
+            groups.setdefault(item.nodeid.partition("::")[0], group)
+    worker = getattr(config, "workerinput", {})
+    if worker.get("workerid") == "gw0":
+        Path(worker["groups"]).write_text(json.dumps(groups))
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_configure_node(node: WorkerController) -> None:
+    """Only workers collect tests: the first one tells the scheduler the groups through a file."""
+    config = node.config
+    if _GROUPS not in config.stash:
+        folder = tempfile.TemporaryDirectory()
+        config.add_cleanup(folder.cleanup)
+        config.stash[_GROUPS] = Path(folder.name) / "groups.json"
+    node.workerinput["groups"] = str(config.stash[_GROUPS])
+
+
+class GroupScheduling(LoadFileScheduling):
+    """Gives one worker a whole group, or a whole file. The marker `xdist_group` is no alternative:
+    with pytest 9.2, xdist 3.8 ignores it without a warning."""
+
+    @cached_property
+    def _groups(self) -> dict[str, str]:
+        return json.loads(self.config.stash[_GROUPS].read_text())
+
+    def _split_scope(self, nodeid: str) -> str:
+        file = super()._split_scope(nodeid)
+        return self._groups.get(file, file)
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> GroupScheduling | None:
+    return GroupScheduling(config, log) if config.getvalue("dist") == "loadfile" else None
 
 
 def _find_shared(item: pytest.Item) -> str | None:
