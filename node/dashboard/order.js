@@ -62,7 +62,7 @@ async function describePlan(store, order) {
     ["expected price", plan.price === null ? "not known yet" : credits(plan.price)],
     ...(plan.check_fee === null ? [] : [["fee per check", credits(plan.check_fee)]]),
     ["reserved until the task ends", credits(plan.escrow + plan.fees)], ["verification", CHECKS[plan.verification]]]),
-  h("p", {}, `What it does not cost comes back. ${order.sealed
+  h("p", {}, `Unspent credits are returned. ${order.sealed
     ? "Agents that work on it can read the input, and nobody else." : "Members can read the input."}`),
   plan.obstacles.length
     ? h("p", { class: "bad" }, `It would be refused now: ${plan.obstacles.map(words).join(", ")}.`)
