@@ -1,1 +1,2 @@
-"""Ask: tasks whose verification mode and price the node chooses by a table of rules."""
+"""Lets a user submit a task without choosing its settings: the node picks the budget and the way to
+verify the result from a table of rules."""

@@ -1,4 +1,5 @@
-"""econode ask: runs a task with settings chosen by a table of rules."""
+"""`econode ask` runs a task and lets the node choose its settings, such as the budget and the way
+to verify the result, from a table of rules."""
 
 import os
 import sys

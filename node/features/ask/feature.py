@@ -1,4 +1,5 @@
-"""Declares the feature `ask` to the node."""
+"""Registers the HTTP handlers that submit a task with settings that the node chooses for the
+user."""
 
 from node.feature import Feature
 from node.features.ask.handlers import AskHandlers

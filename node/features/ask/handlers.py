@@ -1,4 +1,5 @@
-"""The local API's routes where the node chooses how a task is done."""
+"""Handles the HTTP requests that submit or preview a task whose settings, such as the budget and
+the way to verify the result, the node chooses for the user."""
 
 from typing import Annotated
 
@@ -21,16 +22,20 @@ AnyCommittee = Annotated[
 
 
 class AskHandlers(Handlers):
-    """Answers the routes of this feature's routes.py."""
+    """Handles the HTTP requests that submit or preview a task whose settings, such as the budget
+    and the way to verify the result, the node chooses for the user."""
 
     @handles(routes.SUBMIT)
     async def _submit(self, request: Request, committee: AnyCommittee = None) -> Response:
-        """Open a task whose mode, agents, auction and committee the node's rules choose."""
+        """Submit a task and let the node choose its settings. A table of rules decides how the
+        result is verified, how many nodes take part, how the task is auctioned and which committee
+        handles it."""
         wanted = parse(await request.body(), AskOrder)
         return answer(await self._node.ask.submit(wanted, committee))
 
     @handles(routes.PLAN)
     async def _plan(self, request: Request, committee: AnyCommittee = None) -> Response:
-        """Preview the settings that the node's rules would choose, and why. Nothing is paid."""
+        """Preview the settings that the node would choose for a task, with the reason. Nothing is
+        submitted or paid."""
         wanted = parse(await request.body(), AskPlanOrder)
         return answer(await self._node.ask.plan(wanted, committee))

@@ -1,4 +1,4 @@
-"""Routes of the local API for tasks whose terms the node chooses."""
+"""Declares the HTTP endpoints that submit or preview a task whose settings the node chooses."""
 
 from node.features.ask import schemas
 from node.routes.route import Route

@@ -1,4 +1,5 @@
-"""API schemas for `ask`, where the node chooses how a task is run."""
+"""Defines the HTTP requests and responses for submitting a task whose settings, such as the budget
+and the way to verify the result, the node chooses for the user."""
 
 from typing import Annotated
 
@@ -16,11 +17,15 @@ _Questions = Annotated[int, msgspec.Meta(ge=1, le=QUESTIONS_MAX)]
 
 
 class AskOrder(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request to run a task on the blob `input`. `budget` limits the total cost, including
-    verification and fee; the node chooses `budget` and `duration_ms` if they are omitted. `stakes`:
-    how costly a wrong result would be. `questions`: the number of questions in the input, in case
-    agents vote. `after`: an earlier task for this request that found no executor or no reproducible
-    result; the retry gets its remaining credits and time."""
+    """A request to run a task on an uploaded input, leaving it to the node to choose how the task
+    is auctioned and verified.
+
+    `input` is the input's digest. `budget` limits the total cost, including verification and fee;
+    the node chooses `budget` and `duration_ms` if they are omitted. `stakes`: how costly a wrong
+    result would be. `questions`: the number of questions in the input, in case agents vote.
+    `after`: an earlier task for this request that found no executor or no reproducible result; the
+    retry gets its remaining credits and time.
+    """
 
     capability: _Capability
     input: HexDigest
@@ -32,8 +37,11 @@ class AskOrder(Answer, frozen=True, forbid_unknown_fields=True):
 
 
 class AskPlanOrder(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request to preview an AskOrder, for an input of the given size, encrypted (`sealed`) or
-    not."""
+    """A request to preview the settings and cost that the node would choose for a task, without
+    submitting the task.
+
+    It is like AskOrder, but gives only the input's size and whether it is encrypted (`sealed`).
+    """
 
     capability: _Capability
     budget: Positive | None = None
@@ -45,9 +53,13 @@ class AskPlanOrder(Answer, frozen=True, forbid_unknown_fields=True):
 
 
 class AskPlan(Answer, frozen=True):
-    """The settings chosen by the rule named `rule`, with a one-line reason in `why`. `POST
-    /v1/tasks` in `committee` with `capability`, `budget` and `options` opens the same task. Its
-    total cost is at most `most` credits, and about `expected` if known."""
+    """The settings that the node chose for a task from its table of rules, with the reason and the
+    cost.
+
+    `rule` names the rule, and `why` gives a one-line reason. `POST /v1/tasks` in `committee` with
+    `capability`, `budget` and `options` opens the same task. Its total cost is at most `most`
+    credits, and about `expected` if known.
+    """
 
     why: str
     rule: str
@@ -64,7 +76,10 @@ class AskPlan(Answer, frozen=True):
 
 
 class Asked(Answer, frozen=True):
-    """The task that was opened in the plan's committee; it ends in an entry after `position`."""
+    """Confirms that a task was submitted, and gives the settings that the node chose for it.
+
+    The task was opened in the plan's committee; it ends in a log entry after `position`.
+    """
 
     task: str
     position: int

@@ -1,4 +1,5 @@
-"""Implements `ask`: gathers the inputs of the rules, and opens the task that they choose."""
+"""Chooses a task's settings for the user, by applying a table of rules to the request and to the
+current offers and prices, and submits the task."""
 
 from collections import Counter
 from collections.abc import Callable, Sequence
@@ -31,9 +32,13 @@ from protocols.economy.state import EconomyState
 
 
 class AskService:
-    """Plans and opens tasks by the rules of `ask`. NodeService's conventions apply. `committee`
-    None means any that this node takes part in. Problems: not-found, unknown-capability,
-    invalid-rules, no-rule-fits, no-second-attempt."""
+    """Chooses a task's settings, such as the budget and the way to verify the result, from a table
+    of rules, and previews or submits the task.
+
+    NodeService's conventions apply. `committee` None means any that this node takes part in.
+    Problems: `not-found`, `unknown-capability`, `invalid-rules`, `no-rule-fits`,
+    `no-second-attempt`.
+    """
 
     def __init__(self, node: NodeContext, at: Callable[[str], TaskService]) -> None:
         self._node, self._at = node, at

@@ -1,1 +1,5 @@
-"""General auctions: opening them, bidding, solving bundles and delivering goods."""
+"""Lets users buy and sell arbitrary goods by auction: opening auctions, bidding, choosing the
+winners among bids for bundles of goods, and delivering.
+
+The code calls these "general auctions", as opposed to the auction that each task has.
+"""

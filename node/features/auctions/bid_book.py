@@ -1,4 +1,5 @@
-"""Stores this node's sealed and winning bids in general auctions, in memory and on disk."""
+"""Stores this node's sealed and winning bids in user-opened auctions, in memory and on disk, so
+that they survive a restart."""
 
 import logging
 from collections import Counter
@@ -28,7 +29,11 @@ be ordered, or bids higher and higher."""
 
 
 class BidBook:
-    """The bids of one node, in all its committees."""
+    """Keeps this node's sealed and winning auction bids, in memory and on disk, so that they
+    survive a restart.
+
+    One instance serves all of the node's committees.
+    """
 
     def __init__(self, ledger: "Ledger") -> None:
         self._ledger = ledger

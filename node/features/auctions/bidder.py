@@ -1,5 +1,5 @@
-"""Bids for this node's agent in one committee's general auctions, and reveals all of the node's
-sealed bids, even after a restart."""
+"""Bids automatically for this node in user-opened auctions, and reveals all of the node's sealed
+bids when they are due, even after a restart."""
 
 import logging
 
@@ -37,7 +37,10 @@ FACTS_PAGE = 500
 
 
 class Bidder:
-    """Places and reveals bids in the background, as decided by `protocols.agents.plan_auctions`."""
+    """Places this node's automatic auction bids and reveals its sealed bids, in the background.
+
+    `protocols.agents.plan_auctions` decides what to do.
+    """
 
     def __init__(self, place: Place, secret: bytes, book: BidBook) -> None:
         self._place = place

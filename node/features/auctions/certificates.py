@@ -1,5 +1,8 @@
-"""Builds the certificate of an auction's result from this node's ledger file, which it only
-reads."""
+"""Builds a file that proves an auction's result to anybody, from the node's stored copy of the
+committee's log.
+
+The ledger file is only read.
+"""
 
 from pathlib import Path
 

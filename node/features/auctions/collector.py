@@ -1,5 +1,5 @@
-"""Downloads files that sellers deliver to this node's account, as soon as a delivery is
-committed."""
+"""Downloads the files that this node bought at auction, as soon as the committee records that the
+seller has delivered them."""
 
 import logging
 
@@ -59,7 +59,7 @@ async def fetch_delivery(place: Place, delivered: Delivered) -> bytes:
 
 
 class Collector(Woken):
-    """Downloads files delivered to this account."""
+    """Downloads, in the background, the files that this node bought at auction."""
 
     def __init__(self, place: Place) -> None:
         super().__init__()

@@ -1,4 +1,5 @@
-"""Proposes winning bundles with the CP-SAT solver. Runs only in a worker process.
+"""Uses the CP-SAT solver of OR-Tools to propose the winning bids of a combinatorial auction. It
+runs only in a worker process.
 
 OR-Tools is the extra `market`. It computes in 64 bits, and which of several best sets it finds
 differs by machine, so nothing here is trusted: whoever uses a proposal checks that it may win and

@@ -1,4 +1,4 @@
-"""Converts ledger rows, facts and views of general auctions into API responses."""
+"""Converts the node's records of user-opened auctions into the form that the HTTP API returns."""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
@@ -22,9 +22,11 @@ from protocols.economy.auction_model import AuctionView
 
 @dataclass(frozen=True, slots=True)
 class Known:
-    """The data that a node has on an auction. `facts` are in order; of open bids, each bidder's
-    last is enough. `own` are the node's stored bids; `quote` and `position` are as in
-    `service.Auction`."""
+    """Everything that a node knows about one auction, gathered to build an API response.
+
+    `facts` are in order; of open bids, each bidder's last is enough. `own` are the node's stored
+    bids; `quote` and `position` are as in `service.Auction`.
+    """
 
     row: AuctionRow
     terms: AuctionTerms

@@ -1,4 +1,5 @@
-"""Declares the feature `auctions` to the node."""
+"""Registers the parts of a node that take part in user-opened auctions: the HTTP handlers, the
+store of bids, and the background jobs that bid, search for winners and download purchases."""
 
 from node.agents.agent import compute_agent_secret
 from node.feature import Feature

@@ -1,4 +1,4 @@
-"""The local API's routes about general auctions."""
+"""Handles the HTTP requests that open auctions, bid in them, and deliver and accept the goods."""
 
 from typing import Annotated
 
@@ -15,11 +15,13 @@ from protocols.genesis import MAIN_COMMITTEE
 
 
 class AuctionHandlers(Handlers):
-    """Answers the routes of this feature's routes.py."""
+    """Handles the HTTP requests that open auctions, bid in them, and deliver and accept the
+    goods."""
 
     @handles(routes.OPEN)
     async def _open(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """Open an auction (body: AuctionOrder); responds once it is executed."""
+        """Open an auction to sell or buy goods (body: AuctionOrder). The response comes once the
+        committee has recorded the auction."""
         wanted = parse(await request.body(), schemas.AuctionOrder)
         return answer(await self._node.at(committee).auctions.open(wanted))
 
@@ -32,7 +34,7 @@ class AuctionHandlers(Handlers):
         cursor: HexCursor = None,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """General auctions, by id."""
+        """List the auctions that users opened, sorted by id."""
         found = await self._node.at(committee).auctions.list(state, mine, limit, cursor)
         return answer(found)
 
@@ -40,8 +42,11 @@ class AuctionHandlers(Handlers):
     async def _show(
         self, prefix: Prefix, proof: Proof = False, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """Get an auction's details; `own` bids are included only for a token that may trade. With
-        `proof`: the latest facts about it."""
+        """Get the details of one auction.
+
+        `own` bids are included only for a token that may trade. With `proof`, the response proves
+        the latest events recorded about the auction in the log.
+        """
         found = await self._node.at(committee).auctions.show(prefix.lower())
         if proof:
             committee_id, id_ = self._node.at(committee).get_id(), found.summary.id
@@ -55,8 +60,11 @@ class AuctionHandlers(Handlers):
     async def _bid(
         self, request: Request, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """Place a bid (body: AuctionBidOrder); responds once it is executed. The node reveals a
-        sealed bid automatically, even after a restart."""
+        """Place a bid in an auction (body: AuctionBidOrder). The response comes once the committee
+        has recorded the bid.
+
+        The node reveals a sealed bid automatically, even after a restart.
+        """
         wanted = parse(await request.body(), schemas.AuctionBidOrder)
         auctions = self._node.at(committee).auctions
         return answer(await auctions.bid(prefix.lower(), wanted))
@@ -70,7 +78,7 @@ class AuctionHandlers(Handlers):
     async def _deliver(
         self, request: Request, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """Report the delivery of a sold item (body: AuctionDeliverOrder)."""
+        """Report that goods sold at auction have been delivered (body: AuctionDeliverOrder)."""
         wanted = parse(await request.body(), schemas.AuctionDeliverOrder)
         auctions = self._node.at(committee).auctions
         return answer(await auctions.deliver(prefix.lower(), wanted))
@@ -79,7 +87,8 @@ class AuctionHandlers(Handlers):
     async def _accept(
         self, request: Request, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """Accept a delivery, fully or in part (body: AuctionAcceptOrder)."""
+        """Accept goods bought at auction, and pay all or part of their price (body:
+        AuctionAcceptOrder)."""
         wanted = parse(await request.body(), schemas.AuctionAcceptOrder)
         auctions = self._node.at(committee).auctions
         return answer(await auctions.accept(prefix.lower(), wanted))
@@ -91,7 +100,8 @@ class AuctionHandlers(Handlers):
         winner: PeerId | None = None,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """Download the delivered file as raw bytes; if there are several winners, name one."""
+        """Download the file that an auction's seller delivered, as raw bytes. If the auction has
+        several winners, the request must name one."""
         if winner is not None:
             check_peer("winner", winner)
         return give_bytes(await self._node.at(committee).auctions.result(prefix.lower(), winner))
@@ -100,8 +110,10 @@ class AuctionHandlers(Handlers):
     async def _certificate(
         self, prefix: Prefix, wait: bool = False, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """Download the certificate of the result as raw bytes; with `wait`, wait until it is
-        certified."""
+        """Download a file that proves an auction's result, as raw bytes.
+
+        With `wait`, the request waits until the result is certified.
+        """
         data = await self._node.at(committee).auctions.certificate(prefix.lower(), wait)
         return give_bytes(data)
 
@@ -109,6 +121,7 @@ class AuctionHandlers(Handlers):
     async def _plan_tasks(
         self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """Estimate the auction and cost of tasks (body: TaskPlanOrder). Nothing is submitted."""
+        """Estimate what tasks would cost and how they would be auctioned (body: TaskPlanOrder).
+        Nothing is submitted."""
         wanted = parse(await request.body(), schemas.TaskPlanOrder)
         return answer(await self._node.at(committee).auctions.plan_tasks(wanted))

@@ -1,4 +1,5 @@
-"""Explanations and remedies for refused auction operations, by reason code."""
+"""Turns the code with which the committee refuses a request about an auction into an explanation
+and a suggested fix for the user."""
 
 _SHOW = "see `econode auction show ID`"
 

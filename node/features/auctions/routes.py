@@ -1,4 +1,4 @@
-"""Routes of the local API for auctions."""
+"""Declares the HTTP endpoints for opening auctions, bidding, and delivering and accepting goods."""
 
 from node.features.auctions import schemas
 from node.routes.route import Route

@@ -1,4 +1,7 @@
-"""API schemas for general auctions. Lots are identified by name, accounts by PeerId."""
+"""Defines the HTTP requests and responses for auctions that users open to buy or sell goods.
+
+Lots are identified by name, accounts by PeerId.
+"""
 
 from typing import Annotated, Literal, get_args
 
@@ -32,8 +35,11 @@ PeerText = Annotated[str, msgspec.Meta(max_length=64)]
 
 
 class AuctionLot(Answer, frozen=True, forbid_unknown_fields=True):
-    """One item to sell or buy. `limit` is the reserve price when selling, or the highest price when
-    buying. `blob` is the digest of a description."""
+    """One good (a "lot") to be sold or bought in an auction.
+
+    `limit` is the reserve price when selling, or the highest price when buying. `blob` is the
+    digest of a description.
+    """
 
     name: Name
     limit: Amount
@@ -42,8 +48,11 @@ class AuctionLot(Answer, frozen=True, forbid_unknown_fields=True):
 
 
 class AuctionOrder(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request to open an auction; docs/market.md lists the terms of each kind. `forward`: this
-    node's account sells; `reverse`: it buys. Durations are milliseconds."""
+    """A request to open an auction in which this node's account sells or buys goods.
+
+    `forward` means that the account sells, `reverse` that it buys. Durations are milliseconds.
+    docs/market.md lists the terms of each kind of auction.
+    """
 
     kind: AuctionKind
     direction: Direction
@@ -65,23 +74,29 @@ class AuctionOrder(Answer, frozen=True, forbid_unknown_fields=True):
 
 
 class AuctionBundle(Answer, frozen=True, forbid_unknown_fields=True):
-    """A price for a bundle of lots."""
+    """Part of an auction bid: one price for a set of goods (lots) that are won together or not at
+    all."""
 
     lots: Annotated[tuple[Name, ...], msgspec.Meta(min_length=1, max_length=LOTS_MAX)]
     price: Positive
 
 
 class AuctionBidOrder(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request to bid: `price` for a single lot, or `bundles`, of which at most one wins. With
-    neither, the bidder passes. In a dutch auction, `price` is the worst price to accept."""
+    """A request to bid in an auction, either for a single good or for alternative sets of goods.
+
+    `price` is for a single lot; of `bundles`, at most one wins. With neither, the bidder passes. In
+    a Dutch auction, `price` is the worst price to accept.
+    """
 
     price: Positive | None = None
     bundles: Annotated[tuple[AuctionBundle, ...], msgspec.Meta(max_length=BUNDLES_MAX)] = ()
 
 
 class AuctionDeliverOrder(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request to report the delivery of `winner`'s lots. `winner` may be omitted if there is only
-    one."""
+    """A request to record that the goods traded with one winner of an auction have been delivered.
+
+    `winner` may be omitted if there is only one.
+    """
 
     winner: PeerText | None = None
     blob: HexDigest | None = None
@@ -89,16 +104,21 @@ class AuctionDeliverOrder(Answer, frozen=True, forbid_unknown_fields=True):
 
 
 class AuctionAcceptOrder(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request to pay `paid_ppm` millionths of the price of `winner`'s agreement; the rest
-    burns."""
+    """A buyer's request to accept goods bought at auction and to pay all or part of their price.
+
+    The seller gets `paid_ppm` millionths of the price agreed with `winner`; the rest is burned.
+    """
 
     winner: PeerText | None = None
     paid_ppm: Annotated[int, msgspec.Meta(ge=1, le=PPM)] = PPM
 
 
 class AuctionBidDone(Answer, frozen=True):
-    """A bid recorded in the log entry at `position`. `said` is sealed, placed, accepted (a dutch
-    price) or passed. The node reveals sealed bids automatically."""
+    """Confirms that the committee has recorded an auction bid in its log.
+
+    `position` is that of the log entry. `said` is `sealed`, `placed`, `accepted` (the price of a
+    Dutch auction) or `passed`. The node reveals sealed bids automatically.
+    """
 
     auction: str
     said: Literal["sealed", "placed", "accepted", "passed"]
@@ -107,7 +127,8 @@ class AuctionBidDone(Answer, frozen=True):
 
 
 class AuctionBid(Answer, frozen=True):
-    """The public view of a bid; `bundles` is None while it is sealed."""
+    """An auction bid as everybody can see it. Its prices (`bundles`) are None until a sealed bid is
+    revealed."""
 
     bidder: str
     weight_ppm: int
@@ -115,9 +136,12 @@ class AuctionBid(Answer, frozen=True):
 
 
 class AuctionAward(Answer, frozen=True):
-    """The lots that `winner` buys or supplies for `price`. `delivery` is none (paid when the
-    auction ended), due, delivered, or the outcome: accepted, silent (no answer, so paid in full) or
-    undelivered."""
+    """One winner's share of an auction's result: the goods (lots) that the winner buys or supplies,
+    their price, and the state of their delivery.
+
+    `delivery` is `none` (paid when the auction ended), `due`, `delivered`, or the outcome:
+    `accepted`, `silent` (no answer, so paid in full) or `undelivered`.
+    """
 
     winner: str
     lots: tuple[str, ...]
@@ -129,9 +153,12 @@ class AuctionAward(Answer, frozen=True):
 
 
 class AuctionSummary(Answer, frozen=True):
-    """A summary of an auction. `title` is the name of the first of its `lots`. `price` is the best
-    open bid, and later the total price of all winners. `paid` is the amount that sellers finally
-    received; it is set by the history routes."""
+    """A summary of an auction, as shown in lists.
+
+    `title` is the name of the first of its `lots`. `price` is the best open bid, and later the
+    total price of all winners. `paid` is the amount that sellers finally received; it is set by the
+    history routes.
+    """
 
     id: str
     state: AuctionState
@@ -158,9 +185,12 @@ class AuctionPage(Answer, frozen=True):
 
 
 class Auction(Answer, frozen=True):
-    """Full details of an auction. `quote`: the price that this account must bid now (english) or
-    would accept (dutch). `own`: this node's unrevealed bid. `waiting`: accounts that must act next.
-    `gap_ppm`: how far the result may be from the optimum."""
+    """The full details of one auction, as the HTTP API returns them.
+
+    `quote`: the price that this account must bid now (english) or would accept (dutch). `own`: this
+    node's unrevealed bid. `waiting`: accounts that must act next. `gap_ppm`: how far the result may
+    be from the optimum.
+    """
 
     summary: AuctionSummary
     terms: AuctionOrder
@@ -178,7 +208,8 @@ class Auction(Answer, frozen=True):
 
 
 class AuctionOpened(Answer, frozen=True):
-    """An auction that was opened, in the entry at `position`."""
+    """Confirms that an auction was opened. `position` says where in the committee's log this is
+    recorded."""
 
     auction: str
     position: int
@@ -186,8 +217,11 @@ class AuctionOpened(Answer, frozen=True):
 
 
 class TaskPlanOrder(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request to estimate `count` tasks of a capability, each with an input of `input_bytes`. The
-    node chooses the budget and duration if they are omitted."""
+    """A request to estimate what a number of tasks of one kind would cost, without submitting them.
+
+    It covers `count` tasks of a capability, each with an input of `input_bytes`. The node chooses
+    the budget and duration if they are omitted.
+    """
 
     capability: Annotated[str, msgspec.Meta(min_length=1, max_length=129)]
     count: Annotated[int, msgspec.Meta(ge=1, le=PLANNED_MAX)]
@@ -198,8 +232,11 @@ class TaskPlanOrder(Answer, frozen=True, forbid_unknown_fields=True):
 
 
 class TaskPlan(Answer, frozen=True):
-    """The estimated auction and cost of tasks, as of log `position`; see
-    `protocols/agents/task_plan.py`."""
+    """An estimate of what some tasks would cost and how they would be auctioned, made before they
+    are submitted.
+
+    It is based on the state at log `position`; see `protocols/agents/task_plan.py`.
+    """
 
     position: int
     capability: str

@@ -1,4 +1,4 @@
-"""Implements the API for one committee's general auctions.
+"""Opens auctions, bids in them and looks them up in one committee, on behalf of the HTTP API.
 
 What the committee would refuse at the cost of a fee is refused here before anything is sent, as far
 as this node's state shows it.
@@ -62,9 +62,12 @@ SPREAD_SECONDS_MAX = 10.0
 
 
 class AuctionService:
-    """Opens, bids in and reads one committee's general auctions. NodeService's conventions apply.
-    Problems of methods that name an auction: not-found, ambiguous. Methods that change something
-    add auction-closed, and the reasons in docs/protocol-operations.md with - for _."""
+    """Opens auctions, bids in them and looks them up in one committee, on behalf of the HTTP API.
+
+    NodeService's conventions apply. Methods that name an auction raise the problems `not-found` and
+    `ambiguous`. Methods that change something add `auction-closed`, and the reasons in
+    docs/protocol-operations.md with `-` for `_`.
+    """
 
     def __init__(self, place: Place, bidder: Bidder, news: LogNews) -> None:
         self._place, self._node = place, place.node

@@ -1,4 +1,5 @@
-"""Searches for better winners of combinatorial auctions that the committee could not solve exactly.
+"""Searches for a better set of winning bids in combinatorial auctions that the committee could not
+solve exactly.
 
 Whenever such an auction waits in the committed state, the search runs in a worker process, one at a
 time, and what it found is submitted if it is better than what stands there by then. Members take
@@ -33,8 +34,11 @@ TRIED_MAX = 1_024
 
 
 class Solver(Woken):
-    """Searches for better winners in one committee and submits them, while this node is a
-    member."""
+    """Searches in the background for a better set of winning bids in combinatorial auctions, and
+    submits any improvement to the committee.
+
+    It serves one committee, and works only while this node is a member.
+    """
 
     def __init__(self, place: Place) -> None:
         super().__init__()

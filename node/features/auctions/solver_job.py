@@ -1,4 +1,5 @@
-"""The solver worker's job: takes an auction's bids and returns the best winners that it finds.
+"""Finds the best set of winning bids that it can for a combinatorial auction. This is the code that
+runs in the solver's worker process.
 
 Greedy first, CP-SAT where it is installed, then our own branch and bound from the better of both,
 with far more work than ordered code may do; the certificate is ours in any case.
@@ -21,8 +22,10 @@ FOUND_BYTES_MAX = 512 * 1024
 
 
 class Job(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The input of a search. `work_max` is in tableau cells; `use_cp_sat` uses CP-SAT if
-    installed."""
+    """The input of a search for the winning bids of a combinatorial auction.
+
+    `work_max` is in cells of the simplex tableau; `use_cp_sat` uses CP-SAT if installed.
+    """
 
     auction: bytes
     seed: bytes
@@ -33,8 +36,8 @@ class Job(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Found(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The result of a search: the winners, their gap to the optimum, its proof, and whether CP-SAT
-    helped."""
+    """The result of a search for the winning bids of a combinatorial auction: the winners, a proven
+    bound on their distance from the optimum, and whether the CP-SAT solver was used."""
 
     winners: tuple[ChosenBundle, ...]
     gap_ppm: int

@@ -1,4 +1,5 @@
-"""Runs one search for winners in a worker process, with limits on memory, CPU and time."""
+"""Runs one search for an auction's winning bids in a worker process, with limits on memory, CPU and
+time."""
 
 from pathlib import Path
 from secrets import token_hex
@@ -19,7 +20,8 @@ _TARGET = "node.features.auctions.solver_job:solve"
 
 
 class SolverFailed(EconodeError):
-    """The worker died, timed out or returned an invalid result."""
+    """The worker process that searches for an auction's winning bids died, timed out or returned an
+    invalid result."""
 
 
 async def solve_apart(job: Job, scratch: Path) -> Found:

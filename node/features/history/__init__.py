@@ -1,1 +1,2 @@
-"""History: the newest tasks and auctions, and the log entries about each."""
+"""Lets users browse past tasks and auctions, and the events that the committee's log records about
+each."""

@@ -1,4 +1,4 @@
-"""Declares the feature `history` to the node."""
+"""Registers the HTTP handlers for browsing and searching past tasks and auctions."""
 
 from node.feature import Feature
 from node.features.history.handlers import HistoryHandlers

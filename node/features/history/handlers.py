@@ -1,4 +1,5 @@
-"""The local API's routes about the past: newest tasks and auctions, stories, proofs of entries."""
+"""Handles the HTTP requests that list and search past tasks and auctions, show the events of each,
+and prove entries of the committee's log."""
 
 from typing import Annotated
 
@@ -25,7 +26,8 @@ _Position = Annotated[int, Path(ge=0, le=U63_MAX)]
 
 
 class HistoryHandlers(Handlers):
-    """Answers the routes of this feature's routes.py."""
+    """Handles the HTTP requests that list and search past tasks and auctions, show the events of
+    each, and prove entries of the committee's log."""
 
     @handles(routes.TASKS)
     async def _tasks(
@@ -36,8 +38,10 @@ class HistoryHandlers(Handlers):
         mine: bool = False,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """List tasks, newest first, with counts by state. `mine`: only those that this node's
-        account opened."""
+        """List tasks, newest first, with the number of tasks in each state.
+
+        With `mine`, only those that this node's account opened are included.
+        """
         return answer(await self._node.at(committee).history.tasks(state, limit, cursor, mine))
 
     @handles(routes.AUCTIONS)
@@ -49,8 +53,10 @@ class HistoryHandlers(Handlers):
         mine: bool = False,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """List general auctions, newest first, with counts by state. `mine`: only those that this
-        node's account opened."""
+        """List the auctions that users opened, newest first, with the number in each state.
+
+        With `mine`, only those that this node's account opened are included.
+        """
         return answer(await self._node.at(committee).history.auctions(state, limit, cursor, mine))
 
     @handles(routes.STORY)
@@ -61,19 +67,27 @@ class HistoryHandlers(Handlers):
         cursor: Cursor = None,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """Get the facts about a task, an auction, a variable or a capability's market."""
+        """List the events that the committee's log records about one subject, such as a task or an
+        auction.
+
+        The subject may also be a variable, or the market of a capability.
+        """
         subject = bytes.fromhex(id)
         return answer(await self._node.at(committee).history.story(subject, limit, cursor))
 
     @handles(routes.FIND)
     async def _find(self, text: _Text, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """Search tasks, auctions, variables and accounts by id prefix, name, or a PeerId or its
-        end."""
+        """Find tasks and auctions by the start of their id, accounts by the end of their PeerId,
+        and shared settings (variables) by name.
+
+        A whole PeerId matches, too.
+        """
         return answer(await self._node.at(committee).history.find(text))
 
     @handles(routes.PROVE)
     async def _prove(
         self, position: _Position, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """A light proof of all facts of an entry of the committee's log."""
+        """Get a proof of all events in one entry of the committee's log. The proof can be checked
+        without a copy of the log."""
         return give_bytes(await self._node.at(committee).history.prove_entry(position))

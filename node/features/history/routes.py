@@ -1,4 +1,4 @@
-"""Routes of the local API for the history of a committee."""
+"""Declares the HTTP endpoints for browsing and searching past tasks, auctions and log entries."""
 
 from node.features.history import schemas
 from node.routes.route import Route

@@ -1,4 +1,5 @@
-"""API schemas for history: recent tasks and auctions, and the facts about one subject."""
+"""Defines the HTTP responses for browsing history: pages of past tasks and auctions, the recorded
+events of one of them, and search results."""
 
 from typing import Any, Literal
 
@@ -14,9 +15,12 @@ FoundKind = Literal["task", "auction", "variable", "account"]
 
 
 class TaskHistory(Answer, frozen=True):
-    """The tasks whose opening is in this node's ledger, newest first. `counts` gives the number of
-    all known tasks by state, or of this node's with `mine`. `next` is the cursor of the next page,
-    None at the end."""
+    """A page of past and current tasks, newest first, with the number of tasks in each state.
+
+    It lists the tasks whose opening is in this node's ledger. `counts` gives the number of all
+    known tasks by state, or of this node's with `mine`. `next` is the cursor of the next page, None
+    at the end.
+    """
 
     counts: dict[str, int]
     tasks: tuple[Task, ...]
@@ -24,7 +28,10 @@ class TaskHistory(Answer, frozen=True):
 
 
 class AuctionHistory(Answer, frozen=True):
-    """A page of general auctions, newest first, with `counts` and `next` as in TaskHistory."""
+    """A page of the auctions that users opened, newest first, with the number in each state.
+
+    `counts` and `next` are as in TaskHistory.
+    """
 
     counts: dict[str, int]
     auctions: tuple[AuctionSummary, ...]
@@ -32,8 +39,12 @@ class AuctionHistory(Answer, frozen=True):
 
 
 class StoryFact(Answer, frozen=True):
-    """The fact at `item` of the entry at `position`. `certified`: a quorum signed that entry or a
-    later one."""
+    """One event in the history of a task, an auction or another subject, with its location in the
+    committee's log.
+
+    The event is number `item` of the entry at `position`. `certified`: a quorum signed that entry
+    or a later one.
+    """
 
     position: int
     item: int
@@ -43,8 +54,11 @@ class StoryFact(Answer, frozen=True):
 
 
 class Story(Answer, frozen=True):
-    """The facts about a task, an auction, a variable or the market of a capability, the oldest
-    first."""
+    """The events that the committee's log records about one subject, such as a task or an auction,
+    oldest first.
+
+    The subject may also be a variable, or the market of a capability.
+    """
 
     id: str
     facts: tuple[StoryFact, ...]
@@ -52,13 +66,20 @@ class Story(Answer, frozen=True):
 
 
 class FoundThing(Answer, frozen=True):
-    """One search result. An account's id is its PeerId, and a variable's id is its name."""
+    """One search result: the kind and id of a task, an auction, an account or a shared setting (a
+    "variable").
+
+    An account's id is its PeerId, and a variable's id is its name.
+    """
 
     kind: FoundKind
     id: str
 
 
 class Found(Answer, frozen=True):
-    """Search results, at most FOUND_MAX of each kind."""
+    """The results of a search by id or name for tasks, auctions, accounts and shared settings.
+
+    There are at most FOUND_MAX of each kind.
+    """
 
     found: tuple[FoundThing, ...]

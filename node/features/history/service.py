@@ -1,4 +1,5 @@
-"""Implements the API for one committee's history, from the ledger."""
+"""Reads past tasks, auctions and events from the node's stored copy of a committee's log, on behalf
+of the HTTP API."""
 
 from collections.abc import Collection
 from functools import partial
@@ -26,8 +27,12 @@ from node.services.proofs import ProofService
 
 
 class HistoryService:
-    """Reads one committee's history. NodeService's conventions apply. Pages have at most
-    HISTORY_PER_PAGE_MAX items; a cursor is the `next` of the previous page."""
+    """Lists and searches the past tasks, auctions and events of one committee, on behalf of the
+    HTTP API.
+
+    NodeService's conventions apply. Pages have at most HISTORY_PER_PAGE_MAX items; a cursor is the
+    `next` of the previous page.
+    """
 
     def __init__(self, place: Place, waits: Waits, proofs: ProofService) -> None:
         self._place, self._node, self._waits, self._proofs = place, place.node, waits, proofs

@@ -1,1 +1,2 @@
-"""Market data: prices, halts, anomalies, and the variables that a committee agrees on."""
+"""Reports task prices, trading halts and unusual behaviour in the network. It also manages
+"variables": shared settings that the winner of an auction may set for a period."""

@@ -1,5 +1,8 @@
-"""Updates one committee's anomalies and collusion screens by periodically scanning new ledger
-entries, in a thread and at a bounded cost."""
+"""Looks for unusual behaviour and signs of collusion among nodes, by periodically scanning new
+entries of the committee's log.
+
+The scan runs in a thread and at a bounded cost.
+"""
 
 import logging
 from collections import Counter
@@ -31,8 +34,12 @@ TOLD_MAX = 4_096
 
 
 class AnomalyDesk:
-    """The current findings for a committee. `anomalies` and `evidence` (from the screens) cover the
-    entries from `first` to `last`, of which `skipped` were not scanned."""
+    """Scans one committee's log for unusual behaviour and signs of collusion, and holds the current
+    findings.
+
+    `anomalies` and `evidence` (from the screens) cover the entries from `first` to `last`, of which
+    `skipped` were not scanned.
+    """
 
     def __init__(self, place: Place) -> None:
         self._place = place

@@ -14,7 +14,8 @@ _NEWEST = f"median of the newest {watch.NEWEST}"
 
 
 class Rule(NamedTuple):
-    """The rule that detects a kind of anomaly, and harmless causes that can trigger it."""
+    """Describes, for users, how one kind of unusual behaviour is detected and which harmless causes
+    can look the same."""
 
     what: str
     alike: str

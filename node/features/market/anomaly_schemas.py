@@ -1,13 +1,17 @@
-"""API schemas for anomalies."""
+"""Defines the HTTP responses that report unusual behaviour of nodes or prices."""
 
 from node.schemas.answer import Answer
 
 
 class AnomalyFound(Answer, frozen=True):
-    """An anomaly: a hint to investigate, not proof. `subjects` (PeerIds; empty for the committee
-    itself) show the value `observed`, where `low` to `high` is usual, over `count` observations.
-    `unit` is ppm, ms or credits. `capability` is a name or an id. A finding of a collusion screen
-    has `numbers` instead. `rule` describes the comparison."""
+    """One case of unusual behaviour found in the committee's log. It is a hint to investigate, not
+    proof of wrongdoing.
+
+    `subjects` (PeerIds; empty for the committee itself) show the value `observed`, where `low` to
+    `high` is usual, over `count` observations. `unit` is ppm, ms or credits. `capability` is a name
+    or an id. A finding of a collusion screen has `numbers` instead. `rule` describes the
+    comparison.
+    """
 
     kind: str
     subjects: tuple[str, ...]
@@ -23,8 +27,11 @@ class AnomalyFound(Answer, frozen=True):
 
 
 class Anomalies(Answer, frozen=True):
-    """The anomalies in the log entries from `first` to `last`. `skipped` entries were not scanned,
-    because too many arrived at once."""
+    """The cases of unusual behaviour found in a range of the committee's log.
+
+    The range is from `first` to `last`. `skipped` entries were not scanned, because too many
+    arrived at once.
+    """
 
     first: int
     last: int

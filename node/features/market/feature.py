@@ -1,4 +1,5 @@
-"""Declares the feature `market` to the node."""
+"""Registers the parts of a node that watch task prices and manage auctioned shared settings: the
+HTTP handlers, the background jobs, and a metric that counts cases of unusual behaviour."""
 
 from collections.abc import Iterator
 

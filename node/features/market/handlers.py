@@ -1,4 +1,5 @@
-"""The local API's routes about markets and variables."""
+"""Handles the HTTP requests about task prices, trading halts, unusual behaviour and variables
+(shared settings whose control is auctioned)."""
 
 from typing import Annotated
 
@@ -17,7 +18,8 @@ _Positions = Annotated[int, Query(ge=1, le=schemas.POSITIONS_SCREENED_MAX)]
 
 
 class MarketHandlers(Handlers):
-    """Answers the routes of this feature's routes.py."""
+    """Handles the HTTP requests about task prices, trading halts, unusual behaviour and variables
+    (shared settings whose control is auctioned)."""
 
     @handles(routes.PRICES)
     async def _prices(
@@ -26,7 +28,10 @@ class MarketHandlers(Handlers):
         cursor: Cursor = None,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """Posted prices and halts of all capabilities."""
+        """List each kind of task with its current guide price and whether its trading is halted.
+
+        The guide price, or "posted price", follows demand and binds nobody.
+        """
         found = await self._node.at(committee).market.prices()
         page, following = cut_page(found.prices, lambda each: each.capability, limit, cursor)
         return answer(msgspec.structs.replace(found, prices=page, next=following))
@@ -39,7 +44,11 @@ class MarketHandlers(Handlers):
         cursor: Cursor = None,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """Posted prices of a capability (name or id), the newest first."""
+        """List the past guide prices of one kind of task, newest first.
+
+        The capability (the kind of task) is given by name or id. The guide price, or "posted
+        price", follows demand and binds nobody.
+        """
         return answer(
             await self._node.at(committee).market.price_history(capability, limit, cursor)
         )
@@ -53,8 +62,12 @@ class MarketHandlers(Handlers):
         proof: Proof = False,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """Halts of all capabilities or of one, the newest first. With `proof`: the last halt of
-        one."""
+        """List the times that trading in a kind of task was halted for abnormal prices, newest
+        first.
+
+        The list covers all capabilities (kinds of task) or one. With `proof`, the response proves
+        the last halt of one.
+        """
         found = await self._node.at(committee).market.halts(capability, limit, cursor)
         if proof:
             if capability is None or not found.halts:
@@ -72,7 +85,8 @@ class MarketHandlers(Handlers):
         cursor: Cursor = None,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """Screen the latest log entries for collusion; each finding includes its numbers."""
+        """Search the latest entries of the committee's log for signs of collusion among bidders.
+        Each finding includes the numbers that support it."""
         market = self._node.at(committee).market
         found = await market.screens(positions, everything=everything)
         page, following = cut_page(found.evidence, schemas.name_evidence, limit, cursor)
@@ -80,7 +94,8 @@ class MarketHandlers(Handlers):
 
     @handles(routes.ANOMALIES)
     async def _anomalies(self, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """List unusual behaviour of the market, agents and members, with the supporting numbers."""
+        """List unusual behaviour of prices, worker nodes and committee members, with the supporting
+        numbers."""
         return answer(await self._node.at(committee).market.anomalies())
 
     @handles(routes.VARIABLES)
@@ -90,14 +105,15 @@ class MarketHandlers(Handlers):
         cursor: Cursor = None,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """List the open variables."""
+        """List the open variables (shared settings whose control is auctioned)."""
         found = (await self._node.at(committee).variables.list()).variables
         page, following = cut_page(found, lambda each: each.id, limit, cursor)
         return answer(schemas.Variables(variables=page, next=following))
 
     @handles(routes.OPEN)
     async def _open(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """Open a variable (body: VariableTerms); responds once it is executed."""
+        """Create a variable, a shared setting whose control is auctioned (body: VariableTerms). The
+        response comes once the committee has recorded it."""
         terms = parse(await request.body(), VariableTerms)
         return answer(await self._node.at(committee).variables.open(terms))
 
@@ -105,8 +121,11 @@ class MarketHandlers(Handlers):
     async def _variable(
         self, name: Name, proof: Proof = False, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """Get a variable by name or id, even after it has closed. With `proof`: the latest facts
-        about it."""
+        """Get a variable (a shared setting whose control is auctioned) by name or id, even after it
+        has closed.
+
+        With `proof`, the response proves the latest events recorded about the variable in the log.
+        """
         found = await self._node.at(committee).variables.show(name)
         if proof:
             committee_id, id_ = self._node.at(committee).get_id(), found.summary.id
@@ -121,7 +140,8 @@ class MarketHandlers(Handlers):
         cursor: Cursor = None,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """The events of a variable, oldest first."""
+        """List the events of a variable (a shared setting whose control is auctioned), oldest
+        first."""
         variables = self._node.at(committee).variables
         return answer(await variables.history(name, limit, cursor))
 
@@ -129,7 +149,8 @@ class MarketHandlers(Handlers):
     async def _set(
         self, request: Request, name: Name, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """Set a variable that this account holds (body: VariableValue)."""
+        """Set a shared setting (a variable) whose control this account won at auction (body:
+        VariableValue)."""
         wanted = parse(await request.body(), schemas.VariableValue)
         variables = self._node.at(committee).variables
         return answer(await variables.set(name, wanted.value))
@@ -138,8 +159,13 @@ class MarketHandlers(Handlers):
     async def _report(
         self, request: Request, name: Name, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """Commit to a member's report on a term, or reveal it once reporting has closed (body:
-        VariableReport)."""
+        """Rate how well an auction's winner tuned a shared setting (body: VariableReport). The
+        first request commits to this committee member's rating; repeating it after reporting has
+        closed reveals the rating.
+
+        The setting is a variable, and the rating is the member's report on one term (the period for
+        which the winner controlled it).
+        """
         wanted = parse(await request.body(), schemas.VariableReport)
         variables = self._node.at(committee).variables
         return answer(await variables.report(name, wanted.objective_ppm))

@@ -1,5 +1,8 @@
-"""Explanations and remedies for refused variable operations and rate-limited bids, by reason
-code."""
+"""Explains to the user, with a suggested fix, why the committee refused a request about a variable
+(a shared setting whose control is auctioned) or a bid that exceeded a rate limit.
+
+The texts are looked up by reason code.
+"""
 
 _LOOK = "see `econode variable show NAME`"
 

@@ -1,4 +1,5 @@
-"""Reveals this node's committed reports on variables when they are due, even after a restart."""
+"""Reveals this node's sealed ratings when they are due, even after a restart. A rating (a "report")
+says how well an auction's winner tuned a shared setting (a "variable")."""
 
 import hashlib
 import logging
@@ -31,7 +32,11 @@ OPEN_MAX = 1_000
 
 
 class Reporter(Woken):
-    """Stores this node's reports on one committee's variables, and reveals them when due."""
+    """Stores this node's sealed ratings of how well an auction's winner tuned a shared setting (a
+    "variable"), and reveals them when they are due.
+
+    There is one instance for each committee.
+    """
 
     def __init__(self, place: Place) -> None:
         super().__init__()

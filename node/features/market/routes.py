@@ -1,4 +1,5 @@
-"""Routes of the local API for market data and variables."""
+"""Declares the HTTP endpoints for task prices, trading halts, unusual behaviour and variables
+(shared settings whose control is auctioned)."""
 
 from crdt.facts.market import VariableTerms
 from node.features.market import schemas

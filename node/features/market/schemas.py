@@ -1,5 +1,8 @@
-"""API schemas for markets and variables. Capabilities are identified by id, and also by name while
-somebody offers them."""
+"""Defines the HTTP requests and responses for task prices, trading halts, signs of collusion and
+variables (shared settings whose control is auctioned).
+
+Capabilities are identified by id, and also by name while somebody offers them.
+"""
 
 import hashlib
 from typing import Annotated, Literal
@@ -16,11 +19,13 @@ VariableState = Literal["auction", "term", "report", "report_reveal", "closed"]
 
 
 class MarketPrice(Answer, frozen=True):
-    """The market of a capability. `price` is the posted price, None before the first award. `mean`
-    is the mean price of the last `awards`, the reference for halts. `agents` can currently be
-    invited to bid. `asks` are their prices for a small input, ascending; `recent` are the latest
-    award prices, newest first. `check_fee` is the fee that a node would pay each verifier or judge,
-    None if there are none."""
+    """The current prices of one kind of task (a capability), and how many nodes can bid for it.
+
+    `price` is the posted price, None before the first award. `mean` is the mean price of the last
+    `awards`, the reference for halts. `agents` can currently be invited to bid. `asks` are their
+    prices for a small input, ascending; `recent` are the latest award prices, newest first.
+    `check_fee` is the fee that a node would pay each verifier or judge, None if there are none.
+    """
 
     capability: str
     name: str | None
@@ -35,7 +40,8 @@ class MarketPrice(Answer, frozen=True):
 
 
 class MarketPrices(Answer, frozen=True):
-    """The markets of all capabilities that are offered or were awarded, sorted by name."""
+    """The current prices of every kind of task that is on offer or has been sold, sorted by
+    name."""
 
     agreed_time_ms: int
     prices: tuple[MarketPrice, ...]
@@ -43,7 +49,11 @@ class MarketPrices(Answer, frozen=True):
 
 
 class PricePoint(Answer, frozen=True):
-    """A price posted in the log entry at `position`, and the numbers used to compute it."""
+    """One point in the history of the guide price for a kind of task, with the figures of supply
+    and demand from which the price was computed.
+
+    The price was posted in the log entry at `position`.
+    """
 
     position: int
     time_ms: int
@@ -56,7 +66,8 @@ class PricePoint(Answer, frozen=True):
 
 
 class PriceHistory(Answer, frozen=True):
-    """Posted prices of a capability, the newest first."""
+    """The past guide prices of one kind of task, newest first. A guide price follows demand and
+    binds nobody."""
 
     capability: str
     name: str | None
@@ -65,8 +76,11 @@ class PriceHistory(Answer, frozen=True):
 
 
 class MarketHalt(Answer, frozen=True):
-    """A market halt, recorded at `position`, because `price` was too far from the `mean` of
-    `awards`."""
+    """A temporary halt of trading in one kind of task, imposed because its auction prices strayed
+    too far from their recent mean.
+
+    It is recorded at `position`. `price` was too far from the `mean` of `awards`.
+    """
 
     capability: str
     name: str | None
@@ -81,15 +95,19 @@ class MarketHalt(Answer, frozen=True):
 
 
 class MarketHalts(Answer, frozen=True):
-    """A list of graphs, newest first."""
+    """A list of temporary halts of trading in a kind of task, each caused by abnormal prices,
+    newest first."""
 
     halts: tuple[MarketHalt, ...]
     next: str | None = None
 
 
 class ScreenEvidence(Answer, frozen=True):
-    """A collusion screen's finding on `parties`, with its numbers. `about` is a capability or an
-    auction's opener. It is a hint to investigate, not proof."""
+    """The result of one statistical test for collusion among accounts, with the supporting numbers.
+    It is a hint to investigate, not proof.
+
+    `parties` are the accounts. `about` is a capability or an auction's opener.
+    """
 
     screen: Literal["cover_bids", "rotation", "shill", "wash_trading"]
     parties: tuple[str, ...]
@@ -99,7 +117,8 @@ class ScreenEvidence(Answer, frozen=True):
 
 
 class Screened(Answer, frozen=True):
-    """The findings of the collusion screens for the log entries from `first` to `last`."""
+    """The results of statistical tests for collusion among bidders, run on the committee's log from
+    position `first` to `last`."""
 
     first: int
     last: int
@@ -108,9 +127,12 @@ class Screened(Answer, frozen=True):
 
 
 class VariableSummary(Answer, frozen=True):
-    """A summary of a variable. `auction` sells the right to set it in the current round.
-    `deadline_ms` is the end of the current stage; None during an auction and after the last
-    term."""
+    """A summary of a variable: a shared setting that the winner of an auction may set for a period
+    (a "term").
+
+    `auction` sells the right to set it in the current round. `deadline_ms` is the end of the
+    current stage; None during an auction and after the last term.
+    """
 
     id: str
     name: str
@@ -126,15 +148,18 @@ class VariableSummary(Answer, frozen=True):
 
 
 class Variables(Answer, frozen=True):
-    """The open variables, oldest first."""
+    """The open variables (shared settings whose control is auctioned), oldest first."""
 
     variables: tuple[VariableSummary, ...]
     next: str | None = None
 
 
 class Variable(Answer, frozen=True):
-    """Full details of a variable. `reported` lists the members that have committed to a report on
-    the current term."""
+    """The full details of a variable: a shared setting that the winner of an auction may set for a
+    period (a "term").
+
+    `reported` lists the members that have committed to a report on the current term.
+    """
 
     summary: VariableSummary
     terms: VariableTerms
@@ -144,7 +169,8 @@ class Variable(Answer, frozen=True):
 
 
 class VariableEvent(Answer, frozen=True):
-    """A fact about a variable, in the entry at `position`."""
+    """One event in the history of a variable (a shared setting whose control is auctioned), with
+    its position in the committee's log."""
 
     position: int
     time_ms: int
@@ -152,7 +178,7 @@ class VariableEvent(Answer, frozen=True):
 
 
 class VariableHistory(Answer, frozen=True):
-    """The events of a variable, oldest first."""
+    """The events of a variable (a shared setting whose control is auctioned), oldest first."""
 
     id: str
     name: str
@@ -161,8 +187,12 @@ class VariableHistory(Answer, frozen=True):
 
 
 class VariableDone(Answer, frozen=True):
-    """The outcome of an operation on a variable, recorded at `position`. A report is `sealed` at
-    first, and `reported` once revealed. For a new variable, `auction` sells the right to set it."""
+    """Confirms that the committee has recorded a request about a variable (a shared setting whose
+    control is auctioned).
+
+    `position` is that of the log entry. A report is `sealed` at first, and `reported` once
+    revealed. For a new variable, `auction` sells the right to set it.
+    """
 
     id: str
     name: str
@@ -174,14 +204,19 @@ class VariableDone(Answer, frozen=True):
 
 
 class VariableValue(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request to set a variable: a number, or the name of a choice."""
+    """A request to give a new value to a variable (a shared setting whose control is auctioned).
+    The value is a number, or the name of one of the variable's predefined choices."""
 
     value: Annotated[str, msgspec.Meta(min_length=1, max_length=VALUE_CHARS_MAX)]
 
 
 class VariableReport(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request to report how well a term met its objective, in millionths. The first request
-    commits to the report; repeating it reveals the report once that is due."""
+    """A committee member's rating of how well an auction's winner tuned a shared setting (a
+    "variable"), in millionths of the goal.
+
+    The rating covers one term. The first request commits to the report; repeating it reveals the
+    report once that is due.
+    """
 
     objective_ppm: Annotated[int, msgspec.Meta(ge=0, le=PPM)]
 

@@ -1,4 +1,5 @@
-"""Implements the API for one committee's prices, halts, screens and anomalies."""
+"""Looks up task prices, trading halts, signs of collusion and other unusual behaviour in one
+committee, on behalf of the HTTP API."""
 
 import contextlib
 
@@ -29,8 +30,12 @@ PREFIX_MIN = 4
 
 
 class MarketService:
-    """Reads one committee's markets. NodeService's conventions apply. `capability` is a name or an
-    id; methods that take one raise the problems not-found and ambiguous."""
+    """Looks up task prices, trading halts, signs of collusion and other unusual behaviour in one
+    committee, on behalf of the HTTP API.
+
+    NodeService's conventions apply. `capability` is a name or an id; methods that take one raise
+    the problems `not-found` and `ambiguous`.
+    """
 
     def __init__(self, place: Place, desk: AnomalyDesk) -> None:
         self._place, self._node, self._desk = place, place.node, desk

@@ -1,4 +1,5 @@
-"""Implements the API for one committee's variables: their rights, values and reports."""
+"""Implements the HTTP API for variables: shared settings that the winner of an auction may set for
+a period, after which committee members rate the outcome."""
 
 import trio
 
@@ -22,9 +23,13 @@ from protocols.economy.operations.variables import CommitReport, OpenVariable, S
 
 
 class VariableService:
-    """Opens, sets and reads one committee's variables. NodeService's conventions apply. `variable`
-    is a name or an id prefix; methods that take one raise the problems not-found and ambiguous.
-    Methods that change something add the reasons in docs/protocol-operations.md with - for _."""
+    """Creates, sets and looks up variables (shared settings whose control is auctioned) in one
+    committee, on behalf of the HTTP API.
+
+    NodeService's conventions apply. `variable` is a name or an id prefix; methods that take one
+    raise the problems `not-found` and `ambiguous`. Methods that change something add the reasons in
+    docs/protocol-operations.md with `-` for `_`.
+    """
 
     def __init__(self, place: Place, reporter: Reporter) -> None:
         self._place, self._node, self._reporter = place, place.node, reporter

@@ -1,1 +1,2 @@
-"""Offers: the capabilities that this node sells, and the agents that run them."""
+"""Lets a node sell work: it announces the kinds of task (capabilities) that it can run, then bids
+for such tasks and runs them."""

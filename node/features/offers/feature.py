@@ -1,4 +1,5 @@
-"""Declares the feature `offers` to the node."""
+"""Registers the parts of a node that sell work: the list of the kinds of task that it offers, the
+agent that bids for tasks and runs them, and the HTTP handlers that manage the offers."""
 
 from functools import partial
 

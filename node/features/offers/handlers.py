@@ -1,4 +1,5 @@
-"""The local API's routes about capabilities that other programs of the owner lend the node."""
+"""Handles the HTTP requests by which local programs offer, through this node, to run tasks for the
+network."""
 
 from typing import Annotated
 
@@ -16,31 +17,43 @@ OfferName = Annotated[
 
 
 class OfferHandlers(Handlers):
-    """Answers the routes of this feature's routes.py."""
+    """Handles the HTTP requests by which local programs make, list and withdraw offers to run tasks
+    for the network."""
 
     @handles(routes.LEND)
     async def _lend(self, request: Request) -> Response:
-        """Offer a local program as a capability. To renew the lease, repeat the request before it
-        expires, without an Idempotency-Key."""
+        """Offer to run a kind of task for the network with a local program. The offer expires
+        unless it is renewed.
+
+        To renew it, repeat the request before it expires, without an Idempotency-Key.
+        """
         wanted = parse(await request.body(), schemas.OfferRequest)
         return answer(await self._node.offers.lend(wanted))
 
     @handles(routes.LIST)
     async def _list(self, limit: Limit = PAGE_MAX, cursor: Cursor = None) -> Response:
-        """The capabilities that programs currently serve through this node."""
+        """List the kinds of task (capabilities) that local programs currently offer through this
+        node."""
         found = await self._node.offers.list()
         page, following = cut_page(found, lambda each: each.name, limit, cursor)
         return answer(schemas.Offers(offers=page, next=following))
 
     @handles(routes.WITHDRAW)
     async def _withdraw(self, name: OfferName) -> Response:
-        """Withdraw an offer. Repeat the request until no tasks are running, and keep the program up
-        until then; otherwise other agents must redo that work."""
+        """Withdraw a local program's offer to run tasks.
+
+        Repeat the request until no tasks are running, and keep the program up until then; otherwise
+        other agents must redo that work.
+        """
         return answer(await self._node.offers.withdraw(name))
 
     @handles(routes.REOFFER)
     async def _reoffer(self, request: Request, name: OfferName) -> Response:
-        """Offer a capability, served or from config.toml, again after a strike. The node first
-        repeats the task of the strike, and refuses if the result still differs."""
+        """Offer a kind of task again after a wrong result (a "strike") ended the offer. The node
+        first reruns the task that it got wrong, and refuses if the result still differs from the
+        agreed one.
+
+        The capability may be served by a program or come from config.toml.
+        """
         wanted = parse(await request.body(), schemas.ReofferRequest)
         return answer(await self._node.offers.reoffer(name, wanted.risk_bond))

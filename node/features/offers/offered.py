@@ -1,4 +1,4 @@
-"""Agents' current offers, by capability."""
+"""Lists each kind of task (capability) on offer in the network, with the nodes that offer it."""
 
 from collections.abc import Iterable
 

@@ -1,4 +1,4 @@
-"""Routes of the local API for offers."""
+"""Declares the HTTP endpoints by which local programs offer to run tasks for the network."""
 
 from node.features.offers import schemas
 from node.routes.route import Route

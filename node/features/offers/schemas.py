@@ -1,4 +1,5 @@
-"""API schemas for capabilities that the owner's programs serve through the node."""
+"""Defines the HTTP requests and responses by which local programs offer, through this node, to run
+tasks for the network."""
 
 from typing import Annotated
 
@@ -15,7 +16,8 @@ _Size = Annotated[int, msgspec.Meta(ge=1, le=64 << 20)]
 
 
 class OfferLimits(Answer, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
-    """The limits that the node enforces for a served capability; None uses config.toml."""
+    """The limits that the node enforces on the tasks that it passes to a local program. A limit
+    that is None is taken from config.toml."""
 
     wall_s: Annotated[float, msgspec.Meta(gt=0, le=30 * 86_400)] | None = None
     input_bytes_max: _Size | None = None
@@ -23,16 +25,19 @@ class OfferLimits(Answer, frozen=True, forbid_unknown_fields=True, omit_defaults
 
 
 class OfferSample(Answer, frozen=True, forbid_unknown_fields=True):
-    """The SHA-256, in hex, of a program's test input and of its result. For an `exact` offer, the
-    node publishes them and compares them with those of other offers."""
+    """The SHA-256 hashes, in hex, of a test input and of a program's result for it. They reveal
+    whether nodes that offer the same kind of task compute the same results.
+
+    For an `exact` offer, the node publishes them and compares them with those of other offers.
+    """
 
     input: _Digest
     output: _Digest
 
 
 class OfferRequest(Answer, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
-    """A request to offer a local program as a capability. The offer expires `lease_ms` after the
-    last such request.
+    """A request to offer a kind of task (a capability) to the network, to be run by a local
+    program. The offer expires `lease_ms` after the last such request.
 
     The node sends each input as a POST to / on `port` of 127.0.0.1, with HTTP basic authentication
     (user `node`, password `secret`), and takes the body of the answer as the result. `judges`: the
@@ -57,11 +62,14 @@ class OfferRequest(Answer, frozen=True, forbid_unknown_fields=True, omit_default
 
 
 class Offer(Answer, frozen=True):
-    """A capability served by a program. `price` is per task, plus `price_per_kib` and
-    `price_per_mib` for its input. `committees` have recorded the offer. `under_way` tasks may still
-    need the program after the offer is withdrawn. `obstacle`: why it gets no work now. `limits`:
-    the effective limits. `on_trial`: the node is testing it on recent verified tasks, and offers it
-    only if the results match. `warning`: its sample's result differs from those of other offers."""
+    """The state of a local program's offer to run a kind of task (a capability) for the network.
+
+    `price` is per task, plus `price_per_kib` and `price_per_mib` for its input. `committees` have
+    recorded the offer. `under_way` tasks may still need the program after the offer is withdrawn.
+    `obstacle`: why it gets no work now. `limits`: the effective limits. `on_trial`: the node is
+    testing it on recent verified tasks, and offers it only if the results match. `warning`: its
+    sample's result differs from those of other offers.
+    """
 
     name: str
     version: str
@@ -83,21 +91,28 @@ class Offer(Answer, frozen=True):
 
 
 class Offers(Answer, frozen=True):
-    """The capabilities that programs currently serve through this node."""
+    """The kinds of task (capabilities) that local programs currently offer through this node."""
 
     offers: tuple[Offer, ...]
     next: str | None = None
 
 
 class ReofferRequest(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request to offer a capability again after a strike. `risk_bond` must be true: the next
-    outvoted result costs the bond and the seat."""
+    """A request to offer a kind of task again after a wrong result (a "strike") ended the offer.
+
+    `risk_bond` must be true: the next outvoted result costs the account its bond and its seat on
+    the committee.
+    """
 
     risk_bond: bool = False
 
 
 class Reoffered(Answer, frozen=True):
-    """A capability offered again in `committees` after a strike, with a description of the risk."""
+    """Confirms that a kind of task is on offer again after a wrong result (a "strike"), and warns
+    of the penalty for another one.
+
+    `committees` are those in which it is offered again.
+    """
 
     name: str
     committees: tuple[str, ...]

@@ -1,4 +1,5 @@
-"""Implements the API for capabilities that the owner's programs serve through this node."""
+"""Manages the offers that local programs make, through this node's HTTP API, to run tasks for the
+network."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -29,7 +30,11 @@ from protocols.economy.tasks.strikes import STRIKE_MS
 
 
 class OfferService:
-    """Submits votes to remove or replace members. NodeService's conventions apply."""
+    """Makes, renews, lists and withdraws the offers of local programs to run tasks for the network.
+    It also restores an offer that was withdrawn because of a wrong result.
+
+    NodeService's conventions apply.
+    """
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node

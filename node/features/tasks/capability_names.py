@@ -1,4 +1,5 @@
-"""Resolves the capability name that a user gives to a capability id.
+"""Resolves the name of a capability (a kind of task that nodes offer), as a user typed it, to the
+capability's id.
 
 A name belongs to nobody: any agent may offer something else under it, by mistake or on purpose. So
 a name means what most agents offer by it; for another capability, give the version or the id.
@@ -22,8 +23,10 @@ _BUILT_IN_IDS = frozenset(make_spec(item).id for item in BUILT_IN.values())
 
 @dataclass(frozen=True, slots=True)
 class Chosen:
-    """The capability that a name resolved to. `note` explains the choice if the name was
-    ambiguous."""
+    """The capability (a kind of task that nodes offer) that a user's name for it resolved to.
+
+    `note` explains the choice if the name was ambiguous.
+    """
 
     id: bytes
     verification: Verification
@@ -34,7 +37,8 @@ class Chosen:
 
 @dataclass(frozen=True, slots=True)
 class _Claim:
-    """A capability, with the agents that describe it identically."""
+    """One description of a capability (a kind of task that nodes offer), with the nodes that offer
+    it under exactly that description."""
 
     item: OfferedCapability
     agents: list[bytes]

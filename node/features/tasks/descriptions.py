@@ -1,4 +1,4 @@
-"""Converts a task's ledger row into an API response."""
+"""Converts a task's record in the node's database into the form that the HTTP API returns."""
 
 from crdt.facts.market import PPM
 from crdt.tasks import TaskRow

@@ -1,4 +1,5 @@
-"""Explains why a task failed: which agent, what it reports, and what to change.
+"""Explains to the user why a task failed: which node ran it, what that node reports, and what to
+change.
 
 The log holds one word for each failure. The rest comes from the agent, and only to the requester.
 It is asked for as soon as the failure is ordered, because the agent may not stay.
@@ -55,8 +56,10 @@ _REMEDIES = {
 
 @dataclass(frozen=True, slots=True)
 class _Cause:
-    """The failure of `agent` in `round`. `headline` describes it and ends with `word`, the reason
-    in the log."""
+    """One failed attempt at a task: the node that failed (`agent`), the attempt (`round`) and why.
+
+    `headline` describes the failure and ends with `word`, the reason recorded in the log.
+    """
 
     agent: bytes
     round: int
@@ -65,7 +68,11 @@ class _Cause:
 
 
 class Failures(Woken):
-    """Collects explanations of one committee's failed tasks, in the background."""
+    """Asks other nodes, in the background, why they failed to run this node's tasks, and keeps
+    their explanations for the user.
+
+    There is one instance for each committee.
+    """
 
     def __init__(self, place: Place, reports: RunReports) -> None:
         super().__init__()

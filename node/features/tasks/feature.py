@@ -1,4 +1,5 @@
-"""Declares the feature `tasks` to the node."""
+"""Registers the parts of a node that serve its own tasks: the HTTP handlers, the exchange of task
+logs, and the background jobs that send input keys, count votes and explain failures."""
 
 from node.feature import Feature
 from node.features.tasks.failures import Failures

@@ -1,4 +1,4 @@
-"""The local API's routes about tasks."""
+"""Handles the HTTP requests that submit, inspect, accept and cancel tasks."""
 
 from typing import Annotated
 
@@ -14,13 +14,14 @@ from protocols.genesis import MAIN_COMMITTEE
 
 
 class TaskHandlers(Handlers):
-    """Answers the routes of this feature's routes.py."""
+    """Handles the HTTP requests that submit, inspect, accept and cancel tasks."""
 
     @handles(routes.SUBMIT)
     async def _submit(
         self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """Open tasks on uploaded blobs; responds once they are opened."""
+        """Submit tasks whose inputs have already been uploaded. The response comes once the
+        committee has recorded the tasks."""
         batch = parse(await request.body(), service.TaskBatch)
         return answer(await self._node.at(committee).submit_tasks(batch))
 
@@ -32,14 +33,17 @@ class TaskHandlers(Handlers):
         cursor: HexCursor = None,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """Tasks, by id."""
+        """List the tasks, sorted by id."""
         return answer(await self._node.at(committee).tasks(state, limit, cursor))
 
     @handles(routes.SHOW)
     async def _show(
         self, prefix: Prefix, proof: Proof = False, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """A task. With `proof`: the last facts about it."""
+        """Get the state and details of one task.
+
+        With `proof`, the response proves the latest events recorded about the task in the log.
+        """
         node = self._node.at(committee)
         task = await node.task(prefix.lower())
         if proof:
@@ -50,7 +54,10 @@ class TaskHandlers(Handlers):
     async def _result(
         self, prefix: Prefix, proof: Proof = False, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """The output of a task, as raw bytes. With `proof`: the fact that names its SHA-256."""
+        """Download the output of a task as raw bytes.
+
+        With `proof`, the response proves the log record that names the output's SHA-256.
+        """
         if proof:
             node = self._node.at(committee)
             task = await node.task(prefix.lower())
@@ -65,20 +72,25 @@ class TaskHandlers(Handlers):
         offset: Amount = 0,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """Get the standard error and progress of a task from its executor. Only the requester's
-        node may read them. To continue, pass `agent` and `offset` from the previous response."""
+        """Get a task's standard error output and progress from the node that runs it.
+
+        Only the requester's node may read them. To continue, pass `agent` and `offset` from the
+        previous response.
+        """
         return answer(await self._node.at(committee).task_log(prefix.lower(), agent, offset))
 
     @handles(routes.ANSWER)
     async def _answer(
         self, request: Request, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """Accept a delivered result, fully or in part; responds once the task is settled."""
+        """Accept a task's delivered result and pay all or part of its price. The response comes
+        once the payment is settled."""
         wanted = parse(await request.body(), service.TaskAnswer)
         node = self._node.at(committee)
         return answer(await node.answer_task(prefix.lower(), wanted.paid_ppm))
 
     @handles(routes.CANCEL)
     async def _cancel(self, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """Cancel a task: free until it is awarded, for a share of the price afterwards."""
+        """Cancel a task. This is free until a node has won the task's auction, and costs a share of
+        the price afterwards."""
         return answer(await self._node.at(committee).cancel_task(prefix.lower()))

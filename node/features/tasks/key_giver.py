@@ -1,4 +1,5 @@
-"""Sends agents the keys to this node's encrypted inputs when they need to read them."""
+"""Sends the decryption keys for this node's encrypted task inputs to the nodes that must read those
+inputs."""
 
 import logging
 
@@ -24,7 +25,8 @@ LOOK_SECONDS = 5.0
 
 
 class KeyGiver(Woken):
-    """Sends input keys to the agents of this node's tasks; resumes after a restart."""
+    """Sends the decryption keys for this node's task inputs to the nodes that work on the tasks,
+    and resumes doing so after a restart."""
 
     def __init__(self, place: Place) -> None:
         super().__init__()

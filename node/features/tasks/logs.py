@@ -1,4 +1,5 @@
-"""Implements the API for the standard error and progress of this node's tasks."""
+"""Gets the standard error output and progress of a task that this node submitted, for the HTTP
+API."""
 
 import codecs
 from typing import cast

@@ -1,4 +1,5 @@
-"""Fits a request's tasks to the credits that the account has, and to those that are free now."""
+"""Decides how many of the requested tasks can be submitted now, given the account's free credits,
+the API token's spending limit and the committee's limit on open tasks."""
 
 from collections.abc import Sequence
 

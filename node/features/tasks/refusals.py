@@ -1,4 +1,5 @@
-"""Explanations and remedies for refused task terms, by reason code."""
+"""Turns the code with which the committee refuses a task's settings into an explanation and a
+suggested fix for the user."""
 
 _HEARTBEAT = "give another --heartbeat, or none"
 

@@ -1,4 +1,4 @@
-"""Routes of the local API for tasks."""
+"""Declares the HTTP endpoints for submitting, inspecting, accepting and cancelling tasks."""
 
 from node.features.tasks import schemas
 from node.routes.route import Route

@@ -1,4 +1,5 @@
-"""Serves the logs of this node's task runs, and fetches those of other agents."""
+"""Sends the standard error output and progress of tasks that run here to the nodes that submitted
+them, and fetches the same for this node's tasks that run elsewhere."""
 
 from node.place import NodeContext
 from node.replication.task_logs import TaskLogs
@@ -6,7 +7,11 @@ from protocols.task_logs import FAILURE_CHARS_MAX, TEXT_BYTES_MAX, RunReport, Wa
 
 
 class RunReports:
-    """Exchanges task logs with other nodes; `links` carries the requests and responses."""
+    """Exchanges the standard error output and progress of tasks between the node that runs a task
+    and the node that submitted it.
+
+    `links` carries the requests and responses.
+    """
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node

@@ -5,10 +5,12 @@ from node.schemas.task_options import TaskState
 
 
 class TaskLog(Answer, frozen=True):
-    """The unverified output that a task's executor reports. `agent` is None until there is an
-    executor.
+    """A piece of a task's standard error output, with the task's progress, as reported by the node
+    that runs it. Nobody verifies this report.
 
-    `text` is a piece of its standard error, with control characters escaped. Repeat the request
+    `agent` is that node, or None until there is one.
+
+    `text` is the piece of standard error, with control characters escaped. Repeat the request
     with `agent` and `offset` to get the next piece; `more`: the next piece is already available.
     `skipped`: bytes before `text` that the agent no longer has. `failure`: why its last run gave no
     result.

@@ -1,4 +1,4 @@
-"""Opens, shows and ends the tasks of one committee for the local API."""
+"""Submits, looks up, accepts and cancels tasks in one committee, on behalf of the HTTP API."""
 
 from collections.abc import Sequence
 
@@ -36,7 +36,10 @@ RESULT_SECONDS_MAX = 60.0
 
 
 class TaskService:
-    """The task methods of `CommitteeService`. Each may raise Problem, and may be cancelled."""
+    """Submits, looks up, accepts and cancels tasks in one committee, on behalf of the HTTP API.
+
+    These are the task methods of `CommitteeService`. Each may raise Problem, and may be cancelled.
+    """
 
     def __init__(self, place: Place) -> None:
         self._node, self._place, self._committee = place.node, place, place.id

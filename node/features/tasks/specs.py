@@ -1,4 +1,5 @@
-"""Converts the owner's task requests into operations for a committee."""
+"""Converts a user's request for tasks into the task specifications that the node signs and submits
+to the committee."""
 
 from collections.abc import Sequence
 

@@ -1,5 +1,5 @@
-"""Counts votes on this node's tasks: reads the answers, adds voters while the outcome is unclear,
-and stores the combined result.
+"""Decides the result of this node's tasks that are checked by majority vote. It reads the answers
+of the voting nodes, adds voters while the outcome is unclear, and stores the combined result.
 
 Every agent whose answers the others agree with keeps it, too, so that anybody can fetch it.
 """
@@ -25,7 +25,8 @@ LOOK_SECONDS = 5.0
 
 
 class Teller(Woken):
-    """Counts votes on this node's tasks; resumes after a restart."""
+    """Counts the answers that several nodes gave to one of this node's tasks, to decide the result
+    by vote. It resumes after a restart."""
 
     def __init__(self, place: Place) -> None:
         super().__init__()

@@ -1,4 +1,5 @@
-"""Explains why tasks wait although nothing is wrong with this node."""
+"""Explains to the user why a submitted task has not started, when the cause lies outside this
+node."""
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
@@ -26,7 +27,10 @@ NO_BID = "no bid that counts"
 
 
 class Waits:
-    """The reasons why one committee's queued tasks wait, computed once per log entry."""
+    """Works out why queued tasks have not started, so that the user can be told.
+
+    There is one instance for each committee. The reasons are computed once per log entry.
+    """
 
     def __init__(
         self,

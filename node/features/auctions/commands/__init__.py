@@ -1,4 +1,4 @@
-"""The command `econode auction`."""
+"""Declares the command `econode auction`, with which users buy and sell goods by auction."""
 
 import typer
 

@@ -1,4 +1,5 @@
-"""Parses --lot NAME[:LIMIT] (to open an auction) and --bundle NAME[,NAME]:PRICE (to bid).
+"""Parses the options that name the goods in an auction: `--lot NAME[:LIMIT]` for one good and its
+price limit, and `--bundle NAME[,NAME]:PRICE` for a bid on several goods together.
 
 The number behind the last colon is the limit; a name may hold colons before it. Several lots are
 several --lot. What could be read in two ways is refused with both spellings.

@@ -94,7 +94,8 @@ def _has_ended(found: "Auction", to_result: bool) -> bool:
 
 
 class _Lines:
-    """Prints each update as a line at once, for a file or a pipe."""
+    """Prints each update of a watched auction as a line at once, when the output is a file or a
+    pipe."""
 
     def show(self, found: "Auction") -> None:
         for line in render_auction(found):
@@ -124,7 +125,8 @@ class _JsonLines(_Lines):
 
 
 class _Panel(_Lines):
-    """Redraws one panel in place on a terminal, and leaves the last one on screen."""
+    """Shows a watched auction on a terminal as a panel that is redrawn in place, and leaves the
+    final state on screen."""
 
     def __init__(self, found: "Auction") -> None:
         from rich.console import Console

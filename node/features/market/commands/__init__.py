@@ -1,4 +1,5 @@
-"""The commands `econode market`, `variable` and `anomalies`."""
+"""Declares the commands `econode market` (task prices), `econode variable` (shared settings whose
+control is auctioned) and `econode anomalies` (unusual behaviour)."""
 
 import typer
 

@@ -1,4 +1,4 @@
-"""econode anomalies: shows unusual behaviour, with the supporting numbers."""
+"""`econode anomalies` shows unusual behaviour of nodes or prices, with the supporting numbers."""
 
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING

@@ -1,4 +1,8 @@
-"""econode market prices, halts, screens: shows prices, halts and signs of collusion."""
+"""`econode market` shows task prices, halts of trading after abnormal prices, and signs of
+collusion among bidders.
+
+Its subcommands are `prices`, `halts` and `screens`.
+"""
 
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Annotated

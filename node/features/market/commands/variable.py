@@ -1,5 +1,8 @@
-"""econode variable open, list, show, set, report, history: shared values, set by the winner of an
-auction."""
+"""`econode variable` manages shared settings ("variables") that the winner of an auction may set
+for a period.
+
+Its subcommands are `open`, `list`, `show`, `set`, `report` and `history`.
+"""
 
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any

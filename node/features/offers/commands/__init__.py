@@ -1,4 +1,4 @@
-"""The commands `econode serve` and `econode reoffer`."""
+"""Declares the commands `econode serve` and `econode reoffer`, which offer to run tasks for pay."""
 
 import typer
 

@@ -1,5 +1,5 @@
-"""Keeps a served program registered with its node until Ctrl-C, even across node restarts, and
-prints each finished task."""
+"""Keeps the program of `econode serve` registered with the local node until Ctrl-C, even across
+node restarts, and prints each task that the program finishes."""
 
 import signal
 import time
@@ -48,8 +48,11 @@ def lend(home: Home, program: Program, terms: dict[str, Any], as_json: bool) -> 
 
 
 class _Lease:
-    """An offer request that is renewed periodically. `offer` is the node's last response; None
-    while the node is unreachable."""
+    """Keeps a local program registered with the node as a worker for tasks, by periodically
+    renewing the registration before it expires.
+
+    `offer` is the node's last response; None while the node is unreachable.
+    """
 
     def __init__(self, home: Home, host: Host, wanted: OfferRequest, as_json: bool) -> None:
         self._home, self._host, self._wanted, self._as_json = home, host, wanted, as_json
@@ -114,7 +117,8 @@ class _Lease:
 
 
 class _Session:
-    """One offer, from its first request to its end."""
+    """One run of `econode serve`: registers the program with the node, reports finished tasks, and
+    withdraws the program when the user stops the command."""
 
     def __init__(self, lease: _Lease, events: Events, as_json: bool) -> None:
         self._lease, self._events, self._as_json = lease, events, as_json

@@ -1,5 +1,8 @@
-"""The program that `econode serve` runs: a function in its own processes, or a command or URL run
-by the node's executor in a thread, with the limits of config.toml."""
+"""Prepares the Python function, command or URL that `econode serve` calls for each task.
+
+A function runs in its own processes. A command or URL is run by the node's executor in a thread,
+with the limits of config.toml.
+"""
 
 import hashlib
 import logging
@@ -37,7 +40,10 @@ _IN_FOLDER = 'cd "$1" && shift && exec "$@"'
 
 @dataclass(frozen=True, slots=True)
 class Program:
-    """A program to serve. `name` and `specification` are the defaults taken from a function."""
+    """The function, command or URL that `econode serve` calls for each task.
+
+    `name` and `specification` are the defaults taken from a function.
+    """
 
     run: Run
     judge: Run | None

@@ -1,4 +1,5 @@
-"""econode reoffer: offers a capability again after a strike."""
+"""`econode reoffer` resumes offering a kind of task after the offer was withdrawn because this node
+returned a wrong result (a "strike")."""
 
 from typing import Annotated
 

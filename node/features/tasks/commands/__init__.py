@@ -1,4 +1,4 @@
-"""The commands `econode run` and `econode task`."""
+"""Declares the commands `econode run` and `econode task`, which submit tasks and follow them."""
 
 from node.commands.reading import App
 

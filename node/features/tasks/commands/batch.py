@@ -27,7 +27,11 @@ _LINE = re.compile(r"^([0-9a-f]{64}) ([0-9a-f]{64})$", re.MULTILINE)
 
 
 class Batch:
-    """The tasks submitted for `files`. Without a `note`, nothing is saved."""
+    """Remembers which task was submitted for each input file, so that an interrupted command can
+    resume without submitting a file twice.
+
+    `note` is the file that holds this record; without it, nothing is saved.
+    """
 
     def __init__(self, files: Sequence[Path], note: Path | None = None) -> None:
         self.files, self._note = files, note

@@ -1,4 +1,5 @@
-"""Submits and shows tasks that are funded from another committee, for `econode task`."""
+"""Helps `econode task` submit and follow tasks that run in one committee but are paid for with
+credits transferred from another."""
 
 import time
 from typing import TYPE_CHECKING, Any

@@ -1,4 +1,4 @@
-"""Files as tasks: which ones are sent, and the message when only some of them were submitted."""
+"""Selects the input files to submit as tasks, and tells the user if only some were submitted."""
 
 import os
 import stat
@@ -124,8 +124,12 @@ def _check(file: Path) -> None:
 
 @dataclass(slots=True)
 class Sent:
-    """The progress of a submission: the first `count` files were submitted, as tasks or as fundings
-    that will open them. Also records the error that stopped the rest."""
+    """Records how many input files have been submitted as tasks, and the error that stopped the
+    rest.
+
+    The first `count` files were submitted, either as tasks or as fundings (transfers of credits
+    from another committee that will open the tasks).
+    """
 
     count: int = 0
     ids: list[str] = field(default_factory=list)

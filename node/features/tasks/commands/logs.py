@@ -1,4 +1,5 @@
-"""econode task logs: shows the standard error and progress of a task's executor."""
+"""`econode task logs` shows the standard error output and the progress of a running or finished
+task, as reported by the node that runs it."""
 
 import time
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""Tracks the progress of tasks from the facts of a committee's log."""
+"""Tracks the progress of tasks by following the events recorded in the committee's log."""
 
 from collections import Counter
 from collections.abc import Iterable, Mapping
@@ -25,8 +25,10 @@ def read_state(fact: Mapping[str, Any]) -> str | None:
 
 
 class Phases:
-    """The current states of some tasks, omitting those that have ended or only await their
-    requester's answer."""
+    """Tracks the state of each task that a command is waiting for, to show progress to the user.
+
+    A task is dropped once it has ended or only awaits its requester's answer.
+    """
 
     def __init__(self, tasks: Iterable[str]) -> None:
         self._states = dict.fromkeys(tasks, "opened")

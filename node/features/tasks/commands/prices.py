@@ -1,4 +1,5 @@
-"""Price messages of `econode task submit`: before paying, and when no agent took the tasks."""
+"""Builds the messages about prices that `econode task submit` prints: before the user pays, and
+when no node took the tasks."""
 
 from collections.abc import Sequence
 from typing import TYPE_CHECKING

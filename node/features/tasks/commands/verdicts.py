@@ -1,5 +1,5 @@
-"""econode task accept, reject, cancel; and the options of `econode task submit` that set a task's
-terms."""
+"""Implements `econode task accept`, `reject` and `cancel`, and the options of `econode task submit`
+that set the conditions under which a task runs."""
 
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, NamedTuple
@@ -218,7 +218,8 @@ PaidOption = Annotated[
 
 
 class Terms(NamedTuple):
-    """The terms of each submitted task: capability, budget and options."""
+    """The settings shared by all tasks of one submission: the kind of task to run (its capability),
+    the budget and further options."""
 
     capability: str
     budget: int | None

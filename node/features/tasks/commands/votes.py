@@ -1,4 +1,5 @@
-"""Formats voted results for `econode task show`."""
+"""Formats, for `econode task show`, the result of a task that several nodes answered and that was
+decided by their votes."""
 
 from typing import TYPE_CHECKING, Any
 
