@@ -1,4 +1,8 @@
-"""The node's features, one folder each. CONTRIBUTING.md shows how to add one."""
+"""The node's features, such as tasks, auctions and webhooks. Each has a folder with its API routes,
+services and commands.
+
+CONTRIBUTING.md shows how to add one.
+"""
 
 from importlib import import_module
 from importlib.util import find_spec

@@ -1,1 +1,4 @@
-"""Handlers of the core routes of the local API. Features have their own."""
+"""HTTP handlers for the core of the node's local API, such as status, balances and access tokens.
+
+The handlers of each feature are in its folder under `node/features/`.
+"""

@@ -23,7 +23,10 @@ def handles(route: Route[Any]) -> Callable[[F], F]:
 
 
 class Handlers:
-    """The handlers of some routes, over one node. `open_stream` makes an event stream."""
+    """The base class for a group of HTTP handlers of one node's local API.
+
+    `open_stream` makes an event stream.
+    """
 
     def __init__(self, node: NodeService, open_stream: OpenStream | None = None) -> None:
         self._node = node

@@ -1,4 +1,4 @@
-"""The dashboard's files, and the routes that only the dashboard uses.
+"""Serves the files of the node's web dashboard, and the API routes that only the dashboard uses.
 
 The files hold nothing of the node, so they need no token; the page gets one from its owner
 (`econode dashboard`) and sends it with each request. The content security policy lets it load and
@@ -42,7 +42,7 @@ def is_file(path: str) -> bool:
 
 
 class DashboardHandlers(Handlers):
-    """Handles this module's routes."""
+    """Serves the web dashboard's files, and handles its requests to build and verify proofs."""
 
     def __init__(self, service: NodeService) -> None:
         super().__init__(service)
@@ -61,12 +61,12 @@ class DashboardHandlers(Handlers):
 
     @handles(routes.DASHBOARD)
     async def _page(self, request: Request) -> Response:
-        """The dashboard, for a browser."""
+        """Get the HTML page of the node's web dashboard."""
         return self._give(_INDEX, request)
 
     @handles(routes.DASHBOARD_FILE)
     async def _file(self, name: str, request: Request) -> Response:
-        """A file of the dashboard."""
+        """Get a static file of the node's web dashboard, such as a script or a style sheet."""
         if name == _INDEX:  # what it names is found from its own address alone
             return Response(status_code=307, headers={"location": "../"})
         return self._give(name, request)
@@ -84,14 +84,21 @@ class DashboardHandlers(Handlers):
     async def _prove_task(
         self, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """Get a light proof of a task's outcome, as `econode ledger prove` writes it."""
+        """Get a proof of a task's outcome that can be verified without the committee's full log.
+
+        It is the light proof that `econode ledger prove` writes.
+        """
         committee_id = self._node.at(committee).get_id()
         data = await self._node.proofs.of_task(committee_id, prefix.lower())
         return give_bytes(data)
 
     @handles(routes.CHECK_PROOF)
     async def _check_proof(self, request: Request) -> Response:
-        """Verify a light proof (body: its bytes) against this node's genesis."""
+        """Verify a proof that something is recorded in a committee's log, trusting only this node's
+        genesis (the file that defines the network).
+
+        The body is the bytes of a light proof.
+        """
         return answer(await self._node.proofs.check(await request.body()))
 
 

@@ -1,4 +1,4 @@
-"""The local API's routes about a committee's log: its entries, and the views that follow."""
+"""HTTP handlers of the local API that read a committee's log, and the state computed from it."""
 
 from typing import Annotated
 
@@ -20,7 +20,8 @@ Topics = Annotated[
 
 
 class LogHandlers(Handlers):
-    """Handles this module's routes."""
+    """Handles the API requests that list the entries of a committee's log, stream events, and
+    download the state computed from the log."""
 
     @handles(routes.FACTS)
     async def _facts(
@@ -29,14 +30,20 @@ class LogHandlers(Handlers):
         limit: Annotated[int, Query(ge=1, le=service.ENTRIES_PER_PAGE_MAX)] = 100,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """List the entries of the committee's log from a position on; `next` is the `from` of the
-        next page."""
+        """List the entries of the committee's log, starting at the position `from`.
+
+        To get the next page, pass the response's `next` as `from`.
+        """
         return answer(await self._node.at(committee).facts(position, limit))
 
     @handles(routes.VIEWS)
     async def _views(self, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """Get all views and peers' data as a Yjs v1 update. The header Econode-Position gives the
-        last log entry that it includes."""
+        """Download the state computed from the logs, such as balances, reputation, tasks and the
+        values that peers publish, as one update of a Yjs (CRDT) document.
+
+        The update is in Yjs's v1 format. The header `Econode-Position` gives the last log entry
+        that it includes.
+        """
         position, data = await self._node.at(committee).views.read_document()
         headers = {"Econode-Position": str(position)}
         return Response(data, media_type="application/octet-stream", headers=headers)
@@ -52,11 +59,14 @@ class LogHandlers(Handlers):
         last_event_id: Annotated[str | None, Header(max_length=64)] = None,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """Stream the requested topics as Server-Sent Events. Ledger events have an id: `entry`
-        (data: LogEntry), `task` and `auction` (FactEvent). They start at `from`, after the event
-        named by the header Last-Event-ID, or with the next event. Live events have no id and start
-        with the current state: `peers` (Peers, once), `peer` (Peer) when a connection changes, and
-        `views` (ViewsUpdate)."""
+        """Stream events on the requested topics, such as new log entries, tasks or peer
+        connections, as Server-Sent Events.
+
+        Ledger events have an id: `entry` (data: LogEntry), `task` and `auction` (FactEvent). They
+        start at `from`, after the event named by the header Last-Event-ID, or with the next event.
+        Live events have no id and start with the current state: `peers` (Peers, once), `peer`
+        (Peer) when a connection changes, and `views` (ViewsUpdate).
+        """
         node = self._node.at(committee)
         start = None if position is None else Start(position)
         if last_event_id is not None:

@@ -1,4 +1,7 @@
-"""/mcp: the tools of `econode mcp` over HTTP, for MCP clients that hold a token.
+"""Serves the node's tools for AI assistants over the Model Context Protocol (MCP), at the HTTP path
+`/mcp`. Clients need an API token.
+
+They are the tools of `econode mcp`.
 
 The tools ask this very API with the caller's token, so its rights and spending limit hold. What
 serves them is loaded at the first request: most nodes never need it.
@@ -34,7 +37,10 @@ _TOKEN: ContextVar[str] = ContextVar("token")
 
 
 class McpDoor:
-    """An ASGI application. It answers while `run` runs."""
+    """The ASGI application that serves Model Context Protocol (MCP) requests.
+
+    It answers only while `run` is running.
+    """
 
     def __init__(self) -> None:
         self._wanted, self._is_ready = trio.Event(), trio.Event()

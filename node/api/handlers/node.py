@@ -1,4 +1,5 @@
-"""The local API's routes about the node itself: its state, links, inputs, committees."""
+"""HTTP handlers of the local API for the node itself: its status, peer connections, uploaded task
+inputs and committees."""
 
 from fastapi import Request, Response
 
@@ -12,7 +13,8 @@ from protocols.genesis import MAIN_COMMITTEE
 
 
 class NodeHandlers(Handlers):
-    """Handles this module's routes."""
+    """Handles the general API requests to a node, such as getting its status, listing its peers and
+    committees, uploading task inputs, and shutting it down."""
 
     @handles(routes.HEALTH)
     async def _health(self) -> Response:
@@ -33,13 +35,19 @@ class NodeHandlers(Handlers):
 
     @handles(routes.PUT_BLOB)
     async def _put_blob(self, request: Request, sealed: bool = False) -> Response:
-        """Upload an input as raw bytes; the response gives its SHA-256. With `sealed`, the node
-        encrypts the input first, and gives the key only to the agents that work on its tasks."""
+        """Upload a task's input as raw bytes; the response gives its SHA-256.
+
+        With `sealed`, the node encrypts the input first, and gives the key only to the agents that
+        work on its tasks.
+        """
         return answer(await self._node.put_blob(await request.body(), sealed))
 
     @handles(routes.PUT_BLOBS)
     async def _put_blobs(self, request: Request, sealed: bool = False) -> Response:
-        """Upload several small inputs, each as by `PUT /v1/blobs`."""
+        """Upload several small task inputs in one request; the response gives the SHA-256 of each.
+
+        Each is treated as by `PUT /v1/blobs`.
+        """
         wanted = parse(await request.body(), service.Blobs)
         return answer(await self._node.put_blobs(wanted.blobs, sealed))
 
@@ -50,7 +58,8 @@ class NodeHandlers(Handlers):
         cursor: Cursor = None,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """List the capabilities on offer, each with its agents."""
+        """List the capabilities (kinds of task) that nodes offer to run, each with the nodes that
+        offer it."""
         found = (await self._node.at(committee).capabilities()).capabilities
         page, following = cut_page(found, lambda each: each.id, limit, cursor)
         return answer(service.Capabilities(capabilities=page, next=following))
@@ -64,7 +73,8 @@ class NodeHandlers(Handlers):
 
     @handles(routes.FORM_COMMITTEE)
     async def _form(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """Propose a committee in the log of `committee`."""
+        """Propose to form a new committee. The proposal is recorded in the log of the existing
+        committee `committee`."""
         terms = parse(await request.body(), service.FormRequest)
         return answer(await self._node.form_committee(committee, terms))
 
@@ -72,7 +82,8 @@ class NodeHandlers(Handlers):
     async def _consent(
         self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """Consent to a committee that was proposed in `committee`."""
+        """Agree that this node becomes a member of a proposed new committee. `committee` is the
+        existing committee in whose log it was proposed."""
         consent = parse(await request.body(), service.ConsentRequest)
         return answer(await self._node.consent_committee(committee, consent.committee))
 
@@ -80,7 +91,11 @@ class NodeHandlers(Handlers):
     async def _operation(
         self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """Submit a signed operation (body: the statement's CBOR)."""
+        """Submit an operation (a request that an account has already signed) for the committee to
+        order and execute.
+
+        The body is the signed statement in CBOR.
+        """
         return answer(await self._node.at(committee).submit_operation(await request.body()))
 
     @handles(routes.SHUTDOWN)

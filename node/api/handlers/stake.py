@@ -1,4 +1,5 @@
-"""The local API's routes about credits and members."""
+"""HTTP handlers of the local API for account balances, payments, staked credits and committee
+membership."""
 
 from typing import Annotated
 
@@ -25,7 +26,8 @@ from protocols.genesis import MAIN_COMMITTEE
 
 
 class StakeHandlers(Handlers):
-    """Handles this module's routes."""
+    """Handles the API requests that read balances, pay or stake credits, and list or change a
+    committee's members."""
 
     @handles(routes.STAKE)
     async def _stake(
@@ -36,8 +38,11 @@ class StakeHandlers(Handlers):
         proof: Proof = False,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """Get the balances of all accounts, or of one; an unknown account has zeros. With `proof`:
-        one account's balance in the latest certified state."""
+        """Get the credit balances of all accounts, or of one.
+
+        An unknown account has zeros. With `proof`, get a proof of one account's balance in the
+        latest certified state.
+        """
         if account is not None:
             check_peer("account", account)
         if proof:
@@ -55,7 +60,8 @@ class StakeHandlers(Handlers):
         cursor: Cursor = None,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """Facts that name an account or move its credits, newest first, each with its proof."""
+        """List the events in the committee's log that mention an account or move its credits,
+        newest first. Each comes with a proof that it is in the log."""
         check_peer("account", account)
         return answer(await self._node.at(committee).views.stake_facts(account, limit, cursor))
 
@@ -63,7 +69,7 @@ class StakeHandlers(Handlers):
     async def _transfer(
         self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """Pay credits to another account; responds once it is executed."""
+        """Pay credits to another account; responds once the committee has executed the payment."""
         transfer = parse(await request.body(), service.Transfer)
         check_peer("to", transfer.to)
         return answer(await self._node.at(committee).transfer(transfer.to, transfer.amount))
@@ -72,7 +78,8 @@ class StakeHandlers(Handlers):
     async def _pay_all(
         self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """Pay several accounts atomically; responds once it is executed."""
+        """Pay credits to several accounts atomically; responds once the committee has executed the
+        payments."""
         wanted = parse(await request.body(), service.Payments)
         for index, payment in enumerate(wanted.payments):
             check_peer(f"payments[{index}].to", payment.to)
@@ -80,7 +87,10 @@ class StakeHandlers(Handlers):
 
     @handles(routes.BOND)
     async def _bond(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """Bond credits; responds once it is executed."""
+        """Add credits to this node's bond: the deposit that it can lose if it misbehaves.
+
+        Responds once the committee has executed the request.
+        """
         bond = parse(await request.body(), service.Bond)
         return answer(await self._node.at(committee).bond(bond.amount))
 
@@ -88,7 +98,11 @@ class StakeHandlers(Handlers):
     async def _unbond(
         self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """Start withdrawing part of the bond; responds once that is executed."""
+        """Start withdrawing credits from this node's bond: the deposit that it can lose if it
+        misbehaves.
+
+        Responds once the committee has executed the request.
+        """
         bond = parse(await request.body(), service.Bond)
         return answer(await self._node.at(committee).unbond(bond.amount))
 
@@ -100,8 +114,10 @@ class StakeHandlers(Handlers):
         proof: Proof = False,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """List the committee's current members. With `proof`: the members in the epoch of the
-        latest certified entry."""
+        """List the committee's current members.
+
+        With `proof`, get a proof of the members in the epoch of the latest certified entry.
+        """
         if proof:
             committee_id = self._node.at(committee).get_id()
             return answer(await self._node.proofs.prove(committee_id, "members", ""))
@@ -111,7 +127,8 @@ class StakeHandlers(Handlers):
 
     @handles(routes.JOIN)
     async def _join(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """Become a member of the committee; responds once it is executed."""
+        """Make this node a member of the committee; responds once the committee has executed the
+        request."""
         join = parse(await request.body(), service.Join)
         if join.replaces is not None:
             check_peer("replaces", join.replaces)
@@ -122,12 +139,16 @@ class StakeHandlers(Handlers):
 
     @handles(routes.LEAVE)
     async def _leave(self, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """End this node's membership; responds once it is executed."""
+        """End this node's membership of the committee; responds once the committee has executed the
+        request."""
         return answer(await self._node.at(committee).leave_committee())
 
     @handles(routes.VOTE)
     async def _vote(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """Vote, as a member, to remove or replace another member; responds once it is executed."""
+        """Cast this node's vote to remove or replace another member of the committee.
+
+        This node must be a member. Responds once the committee has executed the vote.
+        """
         vote = parse(await request.body(), service.Vote)
         check_peer("member", vote.member)
         if vote.successor is not None:

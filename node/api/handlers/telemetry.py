@@ -11,11 +11,14 @@ from protocols.genesis import MAIN_COMMITTEE
 
 
 class TelemetryHandlers(Handlers):
-    """Handles this module's routes."""
+    """Handles the API requests for Prometheus metrics and for the readiness probe."""
 
     @handles(routes.METRICS)
     async def _metrics(self) -> Response:
-        """Metrics in the text format of Prometheus; docs/reference-metrics.md describes each."""
+        """Get the node's metrics in the text format of Prometheus.
+
+        docs/reference-metrics.md describes each.
+        """
         return Response(await self._node.metrics(), media_type=CONTENT_TYPE_LATEST)
 
     @handles(routes.READY)

@@ -1,4 +1,4 @@
-"""The local API's routes about its tokens: for the owner alone."""
+"""HTTP handlers of the local API for its access tokens. Only the node's owner may use them."""
 
 from collections.abc import Callable
 from typing import Annotated
@@ -20,7 +20,7 @@ TokenName = Annotated[str, Path(min_length=1, max_length=64, description="The to
 
 
 class TokenHandlers(Handlers):
-    """Handles this module's routes."""
+    """Handles the requests that create, list and revoke access tokens for the local API."""
 
     def __init__(self, node: NodeService, end_streams: Callable[[Grant], None]) -> None:
         super().__init__(node)
@@ -28,8 +28,11 @@ class TokenHandlers(Handlers):
 
     @handles(routes.MAKE_TOKEN)
     async def _make(self, request: Request) -> Response:
-        """Create an API token (body: TokenOrder). A repeat with the same Idempotency-Key returns
-        the secret again until the node stops, and `done-already` after that."""
+        """Create an access token for this node's API.
+
+        The body is a `TokenOrder`. A repeat with the same `Idempotency-Key` returns the secret
+        again until the node stops, and `done-already` after that.
+        """
         order = parse(await request.body(), TokenOrder)
         _check(order)
         secret, grant = await self._node.grants.make(order)
@@ -37,14 +40,16 @@ class TokenHandlers(Handlers):
 
     @handles(routes.TOKENS)
     async def _list(self, limit: Limit = PAGE_MAX, cursor: Cursor = None) -> Response:
-        """List the tokens that are not revoked, by name, with the amount each has spent."""
+        """List the API's access tokens that are not revoked, sorted by name, with the credits that
+        each has spent."""
         found = [_describe(grant) for grant in self._node.grants.list()]
         page, following = cut_page(found, lambda each: each.name, limit, cursor)
         return answer(Tokens(tokens=page, next=following))
 
     @handles(routes.REVOKE_TOKEN)
     async def _revoke(self, name: TokenName) -> Response:
-        """Revoke a token and close its event streams. Work already started with it continues."""
+        """Revoke an access token, and close the event streams that were opened with it. Work that
+        was already started with the token continues."""
         grant = await self._node.grants.revoke(name)
         self._end_streams(grant)
         return answer(_describe(grant))

@@ -1,4 +1,5 @@
-"""Routes of the local API that ask for the views of a committee's log."""
+"""HTTP handlers of the local API for data computed from the logs: reputation scores, and the cards
+in which nodes advertise the work that they offer."""
 
 from typing import Annotated
 
@@ -17,7 +18,8 @@ _Snapshots = Annotated[int, Query(ge=1, le=SNAPSHOTS_EXPLAINED_MAX)]
 
 
 class ViewHandlers(Handlers):
-    """Handles this module's routes."""
+    """Handles the API requests that read reputation scores, find nodes by the work that they offer,
+    and stream changes to the state computed from the logs."""
 
     @handles(routes.REPUTATION)
     async def _reputation(
@@ -28,8 +30,11 @@ class ViewHandlers(Handlers):
         proof: Proof = False,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """Get reputation scores, best first: of all agents, of one, or of the top `limit`. With
-        `proof`: one agent's score in the latest certified state."""
+        """Get the reputation scores of agents (nodes that run tasks), best first: of all, of one,
+        or of the top `limit`.
+
+        With `proof`, get a proof of one agent's score in the latest certified state.
+        """
         if agent is not None:
             check_peer("agent", agent)
         if proof:
@@ -46,7 +51,12 @@ class ViewHandlers(Handlers):
         snapshots: _Snapshots = 10,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """Explain an agent's score, receipt by receipt, over the latest snapshots."""
+        """Explain the reputation score of an agent (a node that runs tasks), by showing how each of
+        its recently graded tasks contributed.
+
+        The explanation goes receipt by receipt, over the latest `snapshots` snapshots of the
+        scores.
+        """
         check_peer("agent", agent)
         return answer(await self._node.at(committee).views.explain(agent, snapshots))
 
@@ -61,20 +71,29 @@ class ViewHandlers(Handlers):
         cursor: Cursor = None,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """Find valid agent cards that match every filter, best score first. `capability` is a name
-        or an id."""
+        """Search the cards in which nodes advertise the work that they offer. Returns the valid
+        cards that match every filter, best reputation first.
+
+        `capability` is the name or the id of a kind of task.
+        """
         views = self._node.at(committee).views
         wanted = (capability, score_min, bond_min, price_max)
         return answer(await views.find_cards(*wanted, limit, cursor))
 
     @handles(routes.CARD)
     async def _card(self, agent: PeerId, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """Get an agent's latest card, even if it has expired or its author is frozen."""
+        """Get the latest card in which a node advertises the work that it offers.
+
+        The card is returned even if it has expired, or its author is frozen for forking its log.
+        """
         check_peer("agent", agent)
         return answer(await self._node.at(committee).views.card(agent))
 
     @handles(routes.WATCH_VIEWS)
     async def _watch_views(self, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """Stream updates of the views' Yjs document as Server-Sent Events: event `views`, data =
-        ViewsUpdate."""
+        """Stream changes to the state computed from the logs, such as balances, reputation and
+        tasks, as Server-Sent Events that update a Yjs (CRDT) document.
+
+        Each event is named `views` and holds a `ViewsUpdate`.
+        """
         return self._open_stream(feed_views(self._node.at(committee).views))

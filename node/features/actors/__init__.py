@@ -1,1 +1,1 @@
-"""Actors: stateful programs that are replicated on several hosts."""
+"""Actors: stateful programs that are replicated on several nodes, their hosts."""

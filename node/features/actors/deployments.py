@@ -1,4 +1,5 @@
-"""Deploying actors through the local API, and hosting those of others.
+"""Deploys actors (replicated stateful programs) for the local API, and manages this node's consent
+to run the actors of other owners.
 
 A deployment takes several steps. One that was interrupted goes on when it is asked for again.
 """
@@ -32,7 +33,11 @@ ANYONE = "anyone"
 
 
 class DeploymentService:
-    """Deploys and stops actors, and manages hosting consent. NodeService's conventions apply."""
+    """Deploys and stops actors (replicated stateful programs), and grants or revokes this node's
+    consent to run the actors of other owners.
+
+    Methods may raise `Problem`, and may be cancelled; the conventions of `NodeService` apply.
+    """
 
     def __init__(self, node: NodeContext, actors: Actors, calls: ActorService) -> None:
         self._node, self._actors, self._calls = node, actors, calls

@@ -1,4 +1,6 @@
-"""Drives this node's actor `Host`: feeds it inputs and carries out the steps that it returns.
+"""Connects the protocol that replicates actors (stateful programs) to this node's network, disk and
+worker processes. It feeds inputs to the state machine `Host`, and carries out the steps that it
+returns.
 
 Whatever arrives during a sync is handled together after it, and shares the next one. A failure of
 the disk ends the hosting as a crash would, and it begins again; the rest of the node goes on.
@@ -57,8 +59,11 @@ Input = Callable[[Host], None]
 
 
 class Actors:
-    """Hosts actors on this node, following the founding committee's log. `on_peers` is called when
-    `node.actor_peers` grows."""
+    """Stores and runs the actors (replicated stateful programs) that are deployed to this node.
+
+    It learns of deployments from the founding committee's log. `on_peers` is called when
+    `node.actor_peers` grows.
+    """
 
     def __init__(self, node: NodeContext, scratch: Path, on_peers: Callable[[], None]) -> None:
         self._node, self._scratch, self._on_peers = node, scratch, on_peers

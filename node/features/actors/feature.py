@@ -1,4 +1,5 @@
-"""Declares the feature `actors` to the node."""
+"""Registers what a node needs to run actors (replicated stateful programs): the background service,
+API handlers, peer messages, database and metrics."""
 
 from collections.abc import Iterator
 from functools import partial

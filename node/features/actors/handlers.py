@@ -1,4 +1,4 @@
-"""The local API's routes about actors."""
+"""HTTP handlers of the local API for actors, which are replicated stateful programs."""
 
 from typing import Annotated
 
@@ -17,34 +17,41 @@ _Address = Annotated[
 
 
 class ActorHandlers(Handlers):
-    """Answers the routes of this feature's routes.py."""
+    """Handles the API requests that deploy, call and manage actors (replicated stateful
+    programs)."""
 
     @handles(routes.CALL)
     async def _call(self, request: Request) -> Response:
-        """Run a method of an actor. The same message with the same Idempotency-Key takes effect
-        once, for an hour."""
+        """Call a method of an actor (a replicated stateful program), and return its reply.
+
+        The same message with the same `Idempotency-Key` takes effect once, for an hour.
+        """
         message = parse(await request.body(), schemas.ActorMessage)
         return answer(await self._node.actors.deliver("call", message, read_key(request.scope)))
 
     @handles(routes.SEND)
     async def _send(self, request: Request) -> Response:
-        """Put a message into an actor's mailbox. It runs later, once."""
+        """Queue a method call for an actor (a replicated stateful program), without waiting for a
+        reply. The method runs later, once."""
         message = parse(await request.body(), schemas.ActorMessage)
         return answer(await self._node.actors.deliver("send", message, read_key(request.scope)))
 
     @handles(routes.MOVE)
     async def _move(self, request: Request) -> Response:
-        """Move an actor to another of its hosts."""
+        """Move the execution of an actor (a replicated stateful program) to another node that holds
+        a replica of it."""
         return answer(await self._node.actors.move(parse(await request.body(), schemas.ActorMove)))
 
     @handles(routes.READ)
     async def _read(self, actor: _Address) -> Response:
-        """An actor's state and log."""
+        """Get the current state and the logged output of an actor (a replicated stateful
+        program)."""
         return answer(await self._node.actors.read(actor))
 
     @handles(routes.PAY)
     async def _pay(self, request: Request) -> Response:
-        """Pay in advance for calls of somebody's actor."""
+        """Pay credits in advance for calls to an actor (a replicated stateful program) that another
+        account owns."""
         wanted = parse(await request.body(), schemas.ActorPayment)
         return answer(await self._node.actors.pay(wanted))
 
@@ -52,23 +59,27 @@ class ActorHandlers(Handlers):
     async def _list(
         self, owner: Name | None = None, limit: Limit = 100, cursor: Cursor = None
     ) -> Response:
-        """List the deployments of `owner`; by default, this node's own and those that it hosts."""
+        """List deployments of actors (replicated stateful programs): those of `owner`, or by
+        default those that this node owns or holds a replica of."""
         return answer(await self._node.deployments.list(owner, limit, cursor))
 
     @handles(routes.DEPLOY)
     async def _deploy(self, request: Request) -> Response:
-        """Deploy actors, or change their program, hosts, callers or price."""
+        """Deploy a program as actors (replicated stateful objects), or change a deployment's code,
+        the nodes that run it, who may call it, or the price of a call."""
         wanted = parse(await request.body(), schemas.ActorOrder)
         return answer(await self._node.deployments.deploy(wanted))
 
     @handles(routes.STOP)
     async def _stop(self, request: Request) -> Response:
-        """Stop a deployment, or delete it."""
+        """Stop a deployed program's actors (replicated stateful objects), and optionally delete
+        their data."""
         wanted = parse(await request.body(), schemas.ActorStop)
         return answer(await self._node.deployments.stop(wanted))
 
     @handles(routes.CONSENT)
     async def _consent(self, request: Request) -> Response:
-        """Start or stop hosting another owner's actors."""
+        """Grant or revoke this node's consent to run another owner's actors (replicated stateful
+        programs)."""
         wanted = parse(await request.body(), schemas.ActorConsent)
         return answer(await self._node.deployments.consent(wanted))

@@ -1,4 +1,5 @@
-"""Messages between a node and an actor worker, sent as frames over the worker's pipes."""
+"""The messages between a node and a worker process that runs actors (stateful programs). They are
+sent over pipes, each prefixed with its length."""
 
 import msgspec
 
@@ -10,8 +11,10 @@ class _Told(msgspec.Struct, frozen=True, array_like=True, tag=True):
 
 
 class Start(_Told, frozen=True):
-    """Tells the worker to start a run. `programs` are those that the run needs and the worker
-    lacks."""
+    """Tells a worker process to run an actor's program on one message.
+
+    `programs` are those that the run needs and the worker lacks.
+    """
 
     run: Run
     programs: dict[bytes, bytes]
@@ -22,7 +25,11 @@ class Ended(_Told, frozen=True):
 
 
 class Ask(_Told, frozen=True):
-    """A call to another actor, made by the run `run`, which waits for the reply."""
+    """A worker's request that the node call another actor, on behalf of a running method that waits
+    for the reply.
+
+    `run` is the number of that method's run.
+    """
 
     run: int
     letter: Letter

@@ -1,4 +1,5 @@
-"""Runs an actor's program (a Python class or a URL) for one message, inside a worker.
+"""Runs the code of an actor (a stateful program, given as a Python class or a URL) on one message,
+inside a worker process.
 
 The object is made anew from its state for each message. So a method that raises changes nothing,
 and a worker holds nothing that could be lost.
@@ -33,15 +34,21 @@ _name_peer = lru_cache(1_024)(compute_peer_id)
 
 
 class Mistake(Exception):
-    """An error by the caller or in the program's structure, reported without a traceback."""
+    """An error that an actor's caller made, or a fault in how the actor's program is structured. It
+    is reported without a traceback."""
 
 
 class Unavailable(Exception):
-    """A temporary failure: the message may succeed later, or on another host."""
+    """A temporary failure to run an actor's method: the call may succeed later, or on another
+    node."""
 
 
 class Turn:
-    """The side effects of one run, other than state changes; see `econode.actor.Turn`."""
+    """Collects the side effects of an actor's method while it handles one message: outgoing
+    messages, published events, timers and printed output.
+
+    Changes of the actor's state are not included. See `econode.actor.Turn`.
+    """
 
     def __init__(self, run: Run, ask: Callable[[Letter], Awaitable[bytes]]) -> None:
         self._run, self._ask = run, ask
@@ -138,8 +145,10 @@ def _read_word(word: str, kind: Any = Any, is_exact: bool = True) -> Any:
 
 
 class ClassProgram:
-    """An actor program defined by a Python class. Creating one executes the file, which may raise
-    anything."""
+    """The code of an actor (a stateful program), given as a class in a Python file.
+
+    Creating an instance executes the file, which may raise anything.
+    """
 
     def __init__(self, program: Program, id_: bytes) -> None:
         module = types.ModuleType(f"actor_{id_.hex()}")
@@ -276,7 +285,8 @@ class _Timed(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class _Served(msgspec.Struct, forbid_unknown_fields=True):
-    """The response of an actor's HTTP service."""
+    """The response of the HTTP service that implements an actor, after it has handled one
+    message."""
 
     state: dict[str, Any]
     reply: Any = None
@@ -285,8 +295,8 @@ class _Served(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class UrlProgram:
-    """An actor program behind a URL: the service receives the state and a message, and returns the
-    outcome."""
+    """The code of an actor (a stateful program), given as the URL of an HTTP service. The service
+    receives the actor's state and a message, and returns the outcome."""
 
     def __init__(self, program: Program) -> None:
         import httpx

@@ -1,5 +1,8 @@
-"""The actor registry, stored in cells of the founding committee: deployments, hosting consent and
-prepayments."""
+"""The registry of actors (replicated stateful programs): which are deployed, which nodes agree to
+run them, and who has prepaid calls.
+
+It is stored in cells (small named values) of the founding committee.
+"""
 
 import secrets
 from functools import lru_cache
@@ -23,8 +26,8 @@ _open_deployment = lru_cache(1_024)(signed.open_deployment)
 
 
 class Registry:
-    """Reads the actor registry from the committee's current state, and builds operations that
-    change it."""
+    """Reads from the committee's state which actors (replicated stateful programs) are deployed,
+    and builds the requests that change these records."""
 
     def __init__(self, node: NodeContext) -> None:
         self._node, self._me = node, node.key.public

@@ -1,4 +1,4 @@
-"""Routes of the local API for actors."""
+"""Declares the local API's routes for actors, which are replicated stateful programs."""
 
 from node.features.actors import schemas
 from node.routes.route import Route

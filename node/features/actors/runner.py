@@ -1,4 +1,5 @@
-"""Runs actors' messages in workers: one process for each deployment, while it has work.
+"""Runs the methods of actors (stateful programs) in worker processes: one process for each deployed
+program, while it has messages to handle.
 
 When a worker ends or hangs, nobody knows which message did it. Each suspect then runs again in a
 process of its own, and fails only if that happens there, too.
@@ -49,7 +50,7 @@ class Job:
 
 @dataclass(slots=True, eq=False)
 class _Shift:
-    """One worker process, from start to exit."""
+    """One worker process that runs actors' methods, from its start to its exit."""
 
     is_alone: bool
     jobs: dict[int, Job] = field(default_factory=dict)
@@ -74,9 +75,12 @@ class _Shift:
 
 
 class Runner:
-    """Dispatches actors' messages to workers, which end with `nursery`. Jobs and replies are sent
-    at the next `flush`. `on_told` is called after a series of calls of `ask_other` and of jobs'
-    `then`."""
+    """Starts worker processes, and passes them the method calls that actors (stateful programs)
+    must handle.
+
+    The workers end with `nursery`. Jobs and replies are sent at the next `flush`. `on_told` is
+    called after a series of calls of `ask_other` and of jobs' `then`.
+    """
 
     def __init__(
         self,

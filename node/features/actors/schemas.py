@@ -1,4 +1,7 @@
-"""API schemas for actors (see docs/actors.md)."""
+"""API requests and responses for actors, which are replicated stateful programs.
+
+See docs/actors.md.
+"""
 
 from typing import Annotated, Any
 
@@ -18,7 +21,8 @@ _Peers = Annotated[tuple[str, ...], msgspec.Meta(max_length=PEERS_MAX)]
 
 
 class ActorOrder(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request to create or update a deployment. Omitted fields keep their values.
+    """A request to deploy a program as actors (replicated stateful objects), or to update such a
+    deployment. Omitted fields keep their values.
 
     The program is `source`, a Python file called `file` with the class `class_name`, or a `url`.
     `hosts`, `callers` and `readers` are PeerIds; a host may be `self`, a caller `anyone`.
@@ -39,9 +43,13 @@ class ActorOrder(Answer, frozen=True, forbid_unknown_fields=True):
 
 
 class ActorGroup(Answer, frozen=True):
-    """A group of actors that run together on one host, the `holder` (null if no host responds or
-    this node has no read access). `copies`: hosts with an up-to-date copy. `backlog`: queued calls
-    and messages. `per_minute`: messages handled per minute."""
+    """The status of a group of actors (stateful objects) that are replicated together and run on
+    one node.
+
+    `holder`: the host that runs them (null if no host responds or this node has no read access).
+    `copies`: hosts with an up-to-date copy. `backlog`: queued calls and messages. `per_minute`:
+    messages handled per minute.
+    """
 
     holder: str | None = None
     fence: int = 0
@@ -53,8 +61,12 @@ class ActorGroup(Answer, frozen=True):
 
 
 class ActorDeployment(Answer, frozen=True):
-    """A deployment: the actors of one program. `leaving`: former hosts that are still handing over
-    their data. `methods` are returned when a program is deployed."""
+    """A program that is deployed as actors (replicated stateful objects), with the nodes that host
+    it, who may use it, and its price.
+
+    `leaving`: former hosts that are still handing over their data. `methods` are returned when a
+    program is deployed.
+    """
 
     name: str
     owner: str
@@ -69,7 +81,10 @@ class ActorDeployment(Answer, frozen=True):
 
 
 class ActorDeployments(Answer, frozen=True):
-    """A list of deployments. `hosts_for`: the other owners whose actors may run on this node."""
+    """A list of programs that are deployed as actors (replicated stateful objects).
+
+    `hosts_for`: the other owners whose actors may run on this node.
+    """
 
     deployments: tuple[ActorDeployment, ...]
     hosts_for: tuple[str, ...]
@@ -77,9 +92,11 @@ class ActorDeployments(Answer, frozen=True):
 
 
 class ActorMessage(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request to call a method of `actor`, written NAME[/KEY][@OWNER]. With `are_words`, the
-    arguments are strings, parsed by the method's type annotations. The node keeps trying for
-    `seconds`."""
+    """A request to call a method of an actor (a replicated stateful program).
+
+    `actor` is written `NAME[/KEY][@OWNER]`. With `are_words`, the arguments are strings, parsed by
+    the method's type annotations. The node keeps trying for `seconds`.
+    """
 
     actor: _Address
     method: Annotated[str, msgspec.Meta(min_length=1, max_length=METHOD_CHARS_MAX)]
@@ -90,7 +107,7 @@ class ActorMessage(Answer, frozen=True, forbid_unknown_fields=True):
 
 
 class ActorReply(Answer, frozen=True):
-    """The method's return value, and the host that reported it."""
+    """The return value of an actor's method, and the node that reported it."""
 
     reply: Any
     holder: str
@@ -105,8 +122,11 @@ class ActorLine(Answer, frozen=True):
 
 
 class ActorState(Answer, frozen=True):
-    """The state of one actor. `handled` counts its messages; `timers` maps each method to the time
-    at which it is due."""
+    """The current state of one actor (a replicated stateful program), with its queue lengths,
+    timers and logged output.
+
+    `handled` counts its messages; `timers` maps each method to the time at which it is due.
+    """
 
     holder: str
     fence: int
@@ -121,29 +141,35 @@ class ActorState(Answer, frozen=True):
 
 
 class ActorMove(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request to move the actor's group to the host `to`, or to any other host if omitted."""
+    """A request to run an actor (a replicated stateful program) on another node that holds a
+    replica of it: on `to`, or on any if `to` is omitted.
+
+    All actors of its group move with it.
+    """
 
     actor: _Address
     to: str | None = None
 
 
 class ActorStop(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request to stop a deployment. With `delete`, its hosts also delete its data."""
+    """A request to stop a deployed program's actors (replicated stateful objects). With `delete`,
+    the nodes that hold replicas also delete the actors' data."""
 
     name: _Address
     delete: bool = False
 
 
 class ActorConsent(Answer, frozen=True, forbid_unknown_fields=True):
-    """Grants or revokes consent for this node to host `owner`'s actors, and so to run that owner's
-    code."""
+    """A request to grant or revoke this node's consent to host `owner`'s actors (replicated
+    stateful programs), and so to run that owner's code."""
 
     owner: str
     is_willing: bool
 
 
 class ActorPayment(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request to pay the actor's owner in advance for calls of that actor."""
+    """A request to pay credits to the owner of an actor (a replicated stateful program), in advance
+    of calling it."""
 
     actor: _Address
     amount: Positive

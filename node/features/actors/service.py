@@ -1,4 +1,5 @@
-"""Using actors through the local API: calls, their state, moving them, paying for them."""
+"""Implements the API requests that call, inspect, move and pay for actors (replicated stateful
+programs)."""
 
 import secrets
 from typing import Any, TypeVar
@@ -27,7 +28,11 @@ T = TypeVar("T")
 
 
 class ActorService:
-    """Calls, inspects, moves and prepays actors. NodeService's conventions apply."""
+    """Calls actors (replicated stateful programs), reads their state, moves them between nodes, and
+    pays for calls in advance.
+
+    Methods may raise `Problem`, and may be cancelled; the conventions of `NodeService` apply.
+    """
 
     def __init__(self, node: NodeContext, actors: Actors) -> None:
         self._node, self._actors, self._me = node, actors, node.key.public

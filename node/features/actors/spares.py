@@ -1,7 +1,8 @@
-"""Delays and batches entries for hosts that are not needed for a majority.
+"""Delays and batches the replication of actors' state changes to those replicas that are not needed
+for a majority, to save disk syncs.
 
-Such a host syncs once for several entries. For the protocol it is only a slower link. If a needed
-host is late, the spare one answers first and takes its place.
+Such a replica syncs once for several changes. For the protocol it is only a slower link. If a
+needed replica is late, the spare one answers first and takes its place.
 """
 
 from collections import defaultdict
@@ -17,7 +18,8 @@ Sends = list[tuple[bytes, AnyPart]]
 
 
 class Spares:
-    """Batches entries for hosts outside the quorum, in order."""
+    """Holds back replication messages for an actor's replicas that are not needed for a majority,
+    so that they are sent in batches and in order."""
 
     def __init__(self) -> None:
         self._quickest: dict[bytes, tuple[int, list[bytes]]] = {}

@@ -1,4 +1,5 @@
-"""The file actors.sqlite3, with this host's copies of actor groups. It is created on first use.
+"""The database `actors.sqlite3`, which holds this node's replicas of actors (stateful programs). It
+is created on first use.
 
 A changed row touches several pages of tables and indexes. So a small sync only adds one row to
 `journal`, and the changes of many syncs move into their tables together.
@@ -44,8 +45,11 @@ class _Changes(msgspec.Struct, array_like=True):
 
 
 class ActorStore:
-    """Implements `protocols.actors.step.Store` on SQLite. Methods raise sqlite3.Error, OSError,
-    InvalidSchema and Problem."""
+    """Stores this node's replicas of actors (stateful programs) in SQLite.
+
+    It implements `protocols.actors.step.Store`. Methods raise sqlite3.Error, OSError, InvalidSchema
+    and Problem.
+    """
 
     def __init__(self, path: Path) -> None:
         self._path = path

@@ -1,4 +1,6 @@
-"""The process in which the actors of one deployment run, under `node/work/worker.py`.
+"""The worker process that runs the actors (stateful objects) of one deployed program.
+
+It runs under `node/work/worker.py`.
 
 Methods run on asyncio, in the event loop that reads the node's pipe. One that computes or blocks
 holds up that loop, so a loop in another thread then takes over the pipe and the waiting messages.
@@ -33,7 +35,7 @@ Loop = asyncio.AbstractEventLoop
 
 
 class _Log(io.TextIOBase):
-    """Redirects a method's printed output to its actor's log."""
+    """Redirects the text that an actor's method prints to the log of that actor."""
 
     def write(self, text: str) -> int:
         if (turn := TURN.get()) is not None:

@@ -1,1 +1,2 @@
-"""Cells: small values with compare-and-swap, and the locks and barriers built on them."""
+"""Cells: small named values that a committee replicates, with compare-and-swap. Locks and barriers
+are built on them."""

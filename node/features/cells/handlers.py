@@ -1,4 +1,5 @@
-"""The local API's routes about cells."""
+"""HTTP handlers of the local API for cells, which are small named values that a committee
+replicates."""
 
 from typing import Annotated
 
@@ -40,7 +41,8 @@ _Revision = Annotated[
 
 
 class CellHandlers(Handlers):
-    """Answers the routes of this feature's routes.py."""
+    """Handles the API requests that list, read, write and delete cells (small named values that a
+    committee replicates), and that grant write access to them."""
 
     @handles(routes.LIST)
     async def _list(
@@ -50,7 +52,8 @@ class CellHandlers(Handlers):
         cursor: Cursor = None,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """List the cells of `owner` (default: this node), and the accounts that may write them."""
+        """List the cells (small replicated values) of `owner`, and the accounts that may write
+        them. The default owner is this node."""
         found = await self._node.at(committee).cells.list(_check(owner))
         page, following = cut_page(found.cells, lambda cell: cell.name, limit, cursor)
         return answer(msgspec.structs.replace(found, cells=page, next=following))
@@ -65,8 +68,11 @@ class CellHandlers(Handlers):
         proof: Proof = False,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """Read a cell. With `changed_from`, wait up to `seconds` until its revision differs from
-        that one. With `proof`: its last change."""
+        """Read a cell, which is a small named value that the committee replicates.
+
+        With `changed_from`, wait up to `seconds` until the cell's revision differs from
+        `changed_from`. With `proof`, get a proof of the cell's last change.
+        """
         at = self._node.at(committee)
         found = await at.cells.get(_check(owner), name, changed_from, seconds)
         if proof:
@@ -84,8 +90,12 @@ class CellHandlers(Handlers):
         lasts_ms: Annotated[int, Query(ge=0, le=LASTS_MS_MAX), BeforeValidator(check_digits)] = 0,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """Write a cell (body: the value's bytes). With `expected`, only if the cell has that
-        revision. The cell expires after `lasts_ms` unless it is written again; 0: never."""
+        """Write the request's body to a cell, which is a small named value that the committee
+        replicates.
+
+        With `expected`, write only if the cell has that revision. The cell expires after `lasts_ms`
+        unless it is written again; 0 means never.
+        """
         value = await request.body()
         if len(value) > VALUE_BYTES_MAX:
             raise invalid("the value", f"at most {VALUE_BYTES_MAX} bytes")
@@ -100,13 +110,15 @@ class CellHandlers(Handlers):
         expected: _Revision = None,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """Delete a cell. With `expected`, only if it has that revision."""
+        """Delete a cell (a small replicated value). If `expected` is given, the cell must have that
+        revision number."""
         cells = self._node.at(committee).cells
         return answer(await cells.write(_check(owner), name, None, expected))
 
     @handles(routes.NAME)
     async def _name(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """Grant or revoke an account's write access to this node's cells."""
+        """Grant or revoke an account's write access to this node's cells (small replicated
+        values)."""
         wanted = parse(await request.body(), schemas.CellWriter)
         check_peer("writer", wanted.writer)
         cells = self._node.at(committee).cells

@@ -1,4 +1,5 @@
-"""Explanations and remedies for refused cell operations, by reason code."""
+"""Explains why a committee refused a change to a cell (a small replicated value), and what the user
+can do about it, for each reason code."""
 
 EXPLAINED = {
     "not_a_writer": (

@@ -1,4 +1,5 @@
-"""Routes of the local API for cells."""
+"""Declares the local API's routes for cells, which are small named values that a committee
+replicates."""
 
 from node.features.cells import schemas
 from node.routes.route import Route

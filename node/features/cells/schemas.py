@@ -1,12 +1,18 @@
-"""API schemas for cells (see docs/cells.md)."""
+"""API requests and responses for cells, which are small named values that a committee replicates.
+
+See docs/cells.md.
+"""
 
 from node.schemas.answer import Answer
 
 
 class Cell(Answer, frozen=True):
-    """The value of `owner`'s cell `name`, as `base64`, and as `text` if it is UTF-8. If the cell
-    does not exist, `revision` is 0 and the rest is null. `holder` is the account that wrote it.
-    `left_ms` is the agreed time until it expires, or null if it never does."""
+    """The content of a cell, which is a small named value that a committee replicates.
+
+    The cell is identified by `owner` and `name`. Its value is given as `base64`, and as `text` if
+    it is UTF-8. If the cell does not exist, `revision` is 0 and the rest is null. `holder` is the
+    account that wrote it. `left_ms` is the agreed time until it expires, or null if it never does.
+    """
 
     owner: str
     name: str
@@ -18,7 +24,8 @@ class Cell(Answer, frozen=True):
 
 
 class Cells(Answer, frozen=True):
-    """An owner's cells, sorted by name, and the other accounts that may write them."""
+    """One account's cells (small replicated values), sorted by name, and the other accounts that
+    may write them."""
 
     owner: str
     cells: tuple[Cell, ...]
@@ -27,15 +34,19 @@ class Cells(Answer, frozen=True):
 
 
 class CellWriter(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request to grant or revoke `writer`'s write access to this node's cells."""
+    """A request to grant or revoke the account `writer`'s write access to this node's cells (small
+    replicated values)."""
 
     writer: str
     may_write: bool
 
 
 class CellWritten(Answer, frozen=True):
-    """A change to a cell, recorded in the log entry at `position`. `revision` is the new revision,
-    or the last one of a deleted cell."""
+    """Confirms that a cell (a small replicated value) was written or deleted.
+
+    The change is recorded in the log entry at `position`. `revision` is the new revision, or the
+    last one of a deleted cell.
+    """
 
     owner: str
     name: str

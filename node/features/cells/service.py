@@ -1,4 +1,4 @@
-"""Implements the API for one committee's cells."""
+"""Implements the API for cells, which are small named values that a committee replicates."""
 
 import base64
 from collections.abc import Iterable
@@ -23,8 +23,11 @@ from protocols.economy.semantics import WORK_SINCE
 
 
 class CellService:
-    """Reads, writes and watches cells. An owner of None means this node. NodeService's conventions
-    apply."""
+    """Reads, writes and watches cells, which are small named values that a committee replicates.
+
+    An owner of None means this node. Methods may raise `Problem`, and may be cancelled; the
+    conventions of `NodeService` apply.
+    """
 
     def __init__(self, place: Place, news: LogNews) -> None:
         self._place, self._news = place, news

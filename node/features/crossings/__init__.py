@@ -1,1 +1,2 @@
-"""Cross-committee transfers, and tasks that are paid from another committee."""
+"""Transfers of credits between committees, and tasks that run in one committee but are paid with
+credits from another."""

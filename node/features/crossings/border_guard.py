@@ -1,4 +1,5 @@
-"""Checks certificates imported from other committees for conflicts.
+"""Detects that another committee has signed two conflicting logs, by checking the certificates that
+come with its transfers of credits.
 
 An import shows a certificate of the other committee. A node that also holds that committee's log
 compares the two: only a quorum of liars can certify different heads at one position. That is
@@ -36,8 +37,11 @@ _TOLD_OF_IMPORTS = (Imported, BorderRenewed, Rejected)
 
 
 class BorderGuard:
-    """Watches every committee's imports for conflicting certificates. `places` are the node's, by
-    committee id."""
+    """Compares the certificate on each transfer of credits from another committee with this node's
+    copy of that committee's log, to detect a fork.
+
+    `places` holds the node's state in each committee, by committee id.
+    """
 
     def __init__(self, places: dict[bytes, Place], ledger: Ledger, docket: Docket) -> None:
         self._places, self._ledger, self._docket = places, ledger, docket

@@ -1,5 +1,8 @@
-"""Reopens a stale bridge by attesting to the other committee's members
-(`protocols/economy/members/reopenings.py`).
+"""Reopens the bridge (the channel for transfers of credits) between two committees after their
+knowledge of each other's membership has expired. The node attests who the other committee's members
+are now.
+
+The rules are in `protocols/economy/members/reopenings.py`.
 
 The node states what its own copy of the neighbour's log shows. It does so only on request: after a
 long absence its peers may have shown it a false log, and only people can know whom to trust.

@@ -1,4 +1,5 @@
-"""Determines whether credits can cross a bridge now, and the remedy if they cannot.
+"""Determines whether credits can be transferred between two committees now, and what the user can
+do if they cannot.
 
 The ordered rules refuse what leaves over a border that they know to be closed; they cannot know
 what the other side believes. A node sees both sides, so it refuses before anything is signed.

@@ -1,4 +1,5 @@
-"""Completes cross-committee transfers by submitting imports for other committees' exports.
+"""Completes transfers of credits between committees, by proving to the receiving committee that the
+credits have left the sending one.
 
 A node that takes part in both sides of a border, or follows one of them, sees in the two states
 which transfers wait, so a restart loses nothing. The sender of a transfer goes first, then the
@@ -50,8 +51,12 @@ RENEW_SHARE = 3
 
 @dataclass(slots=True)
 class _Task:
-    """The pending work at one bridge. `number` is the first pending transfer, 0 for none; `since`
-    is when this node first saw it; `senders` are the accounts that sent the pending transfers."""
+    """The pending transfers of credits from one committee to another, which this node may have to
+    deliver.
+
+    `number` is the first pending transfer, 0 for none; `since` is when this node first saw it;
+    `senders` are the accounts that sent the pending transfers.
+    """
 
     number: int = 0
     since: float = 0.0
@@ -63,8 +68,11 @@ class _Task:
 
 
 class Carrier:
-    """Imports pending transfers and renews bridges in every committee. `places` are the node's, by
-    committee id."""
+    """A background service that delivers pending transfers of credits between committees, and keeps
+    each committee's knowledge of the other's membership from expiring.
+
+    `places` holds the node's state in each committee, by committee id.
+    """
 
     def __init__(self, places: dict[bytes, Place]) -> None:
         self._places = places

@@ -1,4 +1,5 @@
-"""Declares the feature `crossings` to the node."""
+"""Registers the API handlers and the background services that transfer credits between
+committees."""
 
 from node.feature import Feature
 from node.features.crossings.border_guard import BorderGuard

@@ -49,11 +49,13 @@ PREPARE_PAUSE_SECONDS = 0.2
 
 
 class _Failed(EconodeError):
-    """A funding step failed; the message gives the reason."""
+    """A step failed while paying for tasks with credits from another committee. The message gives
+    the reason."""
 
 
 class Funder:
-    """Runs the steps of each cross-committee funding in the background."""
+    """A background service that pays for tasks in one committee with credits from another: it
+    transfers the credits, submits the tasks, and sends back what is left."""
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node

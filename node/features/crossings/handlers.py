@@ -1,4 +1,4 @@
-"""The local API's routes about credits between committees."""
+"""HTTP handlers of the local API for transfers of credits between committees."""
 
 from typing import Annotated
 
@@ -20,14 +20,18 @@ from protocols.genesis import MAIN_COMMITTEE
 
 
 class CrossingHandlers(Handlers):
-    """Answers the routes of this feature's routes.py."""
+    """Handles the API requests that transfer credits between committees, or that pay for tasks with
+    credits from another committee."""
 
     @handles(routes.EXPORT)
     async def _export(
         self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """Send credits to a neighbouring committee (body: CrossingRequest); responds once they have
-        left."""
+        """Send credits to an account in a neighbouring committee: one that formed this committee,
+        or was formed by it.
+
+        The body is a `CrossingRequest`. Responds once the credits have left.
+        """
         wanted = parse(await request.body(), CrossingRequest)
         check_peer("to", wanted.to)
         return answer(await self._node.at(committee).crossings.export(wanted))
@@ -36,8 +40,11 @@ class CrossingHandlers(Handlers):
     async def _reopen(
         self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """Attest to a neighbour's members, to reopen the stale bridge to it (body: ReopenRequest).
-        A quorum of members must attest alike."""
+        """Attest who the members of another committee are now, so that transfers of credits with it
+        can resume after its known membership has expired.
+
+        The body is a `ReopenRequest`. A quorum of members must attest alike to reopen the bridge.
+        """
         wanted = parse(await request.body(), ReopenRequest)
         return answer(await self._node.at(committee).crossings.reopen(wanted))
 
@@ -48,7 +55,8 @@ class CrossingHandlers(Handlers):
         cursor: Cursor = None,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """List the committee's bridges, and a page of the transfers pending on them."""
+        """List the committee's bridges (channels for transfers of credits to and from other
+        committees), and a page of the transfers pending on them."""
         found = await self._node.at(committee).crossings.list()
         page, following = cut_page(found.crossings, lambda each: each.operation, limit, cursor)
         return answer(msgspec.structs.replace(found, crossings=page, next=following))
@@ -59,13 +67,16 @@ class CrossingHandlers(Handlers):
         operation: Annotated[str, Path(pattern="^[0-9a-f]{64}$")],
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """Get the progress of an outgoing cross-committee transfer."""
+        """Get the progress of a transfer of credits from this committee to another."""
         return answer(await self._node.at(committee).crossings.show(operation))
 
     @handles(routes.FUND)
     async def _fund(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """Open tasks in `committee` with credits from another (body: FundingRequest); responds once
-        the request is stored; the node then carries it out."""
+        """Submit tasks to `committee`, and pay for them with credits from another committee.
+
+        The body is a `FundingRequest`. Responds once the request is stored; the node then carries
+        it out.
+        """
         wanted = parse(await request.body(), FundingRequest)
         return answer(await self._node.at(committee).crossings.fund_tasks(wanted))
 
@@ -76,12 +87,14 @@ class CrossingHandlers(Handlers):
         cursor: Cursor = None,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """List the latest fundings of tasks in `committee` from other committees."""
+        """List the latest requests to pay for tasks in `committee` with credits from another
+        committee."""
         found = (await self._node.at(committee).crossings.fundings()).fundings
         page, following = cut_page(found, lambda each: each.id, limit, cursor)
         return answer(Fundings(fundings=page, next=following))
 
     @handles(routes.FUNDING)
     async def _funding(self, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """Get a funding by its id, or by the id of one of its tasks."""
+        """Get the progress of a request to pay for tasks with credits from another committee, by
+        the id of the request or of one of its tasks."""
         return answer(await self._node.at(committee).crossings.funding(prefix.lower()))

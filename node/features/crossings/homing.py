@@ -1,4 +1,5 @@
-"""Sends credits earned in other committees to the home committee set in config.toml.
+"""Sends the credits that this node earns in other committees to the one committee in which its
+owner wants to keep them, the `home` in `config.toml`.
 
 It sends the free credits beyond `[committees] keep_free` from each neighbour of the home committee.
 This depends on the state alone, so a restart loses nothing.
@@ -25,7 +26,8 @@ FEES_MIN = 20
 
 
 class Homing:
-    """Sends earnings to the committee named in `[committees] home`, if any."""
+    """A background service that transfers the credits that this node earns to one committee, if the
+    setting `[committees] home` names one."""
 
     def __init__(self, node: NodeContext, funder: Funder) -> None:
         self._node, self._funder = node, funder

@@ -1,5 +1,7 @@
-"""Builds the proof for an `Import` from this node's ledger file; see
-`protocols/economy/members/borders.py`.
+"""Builds, from this node's ledger file, the proof that credits have left one committee, which the
+receiving committee needs before it pays them out.
+
+The proof goes into an `Import`; see `protocols/economy/members/borders.py`.
 
 A border follows the epochs of the other committee, so a proof begins with the epoch that it knows
 and shows the ends of those after it. Where they are more than one operation can follow, renewals

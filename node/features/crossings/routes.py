@@ -1,4 +1,5 @@
-"""Routes of the local API for cross-committee transfers and funded tasks."""
+"""Declares the local API's routes that transfer credits between committees, or that pay for tasks
+with credits from another committee."""
 
 from node.features.crossings import schemas
 from node.routes.route import Route

@@ -1,4 +1,4 @@
-"""API schemas for cross-committee transfers."""
+"""API requests and responses for transfers of credits between committees."""
 
 from typing import Annotated, Literal
 
@@ -24,11 +24,11 @@ Stage = Literal[
 
 
 class Crossing(Answer, frozen=True):
-    """A transfer to another committee, with its progress on both sides. `operation` is its id.
+    """A transfer of credits to another committee, with its progress on both sides.
 
-    `exported`: it has left `source`; `certified`: a quorum has signed the export; `imported`: it
-    has arrived. Positions refer to the two logs, and are None if the step is not done yet or too
-    old.
+    `operation` is its id. `exported`: it has left `source`; `certified`: a quorum has signed the
+    export; `imported`: it has arrived. Positions refer to the two logs, and are None if the step is
+    not done yet or too old.
     """
 
     operation: str
@@ -44,8 +44,8 @@ class Crossing(Answer, frozen=True):
 
 
 class Border(Answer, frozen=True):
-    """The state of the bridge to a neighbouring committee. `sent` and `arrived` count outgoing and
-    incoming transfers.
+    """The state of a bridge: the channel for transfers of credits between this committee and
+    another. `sent` and `arrived` count outgoing and incoming transfers.
 
     `known_ms` is the neighbour's agreed time as of which its members are known; the bridge goes
     stale `unbonding_ms` later. `frozen`: the neighbour was proven to have signed conflicting logs.
@@ -62,7 +62,8 @@ class Border(Answer, frozen=True):
 
 
 class Crossings(Answer, frozen=True):
-    """A committee's bridges, and the transfers pending on them."""
+    """A committee's bridges (channels for transfers of credits to and from other committees), and
+    the transfers pending on them."""
 
     borders: tuple[Border, ...]
     crossings: tuple[Crossing, ...]
@@ -70,9 +71,12 @@ class Crossings(Answer, frozen=True):
 
 
 class Reopening(Answer, frozen=True):
-    """This node's attestation, in the log of `committee`, of the members of `neighbour` in its
-    `epoch`. The bridge is `open` once `needed` members have attested alike; `words` is how many
-    have so far."""
+    """This node's attestation of who the members of another committee are. Enough matching
+    attestations reopen the bridge: the channel for transfers of credits with that committee.
+
+    It is recorded in the log of `committee`, and names the members of `neighbour` in its `epoch`.
+    The bridge is `open` once `needed` members have attested alike; `words` is how many have so far.
+    """
 
     committee: str
     neighbour: str
@@ -83,20 +87,28 @@ class Reopening(Answer, frozen=True):
 
 
 class Reopened(Answer, frozen=True):
-    """The outcome of reopening a bridge, for each direction that was closed."""
+    """The outcome of a request to resume transfers of credits between two committees, for each
+    direction that was closed."""
 
     borders: tuple[Reopening, ...]
 
 
 class ReopenRequest(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request to reopen the bridge to a neighbouring committee (name or id)."""
+    """A request to resume transfers of credits with another committee, after its known membership
+    has expired.
+
+    `neighbour` is that committee's name or id.
+    """
 
     neighbour: Annotated[str, msgspec.Meta(max_length=COMMITTEE_NAME_MAX)]
 
 
 class CrossingRequest(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request to send `amount` free credits of this node's account to `to`, a PeerId, in the
-    neighbouring committee `to_committee` (name or id)."""
+    """A request to send credits from this node's account to an account in another committee.
+
+    `amount` is taken from the free credits. `to` is a PeerId, and `to_committee` is the name or id
+    of a neighbouring committee.
+    """
 
     to: str
     amount: Positive
@@ -104,8 +116,10 @@ class CrossingRequest(Answer, frozen=True, forbid_unknown_fields=True):
 
 
 class Funding(Answer, frozen=True):
-    """A funding: tasks in `target` that are paid with credits from `source`. `id` identifies it
-    until its tasks are opened and have their own ids.
+    """The progress of a request to run tasks in the committee `target`, and to pay for them with
+    credits from the committee `source`.
+
+    `id` identifies the request until its tasks are opened and have their own ids.
 
     `amount` left `source`; `returned` is the unspent part that is sent back. Positions are None
     until the step is done. `stage` is one of `funding_notes.STAGES`; `reason` explains a failure.
@@ -126,14 +140,19 @@ class Funding(Answer, frozen=True):
 
 
 class Fundings(Answer, frozen=True):
-    """The most recent fundings, oldest first."""
+    """The most recent requests to pay for tasks with credits from another committee, oldest
+    first."""
 
     fundings: tuple[Funding, ...]
     next: str | None = None
 
 
 class FundingRequest(Answer, frozen=True, forbid_unknown_fields=True):
-    """Tasks as in a TaskBatch, paid with credits from the neighbouring committee `funded_by`."""
+    """A request to run tasks in one committee, and to pay for them with credits from another,
+    `funded_by`.
+
+    The two committees must be neighbours. The tasks are given as in a `TaskBatch`.
+    """
 
     tasks: Annotated[
         tuple[TaskRequest, ...], msgspec.Meta(min_length=1, max_length=TASKS_PER_REQUEST_MAX)

@@ -1,4 +1,5 @@
-"""Implements the API for cross-committee transfers, from the states of both committees."""
+"""Implements the API for transfers of credits between committees. It reads the state of both the
+sending and the receiving committee."""
 
 from contextlib import aclosing
 
@@ -34,8 +35,10 @@ from protocols.economy.operations.operation import Export
 
 
 class CrossingService:
-    """Sends and tracks one committee's transfers to other committees. NodeService's conventions
-    apply."""
+    """Sends credits from one committee to others, and reports the progress of these transfers.
+
+    Methods may raise `Problem`, and may be cancelled; the conventions of `NodeService` apply.
+    """
 
     def __init__(self, place: Place, funder: Funder) -> None:
         self._place, self._funder = place, funder

@@ -1,1 +1,2 @@
-"""Application data: values that each peer publishes in its own signed log."""
+"""Application data: key-value pairs that each node publishes to the others in its own signed
+log."""

@@ -1,4 +1,5 @@
-"""Declares the feature `data` to the node."""
+"""Registers the API handlers for application data: key-value pairs that each node publishes in its
+own signed log."""
 
 from node.feature import Feature
 from node.features.data.handlers import DataHandlers

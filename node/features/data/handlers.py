@@ -1,4 +1,5 @@
-"""Routes of the local API for application data."""
+"""HTTP handlers of the local API for application data: key-value pairs that each node publishes in
+its own signed log."""
 
 from typing import Annotated
 
@@ -13,11 +14,12 @@ from node.features.data.schemas import KEYS_PER_PAGE_MAX
 
 
 class DataHandlers(Handlers):
-    """Answers the routes of this feature's routes.py."""
+    """Handles the API requests that publish, remove, read and watch the key-value pairs that nodes
+    share for applications."""
 
     @handles(routes.SET)
     async def _set(self, request: Request, namespace: Name, key: Name) -> Response:
-        """Publish a value under this node's name (body: its bytes)."""
+        """Publish the request's body as this node's value for a key, for all peers to read."""
         body = await request.body()
         return answer(await self._node.data.set(namespace, key, body))
 
@@ -42,14 +44,18 @@ class DataHandlers(Handlers):
         cursor: Cursor = None,
         limit: Annotated[int, Query(ge=1, le=KEYS_PER_PAGE_MAX)] = 100,
     ) -> Response:
-        """Keys of a namespace, of all peers or of one."""
+        """List the keys under which peers have published values in a namespace, for all peers or
+        for one."""
         _check_peer(peer)
         return answer(await self._node.data.list(namespace, peer, cursor, limit))
 
     @handles(routes.WATCH)
     async def _watch(self, namespace: Name, key: Name, peer: PeerId | None = None) -> Response:
-        """Stream a key's current values and later changes as Server-Sent Events: event `data`, data
-        = DataChange."""
+        """Stream the values that peers have published under a key, and later changes to them, as
+        Server-Sent Events.
+
+        Each event is named `data` and holds a `DataChange`.
+        """
         _check_peer(peer)
         return self._open_stream(feed_data(self._node.data, namespace, key, peer))
 

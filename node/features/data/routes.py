@@ -1,4 +1,5 @@
-"""Routes of the local API for application data."""
+"""Declares the local API's routes for application data: key-value pairs that each node publishes in
+its own signed log."""
 
 from crdt.items import VALUE_BYTES_MAX
 from node.features.data import schemas

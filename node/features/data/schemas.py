@@ -1,4 +1,8 @@
-"""API schemas for application data: values in peers' logs (see docs/application-data.md)."""
+"""API responses for application data: key-value pairs that each node publishes in its own signed
+log.
+
+See docs/application-data.md.
+"""
 
 from collections.abc import Iterable, Iterator
 
@@ -11,7 +15,8 @@ KEYS_PER_PAGE_MAX = 500
 
 
 class DataWritten(Answer, frozen=True):
-    """A change recorded in this node's own log, in the entry at `position`."""
+    """Confirms that this node published or removed a value. The change is recorded at `position` in
+    the node's own signed log."""
 
     peer_id: str
     namespace: str
@@ -20,10 +25,12 @@ class DataWritten(Answer, frozen=True):
 
 
 class DataValue(Answer, frozen=True):
-    """The value that `peer_id` published under a key, in the entry at `position` of its log.
-    `time_ms` is the entry's time as claimed by its author. `text` is the value if it is UTF-8, else
-    None. Frozen means that the author later forked its log, and its entries from there on are
-    ignored."""
+    """A value that the peer `peer_id` published under a key, in its own signed log.
+
+    `position` is that of the log entry, and `time_ms` is the entry's time as claimed by its author.
+    `text` is the value if it is UTF-8, else None. Frozen means that the author later forked its
+    log, and its entries from there on are ignored.
+    """
 
     peer_id: str
     namespace: str
@@ -37,14 +44,17 @@ class DataValue(Answer, frozen=True):
 
 
 class DataPage(Answer, frozen=True):
-    """Values of one key, by peer; `next` is the cursor of the next page, None at the end."""
+    """One page of the values that different peers have published under the same key.
+
+    The values are sorted by peer. `next` is the cursor of the next page, None at the end.
+    """
 
     values: tuple[DataValue, ...]
     next: str | None
 
 
 class DataKey(Answer, frozen=True):
-    """A key that a peer has set, without its value."""
+    """A key under which a peer has published a value, listed without the value."""
 
     peer_id: str
     key: str
@@ -54,7 +64,7 @@ class DataKey(Answer, frozen=True):
 
 
 class DataKeys(Answer, frozen=True):
-    """Keys of one namespace, by peer and key."""
+    """The keys under which peers have published values in one namespace, sorted by peer and key."""
 
     namespace: str
     keys: tuple[DataKey, ...]
@@ -62,9 +72,12 @@ class DataKeys(Answer, frozen=True):
 
 
 class DataChange(Answer, frozen=True):
-    """One event of a watch. The stream starts with one event per existing value, then one with only
-    `ready`, then one per change; `value` is None for a removal. If changes arrive faster than they
-    are read, only the latest is sent."""
+    """One event in the stream that reports changes to the values that peers publish under a key.
+
+    The stream starts with one event per existing value, then one with only `ready`, then one per
+    change; `value` is None for a removal. If changes arrive faster than they are read, only the
+    latest is sent.
+    """
 
     peer_id: str | None = None
     value: DataValue | None = None

@@ -1,4 +1,5 @@
-"""Implements the API for application data, which is stored in peers' logs."""
+"""Implements the API for application data: key-value pairs that each node publishes in its own
+signed log."""
 
 import base64
 from collections.abc import Iterable, Iterator
@@ -25,14 +26,22 @@ CHANGES_PER_READ = 16
 
 
 class DataLogs(PeerLogs, Protocol):
-    """The part of `node.replication.peer_logs.Logs` that the data service uses."""
+    """The interface through which `DataService` reads the signed logs of peers and writes to this
+    node's own.
+
+    It is a part of `node.replication.peer_logs.Logs`.
+    """
 
     async def write(self, item: Item) -> int: ...
 
 
 class DataService:
-    """Publishes and reads application data. `me` is the key of this node's own log. NodeService's
-    conventions apply."""
+    """Publishes key-value pairs in this node's own signed log, and reads those that peers have
+    published in theirs.
+
+    `me` is the key of this node's own log. Methods may raise `Problem`, and may be cancelled; the
+    conventions of `NodeService` apply.
+    """
 
     def __init__(self, logs: DataLogs, me: bytes) -> None:
         self._logs, self._me = logs, me
@@ -157,8 +166,11 @@ class DataService:
 
 
 class DataWatch:
-    """A watch on one key. It queues the authors that changed, not their values, so a slow reader
-    has at most one pending change per author."""
+    """A subscription to changes of the values that peers publish under one key.
+
+    It queues the authors that changed, not their values, so a slow reader has at most one pending
+    change per author.
+    """
 
     def __init__(
         self, data: DataService, place: Place, watched: bytes | None, authors: Iterable[bytes]

@@ -1,4 +1,5 @@
-"""Declares the feature `evidence` to the node."""
+"""Registers the API handlers for evidence: proofs that a node or a committee signed contradictory
+statements."""
 
 from node.feature import Feature
 from node.features.evidence.handlers import EvidenceHandlers

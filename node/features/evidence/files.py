@@ -1,4 +1,5 @@
-"""Reads evidence files, with a size limit, and verifies them offline."""
+"""Reads files that prove that a node or a committee signed contradictory statements, and verifies
+them offline. Their size is limited."""
 
 from pathlib import Path
 from typing import Any

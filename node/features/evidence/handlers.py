@@ -1,4 +1,5 @@
-"""The local API's routes about evidence."""
+"""HTTP handlers of the local API for evidence: proofs that a node or a committee signed
+contradictory statements."""
 
 from typing import Annotated
 
@@ -20,7 +21,8 @@ Order = Annotated[
 
 
 class EvidenceHandlers(Handlers):
-    """Answers the routes of this feature's routes.py."""
+    """Handles the API requests that list, show, download and submit proofs that a node or a
+    committee signed contradictory statements."""
 
     @handles(routes.LIST)
     async def _list(
@@ -28,12 +30,16 @@ class EvidenceHandlers(Handlers):
         limit: Annotated[int, Query(ge=1, le=CASES_PER_PAGE_MAX)] = 100,
         cursor: Cursor = None,
     ) -> Response:
-        """Proven offences that this node knows of, the newest first."""
+        """List the proven cases, newest first, in which a node or a committee signed contradictory
+        statements, as far as this node knows them."""
         return answer(await self._node.evidence.recent(limit, cursor))
 
     @handles(routes.SHOW)
     async def _show(self, prefix: Prefix, proof: Proof = False) -> Response:
-        """A proven offence. With `proof`: the fact that the founding committee punished it."""
+        """Get one proven case in which a node or a committee signed contradictory statements.
+
+        With `proof`, get a proof that the founding committee punished it.
+        """
         found = await self._node.evidence.show(prefix.lower())
         if proof:
             committee_id = self._node.at(MAIN_COMMITTEE).get_id()
@@ -42,11 +48,15 @@ class EvidenceHandlers(Handlers):
 
     @handles(routes.FILE)
     async def _file(self, prefix: Prefix) -> Response:
-        """The evidence as a file, for anybody to check."""
+        """Download the proof that a node or a committee signed contradictory statements, as a file
+        that anybody can verify."""
         data = await self._node.evidence.get_file(prefix.lower())
         return give_bytes(data)
 
     @handles(routes.SUBMIT)
     async def _submit(self, request: Request, order_in: Order = None) -> Response:
-        """Submit an evidence file (body: its bytes); responds once it is committed."""
+        """Submit a file that proves that a node or a committee signed contradictory statements.
+
+        The body is the file's bytes. Responds once the evidence is committed.
+        """
         return answer(await self._node.evidence.submit(await request.body(), order_in))

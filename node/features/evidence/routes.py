@@ -1,4 +1,5 @@
-"""Routes of the local API for evidence."""
+"""Declares the local API's routes for evidence: proofs that a node or a committee signed
+contradictory statements."""
 
 from node.features.evidence import schemas
 from node.routes.route import Route

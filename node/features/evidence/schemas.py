@@ -1,4 +1,4 @@
-"""API schemas for evidence."""
+"""API responses for evidence: proofs that a node or a committee signed contradictory statements."""
 
 from typing import Literal
 
@@ -14,9 +14,12 @@ that epoch, so it proves nothing to the committee any more."""
 
 
 class Punishment(Answer, frozen=True):
-    """The penalty for an offence, which is one of: the bond `amount` was burned in `committee`, by
-    the entry at `position` if this node has that entry; a peer's log is frozen at `position`; the
-    bridge to a forked committee is frozen."""
+    """The penalty that a node or a committee received for signing contradictory statements.
+
+    It is one of: the bond `amount` was burned in `committee`, by the entry at `position` if this
+    node has that entry; a peer's log is frozen at `position`; the bridge to a forked committee is
+    frozen.
+    """
 
     what: Literal["slashed", "frozen-log", "frozen-border"]
     committee: str
@@ -25,9 +28,11 @@ class Punishment(Answer, frozen=True):
 
 
 class EvidenceItem(Answer, frozen=True):
-    """One proven offence. `offender` is a PeerId or a committee's name. `statement` is the kind of
-    statement that was signed twice, and `slot` identifies it: the view, if any, then the
-    position."""
+    """One proven case in which a node or a committee signed two contradictory statements.
+
+    `offender` is a PeerId or a committee's name. `statement` is the kind of statement that was
+    signed twice, and `slot` identifies it: the view, if any, then the position.
+    """
 
     id: str
     kind: EvidenceKind
@@ -46,7 +51,11 @@ class EvidenceItem(Answer, frozen=True):
 
 
 class EvidenceList(Answer, frozen=True):
-    """Known offences, newest first. `total` includes those that are not listed."""
+    """A page of the known cases in which a node or a committee signed contradictory statements,
+    newest first.
+
+    `total` includes those that are not listed.
+    """
 
     evidence: tuple[EvidenceItem, ...]
     total: int

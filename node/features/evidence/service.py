@@ -1,4 +1,5 @@
-"""Implements the API for evidence: listing it, exporting it as files, and submitting it."""
+"""Implements the API for evidence: proofs that a node or a committee signed contradictory
+statements."""
 
 from collections.abc import Sequence
 
@@ -23,7 +24,11 @@ SLASHES_READ_MAX = 1_000
 
 
 class EvidenceService:
-    """Lists, exports and submits evidence. NodeService's conventions apply."""
+    """Lists proofs that a node or a committee signed contradictory statements, exports them as
+    files, and submits them so that the offender is punished.
+
+    Methods may raise `Problem`, and may be cancelled; the conventions of `NodeService` apply.
+    """
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node

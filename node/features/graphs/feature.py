@@ -1,4 +1,5 @@
-"""Declares the feature `graphs` to the node."""
+"""Registers the API handlers and the background service that run graphs: jobs of several tasks that
+use one another's results."""
 
 from node.feature import Feature
 from node.features.graphs.handlers import GraphHandlers

@@ -1,4 +1,5 @@
-"""The local API's routes about graphs of tasks."""
+"""HTTP handlers of the local API for graphs: jobs of several tasks that use one another's
+results."""
 
 from typing import Annotated
 
@@ -32,14 +33,18 @@ StepName = Annotated[
 
 
 class GraphHandlers(Handlers):
-    """Answers the routes of this feature's routes.py."""
+    """Handles the API requests that submit, show and cancel graphs (jobs of dependent tasks), and
+    that fetch their results."""
 
     @handles(routes.SUBMIT)
     async def _submit(
         self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """Run a graph of tasks; responds once it is stored. The node then opens its tasks, even
-        after a restart, and never exceeds the graph's budget."""
+        """Start a graph: a job of several tasks that use one another's results.
+
+        Responds once the graph is stored. The node then opens its tasks, even after a restart, and
+        never exceeds the graph's budget.
+        """
         wanted = parse(await request.body(), GraphOrder)
         return answer(await self._node.at(committee).graphs.submit(wanted))
 
@@ -50,12 +55,14 @@ class GraphHandlers(Handlers):
         cursor: Before = None,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """This node's graphs, the newest first."""
+        """List the graphs (jobs of dependent tasks) that were submitted to this node, newest
+        first."""
         return answer(await self._node.at(committee).graphs.list(limit, cursor))
 
     @handles(routes.SHOW)
     async def _show(self, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """A graph with its steps and their tasks."""
+        """Get the progress of a graph (a job of dependent tasks), with each of its steps and
+        tasks."""
         return answer(await self._node.at(committee).graphs.show(prefix.lower()))
 
     @handles(routes.RESULT)
@@ -65,18 +72,23 @@ class GraphHandlers(Handlers):
         step: StepName = None,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """Download a step's result as raw bytes. The results of several tasks are concatenated; a
-        script's result is its standard output."""
+        """Download the result of one step of a graph (a job of dependent tasks), as raw bytes.
+
+        The results of several tasks are concatenated; a script's result is its standard output.
+        """
         return give_bytes(await self._node.at(committee).graphs.result(prefix.lower(), step))
 
     @handles(routes.RECEIPT)
     async def _receipt(self, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """Get a receipt that proves which tasks produced the results, from which inputs, at what
-        cost. It includes the data passed between steps; `econode proof verify` checks it
-        offline."""
+        """Get a receipt for a graph (a job of dependent tasks) that proves which tasks produced the
+        results, from which inputs, at what cost.
+
+        It includes the data passed between steps; `econode proof verify` checks it offline.
+        """
         return give_bytes(await self._node.at(committee).graphs.receipt(prefix.lower()))
 
     @handles(routes.CANCEL)
     async def _cancel(self, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """Cancel a graph: start no more tasks, and cancel the running ones where possible."""
+        """Cancel a graph (a job of dependent tasks): start no more of its tasks, and cancel the
+        running ones where possible."""
         return answer(await self._node.at(committee).graphs.cancel(prefix.lower()))

@@ -1,4 +1,5 @@
-"""Opens a graph's tasks: builds their inputs, stores them with members, and pays exactly once."""
+"""Submits the tasks of a graph (a job of dependent tasks) to the committee. It builds their inputs,
+stores those on committee members, and pays for each task exactly once."""
 
 import contextlib
 from collections.abc import Callable, Iterable, Sequence
@@ -39,7 +40,11 @@ ACCEPT_MS = 60_000
 
 
 class TaskOpener:
-    """Opens the tasks of a graph that are ready to run. `wake` is called after each change."""
+    """Submits to the committee those tasks of a graph (a job of dependent tasks) that are ready to
+    run.
+
+    `wake` is called after each change.
+    """
 
     def __init__(self, node: NodeContext, grants: GrantBook, wake: Callable[[], None]) -> None:
         self._node, self._grants, self._wake = node, grants, wake

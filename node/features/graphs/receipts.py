@@ -1,4 +1,8 @@
-"""Receipts of graphs of tasks: made from this node's ledger, and checked anywhere."""
+"""Builds and verifies receipts that prove which tasks produced the results of a graph (a job of
+dependent tasks).
+
+A receipt is made from this node's ledger, and can be checked anywhere.
+"""
 
 import hashlib
 from collections import Counter

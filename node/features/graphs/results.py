@@ -1,4 +1,5 @@
-"""Collects the results of a graph's tasks, and sends the requester's answers for them."""
+"""Collects the results of the tasks of a graph (a job of dependent tasks). It also accepts results
+that need the requester's approval, and withdraws the tasks of a cancelled graph."""
 
 from collections.abc import Callable
 from contextlib import suppress
@@ -31,7 +32,10 @@ TAKEN_BACK_UNTIL = ("queued", "bid_commit", "bid_reveal", "lease")
 
 
 class ResultTaker:
-    """Collects the results of a graph's tasks. `wake` is called after each change."""
+    """Collects the results of the tasks of a graph (a job of dependent tasks).
+
+    `wake` is called after each change.
+    """
 
     def __init__(
         self, node: NodeContext, wake: Callable[[], None], grants: GrantBook | None = None

@@ -1,4 +1,5 @@
-"""Routes of the local API for graphs."""
+"""Declares the local API's routes for graphs: jobs of several tasks that use one another's
+results."""
 
 from node.features.graphs import schemas
 from node.routes.route import Route

@@ -1,4 +1,5 @@
-"""One running graph: its state in memory and on disk, and the blobs that it needs."""
+"""Keeps the state of one running graph (a job of dependent tasks) in memory and on disk, and the
+stored inputs and results that it needs."""
 
 import contextlib
 from collections.abc import Iterable

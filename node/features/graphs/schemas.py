@@ -1,4 +1,4 @@
-"""API schemas for graphs of tasks."""
+"""API requests and responses for graphs: jobs of several tasks that use one another's results."""
 
 from typing import Annotated, Any
 
@@ -20,16 +20,22 @@ GraphDocument = Annotated[
 
 
 class GraphOrder(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request to run a graph. `files` lists the files for each path or pattern that the graph
-    names; upload their contents first."""
+    """A request to run a graph: a job of several tasks that use one another's results.
+
+    `files` lists the files for each path or pattern that the graph names; upload their contents
+    first.
+    """
 
     graph: GraphDocument
     files: dict[str, tuple[File, ...]] = msgspec.field(default_factory=dict)
 
 
 class GraphTask(Answer, frozen=True):
-    """One task of a step. `id` identifies its latest attempt, `tries` counts the attempts, and
-    `paid` is their total cost. The state `taken` means that it is being opened."""
+    """The progress of one task in a graph (a job of dependent tasks).
+
+    `id` identifies its latest attempt, `tries` counts the attempts, and `paid` is their total cost.
+    The state `taken` means that it is being opened.
+    """
 
     state: ItemState
     tries: int
@@ -41,7 +47,11 @@ class GraphTask(Answer, frozen=True):
 
 
 class GraphStep(Answer, frozen=True):
-    """A step, and the steps that it depends on. `tasks` is empty until their number is known."""
+    """One step of a graph (a job of dependent tasks): the tasks that carry it out, and the steps
+    whose results it needs.
+
+    `tasks` is empty until their number is known.
+    """
 
     name: str
     capability: str
@@ -52,8 +62,9 @@ class GraphStep(Answer, frozen=True):
 
 
 class GraphShown(Answer, frozen=True):
-    """The progress of a graph. `paid` plus `held` (reserved for running tasks) never exceeds
-    `budget`.
+    """The progress and the cost so far of a graph (a job of dependent tasks).
+
+    `paid` plus `held` (reserved for running tasks) never exceeds `budget`.
 
     In the state `stopping`, no more tasks start, because of `reason`, and the running ones end.
     `waiting`: why the next tasks cannot be opened now.
@@ -78,7 +89,7 @@ class GraphShown(Answer, frozen=True):
 
 
 class Graphs(Answer, frozen=True):
-    """A list of graphs, newest first."""
+    """A list of graphs (jobs of dependent tasks), newest first."""
 
     graphs: tuple[GraphShown, ...]
     next: str | None = None

@@ -1,4 +1,4 @@
-"""Implements the API for graphs of tasks."""
+"""Implements the API for graphs: jobs of several tasks that use one another's results."""
 
 from collections.abc import Callable
 from functools import partial
@@ -44,8 +44,11 @@ CHECKED_LATER = ("insufficient_credits", "too_many_tasks")
 
 
 class GraphService:
-    """Starts, shows and cancels this node's graphs in one committee. NodeService's conventions
-    apply."""
+    """Starts, shows and cancels the graphs (jobs of dependent tasks) that this node runs in one
+    committee.
+
+    Methods may raise `Problem`, and may be cancelled; the conventions of `NodeService` apply.
+    """
 
     def __init__(self, place: Place, walker: Walker) -> None:
         self._place, self._walker = place, walker

@@ -1,4 +1,5 @@
-"""Runs graphs of tasks: opens ready tasks, collects results, and resumes after a restart.
+"""Runs graphs (jobs of dependent tasks): submits each task once its inputs are ready, collects the
+results, and resumes after a restart.
 
 A signed operation is noted before it is sent, as fundings do: after a restart the log tells what
 became of it, so no task is opened twice. protocols/graphs/walk.py decides which tasks may be
@@ -39,7 +40,8 @@ PATIENCE_SECONDS = 600.0
 
 
 class Walker:
-    """Advances this node's graphs in every committee, in the background."""
+    """A background service that runs this node's graphs (jobs of dependent tasks) to their end, in
+    every committee."""
 
     def __init__(self, node: NodeContext, grants: GrantBook) -> None:
         self._node = node

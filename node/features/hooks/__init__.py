@@ -1,1 +1,1 @@
-"""Webhooks: delivering a committee's events to URLs of the node's owner."""
+"""Webhooks: the node posts events from a committee's log to URLs that its owner has registered."""

@@ -1,4 +1,5 @@
-"""The list of webhooks. Only the node's owner can add and remove them."""
+"""Keeps the list of this node's webhooks: URLs to which it posts events. Only the node's owner can
+add and remove them."""
 
 import contextlib
 import logging
@@ -32,8 +33,10 @@ SECRET_BYTES = 32
 
 
 class HookBook:
-    """Manages the node's webhooks, and delivers events while `run` is running. Created by
-    `open_hooks`."""
+    """Manages the node's webhooks, and posts events to them in the background.
+
+    It is created by `open_hooks`, and delivers events while `run` is running.
+    """
 
     def __init__(self, store: HookStore, path: Path) -> None:
         """Raises Problem."""

@@ -23,7 +23,10 @@ app = make_app("Send events to your URLs (webhooks).")
 
 
 class Topic(StrEnum):
-    """The event topics, copied from `node.schemas.events`, which is slow to import."""
+    """The kinds of event to which a webhook can subscribe.
+
+    They are copied from `node.schemas.events`, which is slow to import.
+    """
 
     TASKS = "tasks"
     AUCTIONS = "auctions"

@@ -35,7 +35,8 @@ END_S_MAX = 2.0
 
 
 class Log(Protocol):
-    """The part of a committee's log interface that a courier reads."""
+    """The interface through which events are read from a committee's log, to be delivered to a
+    webhook."""
 
     def get_id(self) -> bytes: ...
 
@@ -47,7 +48,10 @@ FindLog = Callable[[str], Log]
 
 
 class Courier:
-    """Delivers events to one target. `note` saves the target's progress. Call `run` only once."""
+    """Delivers events to one webhook in order, and retries those that fail.
+
+    `note` saves the webhook's progress. Call `run` only once.
+    """
 
     def __init__(self, target: Target, note: Callable[[Target], Awaitable[None]]) -> None:
         self.target = target

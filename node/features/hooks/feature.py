@@ -1,4 +1,5 @@
-"""Declares the feature `hooks` to the node."""
+"""Registers the API handlers, the database and the background service that deliver events to
+webhooks."""
 
 from node.api.node_service import NodeService
 from node.feature import Feature

@@ -1,4 +1,4 @@
-"""The local API's routes about hooks: for the owner alone."""
+"""HTTP handlers of the local API for webhooks. Only the node's owner may use them."""
 
 from typing import Annotated
 
@@ -16,12 +16,15 @@ HookName = Annotated[str, Path(min_length=1, max_length=64, description="The web
 
 
 class HookHandlers(Handlers):
-    """Answers the routes of this feature's routes.py."""
+    """Handles the API requests that add, list and remove webhooks."""
 
     @handles(routes.ADD)
     async def _add(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """Add a webhook for the committee's future events (body: HookOrder). A repeat with the same
-        Idempotency-Key returns the secret again until the node stops."""
+        """Add a webhook: a URL to which the node posts future events from the committee's log.
+
+        The body is a `HookOrder`. A repeat with the same `Idempotency-Key` returns the secret again
+        until the node stops.
+        """
         order = parse(await request.body(), HookOrder)
         status = await self._node.at(committee).status()
         secret, hook = await self._node.hooks.add(order, status.committee_name, status.position + 1)

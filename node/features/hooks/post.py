@@ -1,4 +1,5 @@
-"""Sends one event as a signed HTTP request (Standard Webhooks 1.0)."""
+"""Sends one event to a webhook's URL, as an HTTP request that is signed according to Standard
+Webhooks 1.0."""
 
 import base64
 import hmac
@@ -32,8 +33,10 @@ RETRY_AFTER_S_MAX = 3_600.0
 
 
 class NotTaken(EconodeError):
-    """The receiver did not acknowledge the event; the message gives the reason. `status` is the
-    response's status, or 0 without a response; `wait_s` is its Retry-After delay."""
+    """A webhook's receiver did not acknowledge an event; the message gives the reason.
+
+    `status` is the response's status, or 0 without a response; `wait_s` is its `Retry-After` delay.
+    """
 
     def __init__(self, reason: str, status: int = 0, wait_s: float = 0.0) -> None:
         super().__init__(reason)

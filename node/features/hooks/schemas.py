@@ -11,8 +11,11 @@ URL_CHARS_MAX = 2_000
 
 
 class HookOrder(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request to send all future events of some topics to an http or https URL. The name defaults
-    to the URL's host."""
+    """A request to add a webhook, which sends all future events of the chosen topics to an HTTP or
+    HTTPS URL.
+
+    The webhook's name defaults to the URL's host.
+    """
 
     url: Annotated[str, msgspec.Meta(min_length=1, max_length=URL_CHARS_MAX)]
     topics: Annotated[tuple[LedgerTopic, ...], msgspec.Meta(min_length=1, max_length=3)]
@@ -20,9 +23,11 @@ class HookOrder(Answer, frozen=True, forbid_unknown_fields=True):
 
 
 class Hook(Answer, frozen=True):
-    """A webhook, with secrets removed from its URL. Events up to the log entry at `position` have
-    been delivered. `failure` is the reason for the last failed attempt, made at `failed_ms`.
-    `failing`: deliveries are currently failing."""
+    """A webhook and the progress of event delivery to it. Secrets are removed from its URL.
+
+    Events up to the log entry at `position` have been delivered. `failure` is the reason for the
+    last failed attempt, made at `failed_ms`. `failing`: deliveries are currently failing.
+    """
 
     name: str
     url: str

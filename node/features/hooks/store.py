@@ -27,7 +27,10 @@ _TABLE = """CREATE TABLE hooks (
 
 
 class HookStore:
-    """An open hooks.sqlite3. Its columns are the fields of Target, in order."""
+    """Stores webhooks and their delivery progress in the database `hooks.sqlite3`.
+
+    Its columns are the fields of `Target`, in order.
+    """
 
     def __init__(self, path: Path) -> None:
         """Open or create it. Raises Problem."""

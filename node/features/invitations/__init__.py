@@ -1,1 +1,2 @@
-"""Invitations: credits for newcomers, and joining or founding a network."""
+"""Inviting new nodes to a network, joining one, and founding one. An invitation can carry credits,
+which the inviter gives to the newcomer."""

@@ -1,6 +1,8 @@
-"""Keeps this node's invitations, and reclaims their unclaimed credits.
+"""Keeps the invitations that this node has issued to newcomers, and takes back the credits set
+aside for a newcomer who did not claim them.
 
-Each has an account of its own in the founding committee, whose key the line holds.
+Each invitation has an account of its own in the founding committee. The line of text that is sent
+to the newcomer holds that account's key.
 """
 
 import functools
@@ -43,7 +45,8 @@ def derive_key(key: PrivateKey, id_: str) -> PrivateKey:
 
 
 class InvitationBook:
-    """Keeps this node's invitations; `run` reclaims the credits of expired ones."""
+    """Keeps the invitations that this node has issued to newcomers. When one expires, `run` takes
+    back the credits that were set aside for the newcomer and not claimed."""
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node

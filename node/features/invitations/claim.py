@@ -1,7 +1,9 @@
-"""Moves an invitation's credits to the account of the joining node.
+"""Moves the credits that an inviter set aside for a newcomer to the account of the node that joins
+with the invitation.
 
-Whoever has the line signs for its account. A second node would leave a log and a card of that
-account with all peers, so this follows the founding committee and does nothing else.
+Whoever has the invitation's line of text signs for the invitation's account. A second node would
+leave a log and a card of that account with all peers, so this follows the founding committee and
+does nothing else.
 """
 
 import tempfile

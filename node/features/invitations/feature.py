@@ -1,4 +1,5 @@
-"""Declares the feature `invitations` to the node."""
+"""Registers the API handlers, the background service and the file with which a node invites
+newcomers to its network."""
 
 from node.feature import Feature
 from node.features.invitations.book import InvitationBook

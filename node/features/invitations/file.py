@@ -1,4 +1,8 @@
-"""The file invitations.json. It holds no secret: see `derive_key` in book.py."""
+"""Reads and writes `invitations.json`, which lists the invitations that this node has issued to
+newcomers.
+
+The file holds no secret: see `derive_key` in book.py.
+"""
 
 from collections.abc import Iterable
 from pathlib import Path
@@ -16,7 +20,10 @@ FILE_BYTES_MAX = 1 << 20
 
 
 class Kept(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The stored record of an invitation. `returned` is the amount reclaimed."""
+    """The stored record of an invitation to join the network.
+
+    `returned` is the amount of unclaimed credits that the inviter took back.
+    """
 
     id: Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{32}$")]
     credits: Positive

@@ -30,7 +30,10 @@ LINE_BYTES_MAX = 1_024
 
 
 class Founder(msgspec.Struct, frozen=True):
-    """A founder's announcement. `network` is the id of the genesis that it has written, if any."""
+    """The message by which a node introduces itself to the others with which it founds a network.
+
+    `network` is the id of the genesis that it has written, if any.
+    """
 
     peer: str
     made_ms: TimeMs
@@ -38,7 +41,7 @@ class Founder(msgspec.Struct, frozen=True):
 
 
 class Founders(msgspec.Struct, frozen=True):
-    """The network's name, and the addresses of all founders."""
+    """The name of a network that is being founded, and the addresses of all nodes that found it."""
 
     name: str
     addresses: tuple[str, ...]
@@ -65,8 +68,8 @@ def read_founder(answer: bytes) -> Founder | None:
 
 
 class Meeting:
-    """One founder's side of the founding protocol; `run` returns once all founders have the same
-    genesis."""
+    """One node's side of the protocol that founds a network. `run` returns once all founding nodes
+    have the same genesis, the file that defines the network."""
 
     def __init__(
         self, home: Home, founders: Founders, own: str, tell: Callable[[str], None]

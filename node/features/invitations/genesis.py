@@ -1,4 +1,5 @@
-"""Gets a network's genesis from the nodes that an invitation names."""
+"""Fetches the genesis (the file that defines a network) from the nodes that are listed in an
+invitation to join that network."""
 
 import contextlib
 import tempfile

@@ -1,4 +1,5 @@
-"""The local API's routes about invitations: for the owner alone."""
+"""HTTP handlers of the local API for invitations to join the network. Only the node's owner may use
+them."""
 
 from typing import Annotated
 
@@ -21,29 +22,35 @@ InvitationId = Annotated[
 
 
 class InvitationHandlers(Handlers):
-    """Answers the routes of this feature's routes.py."""
+    """Handles the API requests that create, show, list and revoke invitations to join the
+    network."""
 
     @handles(routes.MAKE)
     async def _make(self, request: Request) -> Response:
-        """Create an invitation (body: InvitationOrder). Its credits go into a separate account,
-        which a newcomer claims with the invitation's line."""
+        """Create an invitation to join the network, and set credits aside for the newcomer.
+
+        The body is an `InvitationOrder`. The credits go into a separate account, which the newcomer
+        claims with the invitation's secret line of text.
+        """
         order = parse(await request.body(), InvitationOrder)
         key = request.headers.get(KEY_HEADER)
         return answer(await self._node.invitations.make(order, key))
 
     @handles(routes.SHOW)
     async def _show(self, id: InvitationId) -> Response:
-        """Get an invitation's line, to send to the newcomer."""
+        """Get an invitation as the secret line of text with which a newcomer joins the network."""
         return answer(self._node.invitations.show(id))
 
     @handles(routes.LIST)
     async def _list(self, limit: Limit = PAGE_MAX, cursor: Cursor = None) -> Response:
-        """List this node's invitations, and whether their credits were claimed."""
+        """List the invitations that this node has issued, and whether each newcomer has claimed the
+        credits that were set aside as a gift."""
         found = self._node.invitations.list()
         page, following = cut_page(found, lambda each: each.id, limit, cursor)
         return answer(Invitations(invitations=page, next=following))
 
     @handles(routes.TAKE_BACK)
     async def _take_back(self, id: InvitationId) -> Response:
-        """Revoke an invitation and reclaim its unclaimed credits, minus a fee."""
+        """Revoke an invitation to join the network, and take back the credits that were set aside
+        for the newcomer and not claimed, minus a fee."""
         return answer(await self._node.invitations.take_back(id))

@@ -1,4 +1,4 @@
-"""Routes of the local API for invitations."""
+"""Declares the local API's routes for invitations to join the network."""
 
 from node.features.invitations import schemas
 from node.routes.route import Route

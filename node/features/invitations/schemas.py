@@ -1,4 +1,4 @@
-"""API schemas for invitations."""
+"""API requests and responses for invitations to join the network."""
 
 from typing import Annotated, Literal
 
@@ -12,14 +12,18 @@ State = Literal["unpaid", "open", "used", "expired", "returned"]
 
 
 class InvitationOrder(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request to create an invitation that carries credits and is valid for `duration_ms`."""
+    """A request to create an invitation to join the network, valid for `duration_ms`. This node
+    sets `credits` aside as a gift for the newcomer."""
 
     credits: Positive
     duration_ms: Annotated[int, msgspec.Meta(ge=1, le=DURATION_MS_MAX)]
 
 
 class Invitation(Answer, frozen=True):
-    """An invitation, without its secret line. `left` is the amount still unclaimed.
+    """The status of an invitation to join the network, and of the credits that it gives to the
+    newcomer.
+
+    The invitation's secret line of text is not included. `left` is the amount still unclaimed.
 
     `state`: `unpaid` until it is funded, `open` until somebody claims the credits, then `used`;
     `expired` while the rest is being reclaimed, then `returned`.
@@ -35,14 +39,15 @@ class Invitation(Answer, frozen=True):
 
 
 class InvitationLine(Answer, frozen=True):
-    """An invitation with its secret line. Anyone who has the line can claim the credits."""
+    """An invitation to join the network, with the secret line of text to send to the newcomer.
+    Anyone who has that text can claim the credits that were set aside for the newcomer."""
 
     line: str
     invitation: Invitation
 
 
 class Invitations(Answer, frozen=True):
-    """Invitations, the oldest first."""
+    """The invitations to join the network that this node has issued, oldest first."""
 
     invitations: tuple[Invitation, ...]
     next: str | None = None

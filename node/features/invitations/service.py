@@ -1,4 +1,5 @@
-"""Creates invitations: pays the credits, and builds the line to share."""
+"""Creates invitations to join the network: sets credits aside for the newcomer, and builds the
+secret line of text to send to them."""
 
 import hashlib
 import secrets
@@ -19,7 +20,10 @@ CONTACTS_MAX = 4
 
 
 class InvitationService:
-    """Submits votes to remove or replace members. NodeService's conventions apply."""
+    """Creates, lists and revokes this node's invitations to join the network.
+
+    Methods may raise `Problem`, and may be cancelled; the conventions of `NodeService` apply.
+    """
 
     def __init__(self, node: NodeContext) -> None:
         self._node, self._book = node, node.services[InvitationBook]

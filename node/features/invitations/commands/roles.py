@@ -1,4 +1,5 @@
-"""Sets up a new node's roles once it runs: a bond to sell work, or a seat in the committee."""
+"""Makes a newly joined node a seller of work or a committee member, once it runs, by staking the
+credits that the role requires."""
 
 import contextlib
 import threading
