@@ -116,14 +116,18 @@ AnyPhase = Literal[Phase, AuctionPhase]
 
 
 class Minted(Fact, frozen=True, tag="minted"):
-    """Genesis: the allotment of one account; `founder` marks the first members."""
+    """Records the credits that one account receives when a committee starts.
+
+    This is the account's allotment in the genesis; `founder` marks the first members.
+    """
 
     account: Key
     founder: bool = False
 
 
 class Rejected(Fact, frozen=True, tag="rejected"):
-    """An operation was refused; it had no effect except its fee."""
+    """Records that the committee refused a signed request, which had no effect except that its fee
+    was charged."""
 
     operation: Digest
     account: Key
@@ -132,21 +136,26 @@ class Rejected(Fact, frozen=True, tag="rejected"):
 
 
 class Offered(Fact, frozen=True, tag="offered"):
-    """An agent's current offer, which replaces its earlier one."""
+    """Records the kinds of task that an agent now offers to run. This replaces the agent's earlier
+    offer."""
 
     agent: Key
     capabilities: tuple[OfferedCapability, ...]
 
 
 class Paused(Fact, frozen=True, tag="paused"):
-    """An agent missed a deadline. It is not invited to any auction until it makes a new offer."""
+    """Records that an agent missed a deadline, and is not invited to bid for tasks until it offers
+    its services again."""
 
     agent: Key
 
 
 class TaskOpened(TaskFact, frozen=True, tag="task_opened"):
-    """A task was opened, with its budget in escrow. `verification` is the method in its terms, or
-    `judged` if the terms allow that and too few members could verify it."""
+    """Records that a task was submitted and its budget put in escrow.
+
+    `verification` is the method in its terms, or `judged` if the terms allow that and too few
+    members could verify it.
+    """
 
     requester: Key
     capability: Digest
@@ -159,8 +168,11 @@ class TaskOpened(TaskFact, frozen=True, tag="task_opened"):
 
 
 class BiddingOpened(RoundFact, frozen=True, tag="auction_opened"):
-    """The reverse auction of a task's round, with the invited bidders and the weights of their
-    bids, so that the result can be computed again from the log alone."""
+    """Records the start of an auction that decides which agent runs a task. It lists the invited
+    bidders and the weights of their bids, so that the outcome can be recomputed from the log alone.
+
+    Each round of a task has one such reverse auction.
+    """
 
     bidders: tuple[Key, ...]
     weights_ppm: tuple[Amount, ...]
@@ -168,7 +180,10 @@ class BiddingOpened(RoundFact, frozen=True, tag="auction_opened"):
 
 
 class BidCommitted(RoundFact, frozen=True, tag="bid_committed"):
-    """A sealed bid (`commitment`) with its deposit, or a pass (None); see `BidCommitment`."""
+    """Records that an agent placed a sealed bid for a task and paid a deposit, or declined to bid.
+
+    `commitment` is the sealed bid, or None for a pass; see `BidCommitment`.
+    """
 
     bidder: Key
     commitment: Digest | None
@@ -176,8 +191,10 @@ class BidCommitted(RoundFact, frozen=True, tag="bid_committed"):
 
 
 class BidsClosed(RoundFact, frozen=True, tag="bids_closed"):
-    """Bidding closed, and revealing begins. `seed`, the digest of the batch that closed the
-    bidding, breaks ties."""
+    """Records that bidding for a task has closed, so the bidders must now reveal their sealed bids.
+
+    `seed`, the digest of the batch that closed the bidding, breaks ties.
+    """
 
     seed: Digest
     deadline_ms: TimeMs
@@ -189,7 +206,7 @@ class BidRevealed(RoundFact, frozen=True, tag="bid_revealed"):
 
 
 class TaskBid(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """A revealed bid for a task that counted when its round was awarded."""
+    """One revealed bid that was counted when the winner of a task's auction was chosen."""
 
     bidder: Mentioned
     price: Amount
@@ -197,9 +214,11 @@ class TaskBid(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
 
 
 class Awarded(RoundFact, frozen=True, tag="awarded"):
-    """The round's auction ended with an agreement. `price`, which the winner is paid, follows from
-    `budget`, `seed` and `bids` in this fact alone (`protocols/auction/verify.py`). `at_bid`: the
-    price is the winner's own bid."""
+    """Records which agent won the auction for a task, and the price that it will be paid.
+
+    `price` follows from `budget`, `seed` and `bids` in this fact alone
+    (`protocols/auction/verify.py`). `at_bid`: the price is the winner's own bid.
+    """
 
     winner: Key
     bid: Amount
@@ -212,29 +231,36 @@ class Awarded(RoundFact, frozen=True, tag="awarded"):
 
 
 class Unsold(RoundFact, frozen=True, tag="unsold"):
-    """The round ended without an agreement: there was no valid bid, or the winner was banned.
-    `busy`: the task waits for an agent that has no capacity now, and the round does not count."""
+    """Records that a task's auction ended without a winner, because there was no valid bid or the
+    best bidder was banned.
+
+    `busy`: the task waits for an agent that has no capacity now, and the round does not count.
+    """
 
     busy: Literal[True] | msgspec.UnsetType = msgspec.UNSET
 
 
 class WorkCommitted(RoundFact, frozen=True, tag="work_committed"):
-    """A party committed to its result, without revealing it."""
+    """Records that a node which ran a task committed to its result by a hash, without revealing
+    it."""
 
     party: Key
     commitment: Digest
 
 
 class WorkFailed(RoundFact, frozen=True, tag="work_failed"):
-    """A party reported that its capability produced no result."""
+    """Records that a node tried to run a task and reported that the run produced no result."""
 
     party: Key
     reason: Name
 
 
 class VerifiersDrawn(RoundFact, frozen=True, tag="verifiers_drawn"):
-    """The members that will verify or judge the result, or the agents that vote. `seed` is the
-    digest that decided the draw."""
+    """Records which nodes were drawn at random to check a task's result, by running it again,
+    scoring it or voting on it.
+
+    Verifiers and judges are members; voters are agents. `seed` is the digest that decided the draw.
+    """
 
     seed: Digest
     verifiers: tuple[Key, ...]
@@ -243,13 +269,17 @@ class VerifiersDrawn(RoundFact, frozen=True, tag="verifiers_drawn"):
 
 
 class WorkClosed(RoundFact, frozen=True, tag="work_closed"):
-    """The time for committing to results ended, and revealing begins."""
+    """Records that the time for committing to a task's results has ended, so the nodes that ran it
+    must now reveal them."""
 
     deadline_ms: TimeMs
 
 
 class WorkRevealed(RoundFact, frozen=True, tag="work_revealed"):
-    """`party` revealed its result, `output`. This is also its signed receipt for that blob."""
+    """Records that a node revealed the result of a task, to which it had committed earlier.
+
+    This is also the signed receipt of `party` for the blob `output`.
+    """
 
     party: Key
     output: Digest
@@ -257,7 +287,8 @@ class WorkRevealed(RoundFact, frozen=True, tag="work_revealed"):
 
 
 class Accepted(RoundFact, frozen=True, tag="accepted"):
-    """Enough distinct parties produced the same output, which becomes the result."""
+    """Records that enough different nodes produced the same output for a task, which makes it the
+    task's result."""
 
     output: Digest
     output_bytes: Amount
@@ -265,13 +296,17 @@ class Accepted(RoundFact, frozen=True, tag="accepted"):
 
 
 class Undecided(RoundFact, frozen=True, tag="undecided"):
-    """Too few identical results, and nobody is proven wrong: the agreement ends without a grade."""
+    """Records that too few nodes got the same result for a task, and none was proven wrong. The
+    attempt ends without a grade for the agent that ran it."""
 
     executor: Key
 
 
 class Settled(RoundFact, frozen=True, tag="settled"):
-    """The graded end of an agreement; `moves` holds every payment."""
+    """Records that an agent's work on a task was graded and the payments for it were made.
+
+    This ends the agreement; `moves` holds every payment.
+    """
 
     executor: Key
     grade: Grade
@@ -292,8 +327,12 @@ class TaskEnded(TaskFact, frozen=True, tag="task_ended"):
 
 
 class Slashed(Fact, frozen=True, tag="slashed"):
-    """A proven offence: the bond burns, once per offence, and the offender is banned. `task` is the
-    task that it lied about, or None for contradicting votes."""
+    """Records that an account was proven to have cheated: it loses its bond (staked credits) and is
+    banned.
+
+    The bond burns once per offence. `task` is the task that it lied about, or None for
+    contradicting votes.
+    """
 
     topic: ClassVar[Topic | None] = "task"
     offender: Key
@@ -307,21 +346,27 @@ class Slashed(Fact, frozen=True, tag="slashed"):
 
 
 class MemberJoined(Fact, frozen=True, tag="member_joined"):
-    """An account will be a member from the next epoch on; `bond` is what it bonded for that."""
+    """Records that an account joins the committee, as a member from the next epoch on.
+
+    `bond` is what it bonded for that.
+    """
 
     account: Key
     bond: Amount
 
 
 class MemberLeft(Fact, frozen=True, tag="member_left"):
-    """An account will no longer be a member from the next epoch on. Its bond remains."""
+    """Records that an account leaves the committee from the next epoch on. Its staked credits stay
+    bonded."""
 
     account: Key
 
 
 class EpochBegan(Fact, frozen=True, tag="epoch_began", omit_defaults=True):
-    """The last fact of an epoch: the members and the version of the rules that apply after this
-    position.
+    """Records the start of a new epoch: the committee's members and the version of the consensus
+    rules that apply after this log position.
+
+    It is the last fact of the previous epoch.
 
     `expelled` are the members that left because they were slashed. `semantics` is not encoded if it
     is 1.
@@ -338,7 +383,8 @@ class EpochBegan(Fact, frozen=True, tag="epoch_began", omit_defaults=True):
 
 
 class Score(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """Reputation of one agent at a snapshot: good and bad mass, and score in ppm."""
+    """One agent's reputation at the time of a snapshot: the weights of its good and bad results,
+    and its score in parts per million."""
 
     agent: Mentioned
     good: Amount
@@ -347,8 +393,11 @@ class Score(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=
 
 
 class Snapshot(Fact, frozen=True, tag="snapshot"):
-    """A snapshot of reputation, which the rules use until the next one; `root` covers all
-    scores."""
+    """Records a snapshot of all agents' reputation scores, which the committee uses until the next
+    snapshot.
+
+    `root` covers all scores.
+    """
 
     number: Amount
     root: Digest

@@ -1,11 +1,11 @@
-"""Facts about accounts: payments, and bonds."""
+"""Log records of payments between accounts, and of credits being staked (bonded) or released."""
 
 from crdt.moves import Fact
 from identity.schema import Amount, Key, TimeMs
 
 
 class Paid(Fact, frozen=True, tag="paid"):
-    """A transfer."""
+    """Records a payment of credits from one account to another."""
 
     account: Key
     to: Key
@@ -13,21 +13,25 @@ class Paid(Fact, frozen=True, tag="paid"):
 
 
 class PaidAll(Fact, frozen=True, tag="paid_all"):
-    """Several transfers in one operation; the moves list the recipients and amounts."""
+    """Records that one account paid several others in a single atomic request.
+
+    The moves list the recipients and amounts.
+    """
 
     account: Key
 
 
 class Bonded(Fact, frozen=True, tag="bonded"):
-    """Free credits became a bond."""
+    """Records that an account staked some of its spendable credits as a bond, which it loses if it
+    cheats."""
 
     account: Key
     amount: Amount
 
 
 class UnbondingBegan(Fact, frozen=True, tag="unbonding_began"):
-    """A withdrawal of part of a bond began: it becomes free at `due_ms` and can be slashed until
-    then."""
+    """Records that an account began to withdraw part of its bond (staked credits). The amount
+    becomes spendable at `due_ms`, and can be slashed until then."""
 
     account: Key
     amount: Amount
@@ -35,7 +39,7 @@ class UnbondingBegan(Fact, frozen=True, tag="unbonding_began"):
 
 
 class Unbonded(Fact, frozen=True, tag="unbonded"):
-    """A part of a bond became free."""
+    """Records that credits withdrawn from an account's bond (its stake) became spendable again."""
 
     account: Key
     amount: Amount

@@ -1,4 +1,5 @@
-"""Facts about general auctions: goods and services that any funded account buys or sells.
+"""Log records of general auctions, in which any account with credits buys or sells goods and
+services.
 
 (Facts about bidding for a task are in `facts.py`, from `BiddingOpened` on.)
 """
@@ -41,9 +42,11 @@ LotIndexes = Annotated[bytes, msgspec.Meta(min_length=1, max_length=LOTS_MAX)]
 
 
 class Lot(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """One thing that is for sale or wanted. `limit` is the lowest price at which it is sold
-    (forward), or the highest that is paid for it (reverse); with several units, the price of each.
-    `blob` is the digest of a description."""
+    """One item that is sold or bought in an auction.
+
+    `limit` is the lowest price at which it is sold (forward), or the highest that is paid for it
+    (reverse); with several units, the price of each. `blob` is the digest of a description.
+    """
 
     name: Name
     limit: Amount
@@ -52,7 +55,10 @@ class Lot(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class AuctionTerms(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
-    """The terms of an auction. Durations are agreed time in milliseconds.
+    """The settings of an auction: its kind, the items, the price limits and the time for each
+    phase.
+
+    Durations are agreed time in milliseconds.
 
     - `cap`: forward, the highest price that a bid may name, and the deposit of a sealed one.
       Reverse: 0.
@@ -89,7 +95,8 @@ class AuctionTerms(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_o
 
 
 class BundleBid(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """A price for a bundle of lots. A bidder wins at most one of its bundles (XOR)."""
+    """A price that a bidder names for a set of items (a bundle) in an auction. A bidder wins at
+    most one of its bundles (XOR)."""
 
     lots: LotIndexes
     price: Positive
@@ -99,8 +106,10 @@ Bundles = Annotated[tuple[BundleBid, ...], msgspec.Meta(min_length=1, max_length
 
 
 class AuctionBid(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """A bid as the result counts it. `time_ms` is when an open bid was ordered, 0 for a sealed
-    one."""
+    """One bidder's bid, as recorded in the result of an auction.
+
+    `time_ms` is when an open bid was ordered, 0 for a sealed one.
+    """
 
     bidder: Mentioned
     weight_ppm: Amount
@@ -109,9 +118,11 @@ class AuctionBid(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fi
 
 
 class AuctionAward(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """`winner` gets these lots for `price` (forward) or provides them for it (reverse).
-    `approximate`: the allowed work was not enough to prove the price, in a combinatorial
-    auction."""
+    """One winner of an auction, with the items that it buys or supplies and their price.
+
+    `winner` gets the lots in a forward auction, and provides them in a reverse one. `approximate`:
+    the allowed work was not enough to prove the price, in a combinatorial auction.
+    """
 
     winner: Key
     lots: LotIndexes
@@ -120,8 +131,10 @@ class AuctionAward(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_
 
 
 class AuctionBegan(AuctionFact, frozen=True, tag="auction_began"):
-    """An auction opened with these terms. `weights_ppm` are the weights of the bidders that the
-    terms list."""
+    """Records that an auction opened, and with which settings.
+
+    `weights_ppm` are the weights of the bidders that the terms list.
+    """
 
     opener: Key
     terms: AuctionTerms
@@ -130,7 +143,11 @@ class AuctionBegan(AuctionFact, frozen=True, tag="auction_began"):
 
 
 class AuctionBidCommitted(AuctionFact, frozen=True, tag="auction_bid_committed"):
-    """A sealed bid with its deposit, or a pass (None) of a listed bidder."""
+    """Records that a bidder placed a sealed bid in an auction and paid a deposit, or that an
+    invited bidder declined to bid.
+
+    `commitment` is None for such a pass.
+    """
 
     bidder: Key
     weight_ppm: Amount
@@ -138,8 +155,11 @@ class AuctionBidCommitted(AuctionFact, frozen=True, tag="auction_bid_committed")
 
 
 class AuctionBidsClosed(AuctionFact, frozen=True, tag="auction_bids_closed"):
-    """Bidding closed, and revealing begins. `seed` is the digest of the batch that closed the
-    bidding."""
+    """Records that bidding in an auction has closed, so the bidders must now reveal their sealed
+    bids.
+
+    `seed` is the digest of the batch that closed the bidding.
+    """
 
     seed: Digest
     deadline_ms: TimeMs
@@ -151,7 +171,8 @@ class AuctionBidRevealed(AuctionFact, frozen=True, tag="auction_bid_revealed"):
 
 
 class BidPlaced(AuctionFact, frozen=True, tag="bid_placed"):
-    """An open bid, which stands until a better one is placed. The auction's end may have moved."""
+    """Records a public bid in an auction, which stands until a better one is placed. The bid may
+    have extended the auction's deadline."""
 
     bidder: Key
     weight_ppm: Amount
@@ -160,8 +181,10 @@ class BidPlaced(AuctionFact, frozen=True, tag="bid_placed"):
 
 
 class AuctionEnded(AuctionFact, frozen=True, tag="auction_ended"):
-    """An auction's result and all its inputs: anybody can recompute `awards` from this fact alone
-    (`protocols/auction/verify.py`).
+    """Records an auction's result together with all its inputs, so that anybody can recompute the
+    winners and prices from this record alone.
+
+    `protocols/auction/verify.py` recomputes `awards`.
 
     `silent` are the bidders that did not reveal their sealed bids: their deposits burn. `gap_ppm`
     is how far from the best the chosen bundles may be, 0 if they are proven to be the best.
@@ -184,13 +207,16 @@ class AuctionEnded(AuctionFact, frozen=True, tag="auction_ended"):
 
 
 class AuctionCancelled(AuctionFact, frozen=True, tag="auction_cancelled"):
-    """The opener cancelled the auction before the first bid."""
+    """Records that the account which opened an auction cancelled it before the first bid."""
 
     opener: Key
 
 
 class Delivered(AuctionFact, frozen=True, tag="delivered"):
-    """The seller reported delivering `winner`'s lots: as a blob, or as `note` describes."""
+    """Records that the seller in an auction reported delivering the items that were won.
+
+    The lots of `winner` are delivered as a blob, or as `note` describes.
+    """
 
     winner: Key
     party: Key
@@ -199,8 +225,12 @@ class Delivered(AuctionFact, frozen=True, tag="delivered"):
 
 
 class DeliveryEnded(AuctionFact, frozen=True, tag="delivery_ended"):
-    """The agreement with `winner` ended: the seller gets `paid` of `price`. A withheld amount is
-    burned; the price of an undelivered item is refunded."""
+    """Records the final payment for items won in an auction, after they were delivered or the
+    seller failed to deliver.
+
+    This ends the agreement with `winner`: the seller gets `paid` of `price`. A withheld amount is
+    burned; the price of an undelivered item is refunded.
+    """
 
     winner: Key
     outcome: Literal["accepted", "silent", "undelivered"]

@@ -1,4 +1,8 @@
-"""Facts about cells: small named values that a committee orders (`protocols/economy/cells`)."""
+"""Log records of changes to cells: small named values that a committee stores and updates by
+consensus.
+
+Their rules are in `protocols/economy/cells`.
+"""
 
 from typing import Annotated
 
@@ -20,9 +24,12 @@ CellValue = Annotated[bytes, msgspec.Meta(max_length=VALUE_BYTES_MAX)]
 
 
 class CellWritten(Fact, frozen=True, tag="cell_written"):
-    """`account` wrote a value to `owner`'s cell `name` and locked a deposit for it; the previous
+    """Records a write to a cell, a small named value that the committee stores.
+
+    `account` wrote a value to `owner`'s cell `name` and locked a deposit for it; the previous
     value's deposit is released. Rewriting the same value from the same account keeps the
-    `revision`. `ends_ms` is the agreed time at which the cell expires, 0 for never."""
+    `revision`. `ends_ms` is the agreed time at which the cell expires, 0 for never.
+    """
 
     account: Key
     owner: Key
@@ -33,7 +40,10 @@ class CellWritten(Fact, frozen=True, tag="cell_written"):
 
 
 class CellEnded(Fact, frozen=True, tag="cell_ended"):
-    """A cell was deleted by `account`, or expired if there is no account."""
+    """Records that a cell (a small named value that the committee stores) was deleted or expired.
+
+    `account` deleted it; if there is no account, it expired.
+    """
 
     account: Key | None
     owner: Key
@@ -42,7 +52,11 @@ class CellEnded(Fact, frozen=True, tag="cell_ended"):
 
 
 class WriterNamed(Fact, frozen=True, tag="writer_named"):
-    """`account` granted or revoked `writer`'s write access to its cells."""
+    """Records that an account granted or revoked another account's right to write its cells (small
+    named values that the committee stores).
+
+    `account` owns the cells, and `writer` is the other account.
+    """
 
     account: Key
     writer: Key

@@ -1,4 +1,5 @@
-"""Facts about forming committees, and about transfers between them."""
+"""Log records of new committees being formed, and of credits being transferred between
+committees."""
 
 from typing import Literal
 
@@ -8,8 +9,11 @@ from identity.schema import U63, Amount, CommitteeId, Digest, Key, Name, TimeMs
 
 
 class CommitteeProposed(Fact, frozen=True, tag="committee_proposed"):
-    """A new committee was proposed: its members have until the deadline to consent, each with
-    `bond` and `free` credits."""
+    """Records the proposal of a new committee, to which every named member must consent before a
+    deadline.
+
+    Each member starts with `bond` and `free` credits.
+    """
 
     committee: CommitteeId
     account: Key
@@ -21,15 +25,21 @@ class CommitteeProposed(Fact, frozen=True, tag="committee_proposed"):
 
 
 class CommitteeConsented(Fact, frozen=True, tag="committee_consented"):
-    """A named member consented; its credits wait in transit."""
+    """Records that a member of a proposed committee agreed to join it. The member's starting
+    credits are set aside until the committee forms.
+
+    They wait in the bucket `transit`.
+    """
 
     committee: CommitteeId
     account: Key
 
 
 class CommitteeFormed(Fact, frozen=True, tag="committee_formed", omit_defaults=True):
-    """The last member consented: the committee's genesis follows from this fact alone. The credits
-    that its members put in transit stay there, now for the committee, and are minted in it.
+    """Records that a new committee was formed, because all of its proposed members consented.
+
+    The committee's genesis follows from this fact alone. The credits that its members put in
+    transit stay there, now for the committee, and are minted in it.
 
     `epoch`, `start` and `orderers` describe this committee's epoch in which the fact was ordered:
     the new committee trusts certificates of these members first. `supply` is all that the network
@@ -53,15 +63,19 @@ class CommitteeFormed(Fact, frozen=True, tag="committee_formed", omit_defaults=T
 
 
 class CommitteeLapsed(Fact, frozen=True, tag="committee_lapsed"):
-    """Not all members consented in time: the credits in transit are free again."""
+    """Records that a proposed committee was not formed, because not all members consented in time.
+    The credits set aside for it are returned."""
 
     committee: CommitteeId
     name: Name
 
 
 class Founded(Fact, frozen=True, tag="founded"):
-    """The first fact of a formed committee: it names the fact that formed it. `fact` is the SHA-256
-    of the `committee_formed` in the entry at `position` of the parent's log."""
+    """The first record in a new committee's log. It points to the record of that committee's
+    formation in the parent committee's log.
+
+    `fact` is the SHA-256 of the `committee_formed` in the entry at `position` of the parent's log.
+    """
 
     parent: CommitteeId
     position: Amount
@@ -69,8 +83,11 @@ class Founded(Fact, frozen=True, tag="founded"):
 
 
 class Exported(Fact, frozen=True, tag="exported"):
-    """Credits were sent to another committee, as transfer `number` to it. `link` covers this
-    transfer and all before it (`protocols/economy/members/borders.py`); `operation` is its id."""
+    """Records that credits were sent to an account in another committee.
+
+    This is transfer `number` to that committee. `link` covers this transfer and all before it
+    (`protocols/economy/members/borders.py`); `operation` is its id.
+    """
 
     committee: CommitteeId
     number: U63
@@ -93,8 +110,11 @@ class Imported(Fact, frozen=True, tag="imported"):
 
 
 class BorderRenewed(Fact, frozen=True, tag="border_renewed"):
-    """A bridge was renewed: the other committee's members are known as of its agreed time
-    `time_ms`."""
+    """Records that this committee refreshed its knowledge of another committee's membership, which
+    it needs to verify transfers of credits from there.
+
+    This renews the bridge: the members are known as of the other committee's agreed time `time_ms`.
+    """
 
     committee: CommitteeId
     epoch: U63
@@ -105,8 +125,11 @@ FreezeReason = Literal["two_heads", "two_transfers", "overdrawn"]
 
 
 class BorderFrozen(Fact, frozen=True, tag="border_frozen"):
-    """The operation with this digest proved that more than f members of another committee lied. No
-    credits are transferred in either direction any more."""
+    """Records that transfers of credits to and from another committee have stopped, because more
+    than f of its members were proven to have lied.
+
+    `operation` is the digest of the operation that proved it.
+    """
 
     committee: CommitteeId
     reason: FreezeReason

@@ -1,19 +1,26 @@
-"""Facts about fees."""
+"""Log records of the fees that accounts pay for requests to a committee, and of their distribution
+to its members."""
 
 from crdt.moves import Fact
 from identity.schema import Amount, Digest, Key
 
 
 class Charged(Fact, frozen=True, tag="charged"):
-    """The fee of an operation that caused no other fact; `operation` is its digest."""
+    """Records the fee for a signed request that left no other record in the log.
+
+    `operation` is the request's digest.
+    """
 
     operation: Digest
 
 
 class FeesShared(Fact, frozen=True, tag="fees_shared"):
-    """The treasury was shared among these members, `share` credits each. `returned` is the part
-    that came from burned credits: only a fixed fraction of all credits may stay burned, and the
-    excess is shared too."""
+    """Records that the collected fees (the treasury) were divided among the committee's members,
+    `share` credits each.
+
+    `returned` is the part that came from burned credits: only a fixed fraction of all credits may
+    stay burned, and the excess is shared too.
+    """
 
     members: tuple[Key, ...]
     share: Amount

@@ -1,4 +1,5 @@
-"""Facts about the market as a whole: posted prices, halts, and variables that agents set."""
+"""Log records of the going price for each kind of task, of halts in trading, and of variables:
+shared settings that the winner of an auction controls for a time."""
 
 from typing import Annotated, Literal
 
@@ -20,7 +21,8 @@ Price = Annotated[int, msgspec.Meta(ge=0)]
 
 
 class PricePosted(MarketFact, frozen=True, tag="price_posted"):
-    """A capability's new posted price, and the numbers used to compute it.
+    """Records the new reference price that the committee publishes for one kind of task, and the
+    figures of supply and demand from which it was computed.
 
     `agreements` counts those in force at the start of the interval or awarded in it; the offering
     agents had room for `capacity`. `intervals` have passed since the last computation; for all but
@@ -37,9 +39,12 @@ class PricePosted(MarketFact, frozen=True, tag="price_posted"):
 
 
 class MarketHalted(MarketFact, frozen=True, tag="market_halted"):
-    """No auction of the capability opens before the deadline. `price` is the latest awarded price;
-    the `awards` before it within the window add up to `total`. Since `since_ms` no awarded price
-    has been near their mean."""
+    """Records that auctions for one kind of task are suspended until a deadline, because its prices
+    moved too far from their recent mean.
+
+    `price` is the latest awarded price; the `awards` before it within the window add up to `total`.
+    Since `since_ms` no awarded price has been near their mean.
+    """
 
     price: Positive
     total: Amount
@@ -49,14 +54,20 @@ class MarketHalted(MarketFact, frozen=True, tag="market_halted"):
 
 
 class MarketReopened(MarketFact, frozen=True, tag="market_reopened"):
-    """A market halt ended. `tasks` were waiting; the same batch opens auctions for as many of them
-    as agents have capacity for."""
+    """Records that auctions for one kind of task resume after a suspension.
+
+    `tasks` were waiting; the same batch opens auctions for as many of them as agents have capacity
+    for.
+    """
 
     tasks: Amount
 
 
 class VariableTerms(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
-    """The definition of a variable, and how its holders are rewarded. Durations are agreed time.
+    """The definition of a variable: a shared setting that the winner of an auction controls for a
+    period, and is rewarded for setting well.
+
+    Durations are agreed time.
 
     - `choices`: names of the values; a value is the index of one of them. If empty, a value is one
       of `low`, `low` + `step`, ... up to `high`.
@@ -99,16 +110,24 @@ class VariableTerms(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_
 
 
 class VariableOpened(VariableFact, frozen=True, tag="variable_opened"):
-    """A variable with these terms; its pool is in the sponsor's escrow."""
+    """Records the creation of a variable: a shared setting that the winner of an auction controls
+    for a period.
+
+    Its pool of rewards is in the sponsor's escrow.
+    """
 
     sponsor: Mentioned
     terms: VariableTerms
 
 
 class TermBegan(VariableFact, frozen=True, tag="term_began"):
-    """`holder` won the right to set the variable until the deadline and paid `price` into the pool;
-    its deposit is locked. It is None if the auction had no winner, or one without the deposit.
-    `reward_max` is the most that the term can earn."""
+    """Records who won the auction for the right to control a shared setting (a variable) during the
+    next period.
+
+    `holder` may set the variable until the deadline and paid `price` into the pool; its deposit is
+    locked. `holder` is None if the auction had no winner, or one without the deposit. `reward_max`
+    is the most that the term can earn.
+    """
 
     round: Positive
     holder: Mentioned | None
@@ -118,7 +137,8 @@ class TermBegan(VariableFact, frozen=True, tag="term_began"):
 
 
 class VariableSet(VariableFact, frozen=True, tag="variable_set"):
-    """The holder set the variable's value."""
+    """Records a new value for a shared setting (a variable), chosen by the account that won the
+    right to control it."""
 
     round: Positive
     holder: Mentioned
@@ -126,7 +146,11 @@ class VariableSet(VariableFact, frozen=True, tag="variable_set"):
 
 
 class ReportsAsked(VariableFact, frozen=True, tag="reports_asked"):
-    """A variable's term ended. Members commit to their measurements until the deadline."""
+    """Records that an account's period in control of a shared setting (a variable) is over, and
+    that members must now report how well it did.
+
+    Members commit to their measurements until the deadline.
+    """
 
     round: Positive
     deadline_ms: TimeMs
@@ -139,7 +163,11 @@ class ReportCommitted(VariableFact, frozen=True, tag="report_committed"):
 
 
 class ReportsClosed(VariableFact, frozen=True, tag="reports_closed"):
-    """Reporting closed. The committed reports are revealed until the deadline."""
+    """Records that members must now reveal their sealed reports on how well a shared setting (a
+    variable) was controlled.
+
+    No more reports are taken; the committed ones are revealed until the deadline.
+    """
 
     round: Positive
     deadline_ms: TimeMs
@@ -155,9 +183,13 @@ TermOutcome = Literal["met", "missed", "unset", "unmeasured"]
 
 
 class TermEnded(VariableFact, frozen=True, tag="term_ended"):
-    """How a holder's term ended. met: it is paid `reward`. missed: the objective was too low.
-    unset: the holder never set the value. unmeasured: too few members reported, so nothing is paid
-    and nothing burns. `slashed` is the part of the deposit that burned; the rest is free again."""
+    """Records the reward or penalty of an account at the end of its period in control of a shared
+    setting (a variable).
+
+    `met`: the holder is paid `reward`. `missed`: the objective was too low. `unset`: the holder
+    never set the value. `unmeasured`: too few members reported, so nothing is paid and nothing
+    burns. `slashed` is the part of the deposit that burned; the rest is free again.
+    """
 
     round: Positive
     holder: Mentioned
@@ -170,7 +202,7 @@ class TermEnded(VariableFact, frozen=True, tag="term_ended"):
 
 
 class VariableClosed(VariableFact, frozen=True, tag="variable_closed"):
-    """The last term is over: the rest of the pool is returned to the sponsor. The value no longer
-    changes."""
+    """Records that a shared setting (a variable) is no longer auctioned, so its value is final.
+    Unspent rewards return to the account that funded them."""
 
     value: U63

@@ -1,12 +1,18 @@
-"""Facts about votes to remove or replace members (`protocols/economy/members/votes.py`)."""
+"""Log records of votes to remove or replace a committee's members.
+
+The rules are in `protocols/economy/members/votes.py`.
+"""
 
 from crdt.moves import Fact
 from identity.schema import Key
 
 
 class MemberVoted(Fact, frozen=True, tag="member_voted"):
-    """Member `account` voted to replace `member` with `successor`. None votes to remove the member;
-    `member` itself withdraws an earlier vote."""
+    """Records one member's vote to remove another member from the committee, or to replace it.
+
+    `account` voted to replace `member` with `successor`. A `successor` of None votes to remove the
+    member; `member` itself as the successor withdraws an earlier vote.
+    """
 
     account: Key
     member: Key
@@ -14,8 +20,11 @@ class MemberVoted(Fact, frozen=True, tag="member_voted"):
 
 
 class AccountSucceeded(Fact, frozen=True, tag="account_succeeded"):
-    """`successor` received the credits of the closed account whose seat it took over. This recurs
-    whenever more credits arrive in that account."""
+    """Records that the credits of a replaced committee member passed to the account that took over
+    its seat.
+
+    This recurs whenever more credits arrive in the closed account.
+    """
 
     account: Key
     successor: Key

@@ -1,5 +1,5 @@
-"""Facts about the search for the best set of bundles, when the committee could not solve an auction
-exactly.
+"""Log records of the search for the best winners of a combinatorial auction. If the committee
+cannot compute the optimum itself, anybody may submit a better solution.
 
 (`auctions.py` has the auctions themselves.)
 """
@@ -21,30 +21,44 @@ Entry = Annotated[int, msgspec.Meta(ge=0, le=16_384)]
 
 
 class ChosenBundle(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """`bidder` wins its bundle of these lots (one byte each, ascending)."""
+    """One winning bid in a solution of a combinatorial auction: the bidder and the items that it
+    wins.
+
+    `lots` has one byte for each lot, ascending.
+    """
 
     bidder: Key
     lots: Places
 
 
 class LotPrice(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """A price for the lot with this index, in gains times 2^12."""
+    """A dual price for one item of a combinatorial auction, used to prove an upper bound on the
+    value of any solution.
+
+    `lot` is the item's index; `price` is in gains times 2^12.
+    """
 
     lot: Annotated[int, msgspec.Meta(ge=0, le=PROOF_LOTS_MAX)]
     price: Amount
 
 
 class CliquePrice(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """A price for a clique: entries of which any two exclude each other, by number. Entries are the
-    bundles that may win, in the order of the result's bids and of the bundles in them."""
+    """A dual price for a group of mutually exclusive bids (a clique) in a combinatorial auction,
+    used to prove an upper bound on the value of any solution.
+
+    `entries` names the clique's entries by number. Entries are the bundles that may win, in the
+    order of the result's bids and of the bundles in them.
+    """
 
     entries: Annotated[tuple[Entry, ...], msgspec.Meta(max_length=CLIQUE_ENTRIES_MAX)]
     price: Amount
 
 
 class SolutionProof(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """Prices that prove an upper bound for all sets of bundles
-    (`protocols/auction/combinatorial/certificate.py`)."""
+    """A proof that no choice of winners in a combinatorial auction exceeds a certain total value.
+
+    It consists of dual prices; see `protocols/auction/combinatorial/certificate.py`.
+    """
 
     lots: Annotated[tuple[LotPrice, ...], msgspec.Meta(max_length=PROOF_LOTS_MAX)]
     cliques: Annotated[tuple[CliquePrice, ...], msgspec.Meta(max_length=PROOF_CLIQUES_MAX)]
@@ -54,8 +68,11 @@ Winners = Annotated[tuple[ChosenBundle, ...], msgspec.Meta(max_length=WINNERS_MA
 
 
 class SolutionAwaited(AuctionFact, frozen=True, tag="solution_awaited"):
-    """The bids are revealed, and these winners may be up to `gap_ppm` from the optimum. Anybody may
-    submit better ones until the deadline."""
+    """Records the provisional winners of a combinatorial auction, which may not be optimal. Anybody
+    may submit a better solution until the deadline.
+
+    The bids are revealed, and these winners may be up to `gap_ppm` from the optimum.
+    """
 
     winners: Winners
     gap_ppm: Amount
@@ -63,8 +80,11 @@ class SolutionAwaited(AuctionFact, frozen=True, tag="solution_awaited"):
 
 
 class SolutionSubmitted(AuctionFact, frozen=True, tag="solution_submitted"):
-    """`account` submitted better winners than the present ones (`improved`), or a proof that these
-    are nearer to the best than was known."""
+    """Records that an account submitted a better set of winners for a combinatorial auction, or a
+    proof that the current set is closer to the optimum than was known.
+
+    `improved` is true in the first case.
+    """
 
     account: Key
     winners: Winners

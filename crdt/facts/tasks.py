@@ -1,5 +1,9 @@
-"""More facts about tasks: heartbeats, results that members hold, panels, the requester's answer,
-cancellations and bonus pools; and the terms that a requester sets."""
+"""The settings that a requester chooses for a task, and log records of a task's progress, checking
+and payment.
+
+They cover heartbeats, results that members hold, panels, the requester's answer, cancellations and
+bonus pools.
+"""
 
 from typing import Annotated, Literal
 
@@ -29,7 +33,10 @@ Mechanism = Literal["vickrey", "first_price"]
 
 
 class TaskTerms(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
-    """How a requester wants its task done. Durations are agreed time; 0 is the network's default.
+    """The settings that a requester chooses for a task, such as time limits and how the result is
+    checked.
+
+    Durations are agreed time; 0 is the network's default.
 
     - `verification`: must be the one that agents offer the capability with. `or_judged`: if too few
       members could verify an `exact` task, it runs as `judged` instead of being refused.
@@ -68,8 +75,11 @@ class TaskTerms(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only
 
 
 class OfferedCapability(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """One capability of an agent: its id, its name for people, and how its results are checked;
-    where they are voted on, what `answers` it gives."""
+    """One kind of task that an agent offers to run (a capability): its id, its readable name, and
+    how its results are checked.
+
+    If results are voted on, `answers` gives their form.
+    """
 
     id: Digest
     name: Name
@@ -79,8 +89,11 @@ class OfferedCapability(msgspec.Struct, frozen=True, forbid_unknown_fields=True)
 
 
 class PoolOpened(Fact, frozen=True, tag="pool_opened"):
-    """A bonus pool in escrow, for the excellent executions among `tasks`, which were opened
-    together. Its id is that of the first task."""
+    """Records that a requester put a bonus in escrow for a group of tasks, to be shared by the
+    agents whose results are graded excellent.
+
+    The `tasks` were opened together. The pool's id is that of the first task.
+    """
 
     pool: Digest
     requester: Key
@@ -89,8 +102,11 @@ class PoolOpened(Fact, frozen=True, tag="pool_opened"):
 
 
 class PoolSplit(Fact, frozen=True, tag="pool_split"):
-    """The last task of a pool has ended: each excellent execution earns `share`, and the rest is
-    returned. An executor of several is listed several times."""
+    """Records that the bonus for a group of tasks was paid out after the last one ended. Each
+    result graded excellent earns `share` credits, and the rest returns to the requester.
+
+    An executor of several is listed several times.
+    """
 
     pool: Digest
     requester: Key
@@ -99,8 +115,11 @@ class PoolSplit(Fact, frozen=True, tag="pool_split"):
 
 
 class Progressed(RoundFact, frozen=True, tag="progressed"):
-    """The executor is alive and reports its progress. Its next heartbeat, or its result, is due at
-    `deadline_ms`. With `party`, that verifier, judge or voter is alive instead."""
+    """Records a heartbeat from the agent that runs a task, with its progress.
+
+    Its next heartbeat, or its result, is due at `deadline_ms`. With `party`, that verifier, judge
+    or voter is alive instead.
+    """
 
     progress_ppm: Ppm
     deadline_ms: TimeMs
@@ -108,17 +127,22 @@ class Progressed(RoundFact, frozen=True, tag="progressed"):
 
 
 class DeliveryBegan(RoundFact, frozen=True, tag="delivery_began"):
-    """The executor committed to a result that nobody else will compute. It must now reveal it and
-    prove that f+1 members have stored the bytes. `seed` is the digest that decided whether there is
-    an audit."""
+    """Records that the agent running a task committed to a result that no other node will
+    recompute. The agent must now reveal the result and prove that f+1 members store it.
+
+    `seed` is the digest that decided whether there is an audit.
+    """
 
     seed: Digest
     deadline_ms: TimeMs
 
 
 class OutputHeld(RoundFact, frozen=True, tag="output_held"):
-    """f+1 members hold the executor's output: one of them is honest, so it cannot be withheld.
-    `deadline_ms` is the requester's deadline to answer, or None if its answer is not needed."""
+    """Records that f+1 members store a task's result. At least one of them is honest, so the result
+    cannot be withheld.
+
+    `deadline_ms` is the requester's deadline to answer, or None if its answer is not needed.
+    """
 
     output: Digest
     output_bytes: Amount
@@ -127,22 +151,28 @@ class OutputHeld(RoundFact, frozen=True, tag="output_held"):
 
 
 class ScoreRevealed(RoundFact, frozen=True, tag="score_revealed"):
-    """A judge revealed its score."""
+    """Records the score that a judge (a member drawn to rate a task's result) gave and has now
+    revealed."""
 
     party: Key
     score: Score
 
 
 class Judged(RoundFact, frozen=True, tag="judged"):
-    """The panel's median score, and the judges that were near enough to it to be paid."""
+    """Records the median of the scores that a panel of judges gave a task's result, and which
+    judges were close enough to it to be paid."""
 
     score: Score
     agreeing: tuple[Key, ...]
 
 
 class WorkAnswered(RoundFact, frozen=True, tag="work_answered"):
-    """The requester pays `paid_ppm` of the price; the rest burns. `silent`: it did not answer
-    before the deadline, so it pays in full."""
+    """Records how much of the price a requester chose to pay for a task's result; the rest is
+    destroyed.
+
+    `paid_ppm` is that share. `silent`: the requester did not answer before the deadline, so it pays
+    in full.
+    """
 
     requester: Key
     paid_ppm: Ppm
@@ -150,33 +180,38 @@ class WorkAnswered(RoundFact, frozen=True, tag="work_answered"):
 
 
 class AgreementCancelled(RoundFact, frozen=True, tag="agreement_cancelled"):
-    """The requester cancelled a task while it was being worked on. The executor gets `paid` for its
-    time."""
+    """Records that the requester cancelled a task while it was running. The agent that ran it
+    receives `paid` credits for its time."""
 
     executor: Key
     paid: Amount
 
 
 class KeyGiven(RoundFact, frozen=True, tag="key_given"):
-    """The requester gave the key of the encrypted input to `reader`, the executor or a verifier.
-    The reader's result is due at `deadline_ms`."""
+    """Records that the requester gave the key of a task's encrypted input to a node that runs or
+    verifies the task.
+
+    The result of that node, `reader`, is due at `deadline_ms`.
+    """
 
     reader: Key
     deadline_ms: TimeMs
 
 
 class KeyWithheld(RoundFact, frozen=True, tag="key_withheld"):
-    """Agents could not decrypt the input, which is the requester's responsibility: the executor
-    gets its full price, and the task ends."""
+    """Records that a task ended because the agents could not decrypt its input. The requester is
+    held responsible, so the agent that won the task is paid in full."""
 
     executor: Key
     paid: Amount
 
 
 class InputRejected(RoundFact, frozen=True, tag="input_rejected"):
-    """The capability rejected the task's input with `code`, and the task ends. `checked`: enough
-    members, the `parties`, confirmed the rejection, and the runs are paid. Otherwise only the
-    executor reported it, and nobody is paid."""
+    """Records that a task ended because the program that runs it rejected the input.
+
+    `code` is the capability's error code. `checked`: enough members, the `parties`, confirmed the
+    rejection, and the runs are paid. Otherwise only the executor reported it, and nobody is paid.
+    """
 
     code: Name
     parties: tuple[Key, ...]
@@ -184,8 +219,12 @@ class InputRejected(RoundFact, frozen=True, tag="input_rejected"):
 
 
 class Outvoted(RoundFact, frozen=True, tag="outvoted"):
-    """`party` revealed `output`, but enough members agree on `result`; `fine` credits burn.
-    `strike`: its offer of the capability is withdrawn by this fact."""
+    """Records that a node was fined because its result for a task differs from the one on which
+    enough members agree.
+
+    `party` revealed `output`, the members agree on `result`, and `fine` credits burn. `strike`: the
+    party's offer of the capability is withdrawn by this fact.
+    """
 
     party: Key
     capability: Digest

@@ -1,4 +1,7 @@
-"""Facts about versions of the rules (`protocols/economy/members/upgrades.py`)."""
+"""Log records of a committee's upgrade to a new version of the consensus rules.
+
+See `protocols/economy/members/upgrades.py`.
+"""
 
 from typing import Annotated
 
@@ -15,7 +18,8 @@ Program = Annotated[str, msgspec.Meta(max_length=64)]
 
 
 class SemanticsAnnounced(Fact, frozen=True, tag="semantics_announced"):
-    """A member announced that its program supports every version up to `semantics`."""
+    """Records a member's announcement that its software supports every version of the consensus
+    rules up to `semantics`."""
 
     account: Key
     semantics: Semantics
@@ -23,8 +27,11 @@ class SemanticsAnnounced(Fact, frozen=True, tag="semantics_announced"):
 
 
 class UpgradeConsented(Fact, frozen=True, tag="upgrade_consented"):
-    """A member consents to switching to version `semantics` of the rules. The q-th consent ends the
-    epoch; its `epoch_began` says which version holds from then on."""
+    """Records that a member agreed to switch the committee to version `semantics` of the consensus
+    rules.
+
+    The q-th consent ends the epoch; its `epoch_began` says which version holds from then on.
+    """
 
     account: Key
     semantics: Semantics

@@ -1,4 +1,4 @@
-"""Facts about tasks whose result is voted on, and the terms of such a vote."""
+"""Log records and settings for tasks whose result is decided by a vote among several agents."""
 
 from typing import Annotated, Literal
 
@@ -29,8 +29,11 @@ Weights = Literal["equal", "reputation", "skill"]
 
 
 class AnswerForm(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
-    """The form of a capability's answers: one of `options`, a decimal number, or a short text.
-    Numbers count as equal if they differ by at most `tolerance` millionths."""
+    """The form that answers must have when agents vote on a task's result: one of `options`, a
+    decimal number, or a short text.
+
+    Numbers count as equal if they differ by at most `tolerance` millionths.
+    """
 
     kind: AnswerKind
     options: Annotated[
@@ -41,7 +44,8 @@ class AnswerForm(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_d
 
 
 class VoteTerms(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """How agents vote on the answers to the `questions` that the input holds.
+    """The settings of a vote in which several agents answer the questions in a task's input: how
+    many agents vote, and how their answers are weighted.
 
     - `seats`: agents that are drawn at first; `seats_max`: all that the budget pays, each the same.
     - `weights`: what each answer weighs: `equal`; up to twice as much by `reputation`; or by
@@ -65,15 +69,19 @@ class VoteTerms(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class AnswersOpened(RoundFact, frozen=True, tag="answers_opened"):
-    """An agent revealed its answers."""
+    """Records that an agent revealed its sealed answers in a vote on a task's result."""
 
     party: Key
     answers: Answers
 
 
 class VoteSeat(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """A voter whose answers count: its reputation weight, the share of its answers with which the
-    others agree (corrected for chance), and its payment."""
+    """One agent's part in a vote on a task's result: its weight by reputation, how far the others
+    agree with it, and its payment.
+
+    Only voters whose answers count have one. `agreed_ppm` is the share of its answers with which
+    the others agree, corrected for chance.
+    """
 
     party: Key
     weight_ppm: Amount
@@ -82,8 +90,10 @@ class VoteSeat(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fiel
 
 
 class AnswersCounted(RoundFact, frozen=True, tag="answers_counted"):
-    """The outcome of a vote, and who is paid. It can be recomputed from the task's terms, the
-    revealed answers and the weights alone (`protocols/votes/verify.py`).
+    """Records the outcome of a vote among agents on a task's result, and which voters are paid.
+
+    It can be recomputed from the task's terms, the revealed answers and the weights alone
+    (`protocols/votes/verify.py`).
 
     `sure_ppm` is the mean share of all weight that stands behind an answer. `result` are the
     answers as text, one a line, and `output` is its digest. `invited`: the requester chose who may

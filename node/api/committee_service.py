@@ -1,4 +1,5 @@
-"""One committee behind the local API: its state, tasks, credits, members and log."""
+"""Implements the calls of the local API that concern one committee: its state, tasks, credits,
+members and log."""
 
 import hashlib
 from collections.abc import Iterable, Sequence
@@ -60,8 +61,12 @@ PAGE_BYTES_MAX = 64 * 1024 * 1024
 
 
 class CommitteeService(TaskService):
-    """What this node's owner can ask and do in one committee, and the classes with more of it. See
-    NodeService for what holds for all methods."""
+    """Carries out the queries and commands that the node's owner sends to one committee through the
+    local API.
+
+    Its attributes hold further services for that committee. As in `NodeService`, any method may
+    raise `Problem` or be cancelled.
+    """
 
     def __init__(
         self,
@@ -144,7 +149,8 @@ class CommitteeService(TaskService):
         limit: int = service.ACCOUNTS_PER_PAGE_MAX,
         cursor: str | None = None,
     ) -> service.Stake:
-        """All accounts, or one; one that never held credits has zeros."""
+        """Return the balances of all accounts, a page at a time, or of one account. An account that
+        never held credits shows zeros."""
         await trio.lowlevel.checkpoint()
         view, totals = self._place.chain.state.stake, self._place.chain.state.stake.totals()
         known = list(view.accounts()) if account is None else [parse_peer_id(account)]
@@ -178,7 +184,10 @@ class CommitteeService(TaskService):
         return _tell_paid(await order_transfer(self._place, body), body)
 
     async def pay_all(self, payments: Sequence[service.Transfer]) -> service.Executed:
-        """Problems: rules-too-old, insufficient-credits, unknown-account, too-many-accounts."""
+        """Pay several accounts from this node's account atomically: all payments are made, or none.
+
+        Problems: `rules-too-old`, `insufficient-credits`, `unknown-account`, `too-many-accounts`.
+        """
         require_rules(self._place, PAY_ALL_SINCE, "an account can pay several at once")
         me = self._node.key.public
         body = PayAll(tuple(Payment(parse_peer_id(each.to), each.amount) for each in payments))
@@ -219,8 +228,11 @@ class CommitteeService(TaskService):
         )
 
     async def join_committee(self, bond: int | None) -> service.Executed:
-        """Become a member. Problems: already-member, banned, bond-too-small, committee-full,
-        epoch-full, insufficient-credits."""
+        """Make this node a member of the committee, staking `bond` credits.
+
+        Problems: `already-member`, `banned`, `bond-too-small`, `committee-full`, `epoch-full`,
+        `insufficient-credits`.
+        """
         node, state = self._node, self._place.chain.state
         if bond is None:
             bonded = state.get_standing_bond(node.key.public)
@@ -229,20 +241,30 @@ class CommitteeService(TaskService):
         return await self._order_own(body, facts.MemberJoined)
 
     async def leave_committee(self) -> service.Executed:
-        """End the membership. Problems: not-a-member, members-needed, epoch-full."""
+        """End this node's membership of the committee.
+
+        Problems: `not-a-member`, `members-needed`, `epoch-full`.
+        """
         return await self._order_own(LeaveCommittee(), facts.MemberLeft)
 
     async def bond(self, amount: int) -> service.Executed:
-        """Bond free credits. Problems: banned, insufficient-credits."""
+        """Stake `amount` of this node's spendable credits as a bond, which it loses if it cheats.
+
+        Problems: `banned`, `insufficient-credits`.
+        """
         return await self._order_own(Bond(amount=amount), facts.Bonded)
 
     async def unbond(self, amount: int) -> service.Executed:
-        """Begin to take a bond back. Problems: bond-needed, insufficient-bond,
-        too-many-unbondings."""
+        """Begin to withdraw `amount` of this node's staked credits, which become spendable after a
+        delay.
+
+        Problems: `bond-needed`, `insufficient-bond`, `too-many-unbondings`.
+        """
         return await self._order_own(Unbond(amount=amount), facts.UnbondingBegan)
 
     async def _order_own(self, body: AnyBody, kind: type[OwnFact]) -> service.Executed:
-        """Have an operation executed, and tell the fact of this kind about this account."""
+        """Have the committee execute a request, and return the resulting event of type `kind` about
+        this node's account."""
         me = self._node.key.public
         return await order_fact(
             self._place, body, lambda fact: isinstance(fact, kind) and fact.account == me
@@ -251,7 +273,8 @@ class CommitteeService(TaskService):
     # --- the log ------------------------------------------------------------------------------
 
     async def facts(self, position: int, limit: int) -> service.LogPage:
-        """At most `limit` entries from `position` on; none when that one does not exist yet."""
+        """Return up to `limit` entries of the committee's log, starting at `position`. The page is
+        empty if the log has not reached that position."""
         batches = await self._node.ledger.read_batches(
             self._committee, position, count_max=limit, bytes_max=PAGE_BYTES_MAX
         )
@@ -277,7 +300,8 @@ class CommitteeService(TaskService):
         )
 
     async def wait_facts(self, position: int, limit: int) -> service.LogPage:
-        """Like `facts`, but waits until there is an entry at `position`."""
+        """Wait until the committee's log has an entry at `position`, then return up to `limit`
+        entries from there on."""
         while True:
             more = self.news.get_next()
             if (last := self.news.last) is not None and last.position == position:
@@ -291,8 +315,11 @@ class CommitteeService(TaskService):
             await more.wait()
 
     async def submit_operation(self, statement: bytes) -> service.Accepted:
-        """Take in a signed operation as it is, without waiting for its execution. Problems:
-        invalid-operation, not-admitted (no funds, or a nonce that is used or too far ahead)."""
+        """Forward an already signed request to the committee, without waiting for its execution.
+
+        Problems: `invalid-operation`, `not-admitted` (no funds, or a nonce that is used or too far
+        ahead).
+        """
         await trio.lowlevel.checkpoint()
         node = self._node
         self._check_operation(statement)
@@ -307,7 +334,8 @@ class CommitteeService(TaskService):
         return service.Accepted(operation=hashlib.sha256(statement).hexdigest())
 
     def _check_operation(self, statement: bytes) -> None:
-        """Raise Problem at once for what every member would silently refuse."""
+        """Raise `Problem` for a signed request that every member would silently drop, so that the
+        caller learns of it at once."""
         node, place = self._node, self._place
         try:
             request, parsed = parse_request(statement, place.committee)

@@ -1,4 +1,7 @@
-"""The whole node behind the local API; `at` gives the service of one committee."""
+"""Implements the calls of the local API that concern the whole node rather than one committee.
+
+`NodeService.at` gives the service of one committee.
+"""
 
 from collections.abc import Sequence
 
@@ -37,8 +40,10 @@ from protocols.genesis import compute_formed_id
 
 
 class NodeService:
-    """What this node's owner can ask and do; the local API serves it. Every method, here and in the
-    classes that this one gives, may raise `node.problem.Problem`, and may be cancelled.
+    """Carries out the queries and commands that the node's owner sends through the local API.
+
+    Every method, here and in the classes that this one gives, may raise `node.problem.Problem`, and
+    may be cancelled.
 
     Methods that change something return when the change is ordered and executed, except where
     they say otherwise; cancelling them does not undo what was sent.
@@ -76,7 +81,10 @@ class NodeService:
         return compute_peer_id(self._node.key.public)
 
     def at(self, committee: str) -> CommitteeService:
-        """The node in the committee of that name or id. Problem: not-found."""
+        """Return the service that answers API calls for the committee with this name or id.
+
+        Raises the Problem `not-found` if this node does not take part in that committee.
+        """
         place = self._find(committee)
         if place.id not in self._committees:
             self._committees[place.id] = CommitteeService(
@@ -123,12 +131,13 @@ class NodeService:
         )
 
     async def metrics(self) -> bytes:
-        """Metrics in the text format of Prometheus."""
+        """Return the node's metrics in the text format of Prometheus."""
         await trio.lowlevel.checkpoint()
         return self._node.services[Telemetry].render()
 
     async def list_missing(self) -> list[str]:
-        """What keeps the node from taking part now, in words; nothing when it does."""
+        """List the reasons why the node is not ready to take part in its committees, as readable
+        text. The list is empty if it is ready."""
         await trio.lowlevel.checkpoint()
         linked = {link.peer for link in self._node.transport.links() if link.connected}
         linked.add(self._node.key.public)
@@ -157,12 +166,18 @@ class NodeService:
         self._stop.set()
 
     async def put_blob(self, data: bytes, sealed: bool = False) -> service.BlobStored:
-        """Keep `data` (at most BLOB_BYTES_MAX) as the input of tasks to come; `sealed`, so that
-        only the agents that work on them can read it."""
+        """Store `data` on this node as the input for future tasks, and return its hash and size.
+
+        It may be at most BLOB_BYTES_MAX long. With `sealed` it is encrypted, so that only the
+        agents that work on the tasks can read it.
+        """
         return (await self.put_blobs([data], sealed)).blobs[0]
 
     async def put_blobs(self, blobs: Sequence[bytes], sealed: bool = False) -> service.BlobsStored:
-        """`put_blob` for several."""
+        """Store several inputs for future tasks on this node, and return the hash and size of each.
+
+        `sealed` encrypts them, as in `put_blob`.
+        """
         if sealed:
             blobs = [self._node.seals.seal(data) for data in blobs]
         try:
@@ -189,8 +204,10 @@ class NodeService:
         return service.Committees(committees=tuple(found))
 
     async def form_committee(self, parent: str, terms: service.FormRequest) -> service.Executed:
-        """Propose a committee in the standing one called `parent`. Problems: not-found, and the
-        reasons in docs/protocol-operations.md with - for _."""
+        """Propose a new committee to the existing committee called `parent`.
+
+        Problems: `not-found`, and the reasons in docs/protocol-operations.md with `-` for `_`.
+        """
         place = self._find(parent)
         members = tuple(parse_peer_id(peer) for peer in terms.members)
         body = FormCommittee(terms.name, members, terms.bond, terms.free, terms.duration_ms)
@@ -199,8 +216,11 @@ class NodeService:
         return _describe(ordered.request.digest, ordered.position, ordered.facts, id_)
 
     async def consent_committee(self, parent: str, committee: str) -> service.Executed:
-        """Consent to a proposal of `parent`, by its id. The fact is the committee_formed when
-        this was the last consent."""
+        """Agree to become a member of a new committee that was proposed in the committee `parent`.
+
+        `committee` is the proposal's id. The returned fact is `committee_formed` if this was the
+        last consent.
+        """
         if len(self._node.places) >= PLACES_MAX:
             raise Problem(
                 "too-many-committees",
@@ -265,7 +285,8 @@ def _get_role(place: Place | None, is_member: bool) -> service.CommitteeRole:
 def _describe(
     operation: bytes, position: int, found: tuple[Fact, ...], committee: bytes
 ) -> service.Executed:
-    """The last of an entry's facts that is about the formation of `committee`."""
+    """Build the API response to proposing or consenting to a committee, from the last of the logged
+    events that is about forming it."""
     kinds = facts.CommitteeProposed | facts.CommitteeConsented | facts.CommitteeFormed
     fact = [f for f in found if isinstance(f, kinds) and f.committee == committee][-1]
     return service.Executed(

@@ -1,1 +1,1 @@
-"""Maintenance of a home: backup, restore, pruning, diagnosis."""
+"""Tools to back up, restore, prune and diagnose a node's data directory (its home)."""

@@ -1,4 +1,5 @@
-"""`econode ledger backup`: a copy of a home in one file, whether its node runs or not.
+"""Implements `econode ledger backup`, which copies a node's data directory into one file, whether
+or not the node is running.
 
 The votes are copied before the ledger, so the ledger in the backup reaches at least the stable
 checkpoint in the votes, as it does in a running node. Each copy shows its database at one moment,

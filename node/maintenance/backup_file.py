@@ -1,5 +1,5 @@
-"""The backup format: a plain tar file whose last member, manifest.json, lists the required
-contents.
+"""Reads and writes backup files. A backup is a plain tar archive whose last file, `manifest.json`,
+lists what it must contain.
 
 Any tar program lists and unpacks it. This reader takes regular members with short names alone, one
 header block each: what a stranger's file claims is bounded before anything is read or written.
@@ -55,7 +55,10 @@ class InvalidBackup(EconodeError):
 
 
 class Part(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A manifest entry for a tar member other than a blob; a blob's name is already its SHA-256."""
+    """The manifest's description of one file in a backup archive.
+
+    Blobs have no such entry: a blob's name is already its SHA-256.
+    """
 
     name: Annotated[str, msgspec.Meta(max_length=64)]
     size: Annotated[int, msgspec.Meta(ge=0)]
@@ -89,7 +92,7 @@ class Manifest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
 
 
 class BackupWriter:
-    """Adds members to `file`, and notes them for the manifest."""
+    """Writes files into a backup's tar archive, and notes each one for the archive's manifest."""
 
     def __init__(self, file: BinaryIO, progress: Progress) -> None:
         self._file, self._progress = file, progress
@@ -131,7 +134,7 @@ def _make_header(name: str, size: int) -> bytes:
 
 
 class Member:
-    """A member of a backup that is being read. Its bytes can be read once."""
+    """One file inside a backup archive that is being read. Its bytes can be read only once."""
 
     def __init__(self, name: str, size: int, file: BinaryIO) -> None:
         self.name, self.size = name, size

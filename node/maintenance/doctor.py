@@ -1,4 +1,5 @@
-"""`econode doctor`: checks a home and its node, and suggests fixes.
+"""Implements `econode doctor`, which checks a node and its data directory for problems and suggests
+fixes.
 
 Each check yields findings: `ok`, `warn` (works, but look at it) or `fail` (does not work, or will
 soon not). A check that cannot be made is a finding itself. Nothing is changed.

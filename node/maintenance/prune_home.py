@@ -1,4 +1,5 @@
-"""`econode ledger prune`: prunes the ledger of a home whose node does not run."""
+"""Implements `econode ledger prune`, which frees disk space by deleting old history from the
+database of a stopped node."""
 
 import sqlite3
 import time

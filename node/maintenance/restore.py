@@ -1,4 +1,4 @@
-"""`econode ledger restore`: makes a home from a backup.
+"""Implements `econode ledger restore`, which recreates a node's data directory from a backup.
 
 Whatever a member signed after the backup is not in it. So the vote log is marked, and the member
 observes until a quorum has gone beyond every slot that it may have voted in

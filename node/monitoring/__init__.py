@@ -1,1 +1,2 @@
-"""Monitoring: metrics, alarms, traces, and the evidence that a node has seen."""
+"""Monitors a node: its metrics, alarms and traces, and the evidence that it has seen of other nodes
+cheating."""

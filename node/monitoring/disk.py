@@ -1,4 +1,4 @@
-"""Predicts when the home's disk will be full, from the change in free space over the last hours."""
+"""Predicts when the node's disk will be full, from the change in free space over the last hours."""
 
 import math
 import shutil

@@ -1,4 +1,5 @@
-"""Tracks offences: verifies evidence, forwards it to peers, and submits it to the committee.
+"""Handles evidence that a node has cheated: verifies it, forwards it to peers, and submits it to
+the committee for punishment.
 
 A node sends new evidence to its peers at once, and again from time to time until the offender is
 punished. A peer that gets evidence checks it, keeps it and passes it on. Members accuse one after
@@ -57,8 +58,12 @@ EVIDENCE_BYTES_MAX = evidence.EVIDENCE_FILE_BYTES_MAX
 
 @dataclass(slots=True)
 class Case:
-    """Verified evidence of one offence. `due_s` is when this node submits an accusation (trio's
-    clock), unless another node does first. `seen_ms` is unknown for forks of peers' logs."""
+    """Verified evidence of one act of cheating, which this node holds in order to report it to the
+    committee.
+
+    `due_s` is when this node submits an accusation (trio's clock), unless another node does first.
+    `seen_ms` is unknown for forks of peers' logs.
+    """
 
     claim: Claim
     evidence: Evidence
@@ -67,7 +72,7 @@ class Case:
 
 
 class Docket:
-    """The offences known to one node, with their evidence."""
+    """Keeps the cases of cheating that this node knows of, each with its evidence."""
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node

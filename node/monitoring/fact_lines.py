@@ -1,4 +1,5 @@
-"""Writes a committee's facts as log lines, with the same ids and event names on every node.
+"""Writes the events that a committee records to the node's diagnostic log, with the same ids and
+event names on every node.
 
 The lines of a task are `operation_submitted` at its requester, then at every node
 `operation_ordered` and the facts by their kinds: `task_opened`, `auction_opened`, `bid_committed`,
@@ -52,14 +53,15 @@ QUIET = frozenset({"minted", "charged", "paid", "paid_all", "bonded", "offered",
 
 
 class HasTask(Protocol):
-    """An item of an operation that is about a task."""
+    """Any part of a signed request that refers to a task by its id."""
 
     @property
     def task(self) -> bytes: ...
 
 
 class FactLines:
-    """Logs one line for each fact and each operation of one committee."""
+    """Writes a line to the diagnostic log for each request that one committee executes and each
+    event that it records."""
 
     def __init__(self, place: Place) -> None:
         self._place = place

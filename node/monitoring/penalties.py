@@ -1,4 +1,6 @@
-"""Reports each fine, pause, strike and ban of this node's account, with its cause and remedy.
+"""Tells the node's owner about each penalty against the node's account, with its cause and remedy.
+
+The penalties are fines, pauses, strikes and bans.
 
 Bans and strikes last, so they are alarms that follow from the state. Fines and pauses are events:
 they are logged, and shown as warnings for a day.
@@ -63,8 +65,10 @@ class _Event:
 
 
 class Penalties(Woken):
-    """Watches one committee for penalties against this account. `get_name` returns a capability's
-    name."""
+    """Watches one committee for penalties against this node's account, such as fines and bans.
+
+    `get_name` returns a capability's name.
+    """
 
     def __init__(self, place: Place, get_name: Callable[[bytes], str | None]) -> None:
         super().__init__()

@@ -1,4 +1,5 @@
-"""Sends spans to a collector with OpenTelemetry's own library, which the extra `otel` brings.
+"""Sends trace spans to a collector through the OpenTelemetry library, which is installed with the
+optional extra `otel`.
 
 The library keeps a bounded number of them and sends them from a thread of its own. So a collector
 that is slow or away costs spans, and nothing else.
@@ -77,7 +78,10 @@ class SpanSender:
 
 
 class _Ids(RandomIdGenerator):
-    """Supplies the ids of the next span; the span id is random unless `span_id` is set."""
+    """Gives the OpenTelemetry library the trace id and span id to use for the next span.
+
+    The span id is random unless `span_id` is set.
+    """
 
     trace_id = 0
     span_id: int | None = None
@@ -97,7 +101,7 @@ def _make_context(trace_id: int, parent: bytes) -> Context:
 
 
 class _Complaints(logging.Handler):
-    """Reduces the library's errors about failed batches to an occasional log line."""
+    """Reduces the OpenTelemetry library's errors about failed exports to an occasional log line."""
 
     def __init__(self) -> None:
         super().__init__(logging.WARNING)

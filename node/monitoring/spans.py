@@ -32,8 +32,11 @@ Attributes = dict[str, str | int]
 
 @dataclass(frozen=True, slots=True)
 class Span:
-    """A span in the trace of `task`, with the parent span `parent`. It gets a random id if `id` is
-    not set. `failure` describes the error, if any."""
+    """One OpenTelemetry span in the trace of a task.
+
+    `parent` is the parent span. The span gets a random id if `id` is not set. `failure` describes
+    the error, if any.
+    """
 
     task: bytes
     name: str
@@ -47,7 +50,8 @@ class Span:
 
 @dataclass(frozen=True, slots=True)
 class RunTracer:
-    """The node's service to which agents report their runs."""
+    """Holds the callback through which this node reports each task that it runs, so that the run
+    appears in the task's trace."""
 
     tell_run: "TellRun"
 
@@ -63,8 +67,10 @@ def make_state_id(task: bytes, round_: int, state: str) -> bytes:
 
 @dataclass(slots=True)
 class _Task:
-    """An open task that this node submitted. `began_ns` is when it entered its current state, or
-    None if this node did not see that."""
+    """The tracing state of an unfinished task that this node submitted.
+
+    `began_ns` is when it entered its current state, or None if this node did not see that.
+    """
 
     place: Place
     row: TaskRow
@@ -74,7 +80,8 @@ class _Task:
 
 
 class TaskSpans:
-    """Builds spans from every committee's facts, and passes each finished span to `send`."""
+    """Builds OpenTelemetry spans for tasks from the events in the committees' logs, and passes each
+    finished span to `send`."""
 
     def __init__(self, node: NodeContext, send: Callable[[Span], None]) -> None:
         self._node, self._send = node, send

@@ -1,5 +1,8 @@
-"""Announces the versions of the rules that this node supports, and reports when it needs an upgrade
-(docs/adr/0025-versions.md)."""
+"""Announces which versions of the consensus rules this node supports, and warns when its software
+needs an upgrade.
+
+See docs/adr/0025-versions.md.
+"""
 
 import logging
 from collections import Counter
@@ -21,7 +24,7 @@ PROGRAM_CHARS_MAX = 64
 
 
 class Announcer:
-    """Keeps this member's announcement of supported versions up to date in one committee."""
+    """Keeps one committee informed of which versions of the consensus rules this node supports."""
 
     def __init__(self, place: Place) -> None:
         self._place = place

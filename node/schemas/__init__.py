@@ -1,1 +1,4 @@
-"""Requests and responses of the local API that belong to no single feature. Quick to import."""
+"""Defines the request and response types that are shared across the node's local HTTP API.
+
+They belong to no single feature, and are quick to import.
+"""

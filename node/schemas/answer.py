@@ -1,4 +1,5 @@
-"""The base class of the API's requests and responses, and its problem documents."""
+"""Defines the base class of the API's requests and responses, and the format of its error
+responses."""
 
 from typing import Annotated, Any
 

@@ -39,8 +39,8 @@ class Committees(Answer, frozen=True):
 
 
 class FormRequest(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request to propose a committee: the members' PeerIds, each member's credits, and the time
-    to consent."""
+    """A request to propose a new committee, giving its members' peer ids, each member's starting
+    credits, and how long they have to consent."""
 
     name: CommitteeName
     members: Annotated[tuple[str, ...], msgspec.Meta(min_length=1, max_length=MEMBERS_MAX)]
@@ -50,6 +50,9 @@ class FormRequest(Answer, frozen=True, forbid_unknown_fields=True):
 
 
 class ConsentRequest(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request to consent to a proposed committee. Its id is a hash that covers the terms."""
+    """A request to agree to become a member of a proposed committee.
+
+    The committee's id is a hash that covers the terms.
+    """
 
     committee: Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{32}$", max_length=32)]

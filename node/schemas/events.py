@@ -1,4 +1,5 @@
-"""Events of a committee's log: the same documents go to event streams and to hooks."""
+"""Turns entries of a committee's log into the events that are sent to API event streams and
+webhooks."""
 
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
@@ -12,7 +13,8 @@ LedgerTopic = Literal["entries", "tasks", "auctions"]
 
 @dataclass(frozen=True, slots=True)
 class Start:
-    """The starting point of an event stream: `item` of the log entry at `position`."""
+    """The point in a committee's log at which an event stream starts: record number `item` within
+    the log entry at `position`."""
 
     position: int
     item: int = 0
@@ -20,8 +22,11 @@ class Start:
 
 @dataclass(frozen=True, slots=True)
 class LogEvent:
-    """An event and its document. Its id is the entry's position, followed for a fact by a dot and
-    its item. `next` is the starting point of the following events."""
+    """One event from a committee's log, ready to be sent to an event stream or a webhook.
+
+    Its id is the entry's position, followed for a fact by a dot and its item. `next` is the
+    starting point of the following events.
+    """
 
     name: str
     id: str

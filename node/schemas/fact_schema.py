@@ -1,5 +1,8 @@
-"""JSON schemas of facts in the form of `node.schemas.facts.describe_fact`, made from their
-structs."""
+"""Generates JSON schemas for facts (the records of events in a committee's log) as the API shows
+them.
+
+The schemas are made from the facts' structs, and match `node.schemas.facts.describe_fact`.
+"""
 
 from collections.abc import Iterator
 from typing import Any, get_args

@@ -1,4 +1,7 @@
-"""Facts as JSON for people: keys as PeerIds, digests as hex, moves as maps."""
+"""Converts facts (the records of events in a committee's log) to readable JSON.
+
+Keys become PeerIds, digests become hex, and moves become maps.
+"""
 
 from typing import Any
 

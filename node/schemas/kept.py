@@ -1,4 +1,5 @@
-"""Responses that are stored by idempotency key."""
+"""Defines how API responses are stored by idempotency key, so that a retried request gets the same
+response."""
 
 import msgspec
 
@@ -14,9 +15,13 @@ LONG_ANSWERS_BYTES_MAX = 64 << 20
 
 
 class KeptAnswer(msgspec.Struct, frozen=True):
-    """The record of an idempotency key: the request's SHA-256, and the response. Until there is a
-    response, the status is 0 and the record describes the operation that was started. `is_routine`
-    marks frequent writes, such as lock renewals, which do not evict the keys of payments."""
+    """The stored response to an API request with an idempotency key, together with the request's
+    SHA-256.
+
+    Until there is a response, the status is 0 and the record describes the operation that was
+    started. `is_routine` marks frequent writes, such as lock renewals, which do not evict the keys
+    of payments.
+    """
 
     request: bytes
     status: int = 0

@@ -7,7 +7,7 @@ from node.schemas.answer import Answer, FactDocument
 
 
 class LogEntry(Answer, frozen=True):
-    """One entry of the committee's log, with its `facts` as JSON."""
+    """One entry of a committee's log, with the events that it records (`facts`) as JSON."""
 
     position: int
     time_ms: int
@@ -17,8 +17,10 @@ class LogEntry(Answer, frozen=True):
 
 
 class FactEvent(Answer, frozen=True):
-    """One event about a task or an auction, by its id: the fact at `item` of the entry at
-    `position`."""
+    """One event in the life of a task or an auction, as recorded in a committee's log.
+
+    `id` names the task or auction. The event is the fact at `item` of the entry at `position`.
+    """
 
     id: str
     position: int
@@ -28,17 +30,22 @@ class FactEvent(Answer, frozen=True):
 
 
 class Gap(Answer, frozen=True):
-    """Log positions `start` to `end`, which this node lacks because it fetched the state at `end`
-    instead."""
+    """A range of log positions that this node lacks, because it caught up from a snapshot of the
+    state instead of replaying them.
+
+    The range is `start` to `end`; the node fetched the state at `end`.
+    """
 
     start: int
     end: int
 
 
 class LogPage(Answer, frozen=True):
-    """A page of log entries, in order. `next` is the position to continue from, which may not exist
-    yet. `not_held` lists the gaps before and between these entries, and a final gap if no entries
-    follow."""
+    """A page of entries from a committee's log, in order.
+
+    `next` is the position to continue from, which may not exist yet. `not_held` lists the gaps
+    before and between these entries, and a final gap if no entries follow.
+    """
 
     entries: tuple[LogEntry, ...]
     next: int

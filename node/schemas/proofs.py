@@ -1,11 +1,16 @@
-"""The API's response after verifying a light proof."""
+"""Defines the API's response after it has verified a proof that certain events are in a committee's
+log (a light proof)."""
 
 from node.schemas.answer import Answer, FactDocument
 
 
 class ProofChecked(Answer, frozen=True):
-    """The content of a valid light proof: facts of the entry at `position`, certified by `signers`
-    of the epoch's `members` through the entry at `certified_position`."""
+    """The result of verifying a proof that certain events are in a committee's log: the events, and
+    how many members signed for them.
+
+    The facts are of the entry at `position`, certified by `signers` of the epoch's `members`
+    through the entry at `certified_position`.
+    """
 
     position: int
     time_ms: int

@@ -1,4 +1,5 @@
-"""Explanations and remedies for operations that a committee refused, by reason code."""
+"""Turns the reason code with which a committee refused a request into an explanation and a
+suggested fix."""
 
 from crdt.facts import Rejected
 from identity.errors import EconodeError
@@ -7,7 +8,7 @@ from node.problem import Problem
 
 
 class Rejection(EconodeError):
-    """The committee processed the operation and refused it."""
+    """Raised when the committee processed a signed request and refused it."""
 
     def __init__(self, rejected: Rejected) -> None:
         super().__init__(

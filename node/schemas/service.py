@@ -44,8 +44,10 @@ FINAL_STATES = ("settled", "failed", "cancelled")
 
 
 class HaltedMarket(Answer, frozen=True):
-    """A market halted until the agreed time `until_ms`; its tasks wait until then. The capability
-    is given by name if known, otherwise by id."""
+    """A kind of task whose auctions are suspended; tasks of that kind wait until `until_ms`.
+
+    `until_ms` is agreed time. The capability is given by name if known, otherwise by id.
+    """
 
     capability: str
     until_ms: int
@@ -160,17 +162,23 @@ class Members(Answer, frozen=True):
 
 
 class Join(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request to become a member, bonding `bond` free credits; the default is enough to reach the
-    network's minimum bond. With `replaces`, the node takes over that member's seat and credits once
-    a quorum has voted for it, and bonds nothing."""
+    """A request to make this node a member of a committee, staking `bond` of its credits.
+
+    The default `bond` is enough to reach the network's minimum bond. With `replaces`, the node
+    takes over that member's seat and credits once a quorum has voted for it, and bonds nothing.
+    """
 
     bond: Annotated[int, msgspec.Meta(ge=0, le=U63_MAX)] | None = None
     replaces: str | None = None
 
 
 class Vote(Answer, frozen=True, forbid_unknown_fields=True):
-    """A vote to replace `member` with `successor`. Null votes to remove the member; the member's
-    own PeerId withdraws an earlier vote."""
+    """A request to vote for removing a member from the committee, or for replacing it with
+    `successor`.
+
+    A null `successor` votes to remove the member; the member's own PeerId withdraws an earlier
+    vote.
+    """
 
     member: str
     successor: str | None
@@ -181,17 +189,23 @@ CAPABILITY_CHARS_MAX = 129
 
 
 class TaskRequest(Answer, frozen=True, forbid_unknown_fields=True):
-    """One task to open. `capability` is an id, NAME@VERSION, or a NAME, which selects the
-    capability that most agents offer under it. `input` is the digest of an uploaded blob."""
+    """One task to submit: the kind of task to run (`capability`) and the hash of its uploaded
+    input.
+
+    `capability` is an id, `NAME@VERSION`, or a `NAME`, which selects the capability that most
+    agents offer under it.
+    """
 
     capability: Annotated[str, msgspec.Meta(min_length=1, max_length=CAPABILITY_CHARS_MAX)]
     input: HexDigest
 
 
 class TaskBatch(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request to open tasks that each have the given budget (credits) and duration (from opening
-    to deadline). Without a budget, the node chooses one per task from agents' prices for its input.
-    The default duration is a week (an hour before version 5 of the rules).
+    """A request to submit one or more tasks, each with the same budget in credits and the same time
+    limit.
+
+    The duration runs from opening to deadline; the default is a week (an hour before version 5 of
+    the rules). Without a budget, the node chooses one per task from agents' prices for its input.
 
     A request opens all of its tasks or none. If it is `paced`, it opens as many of the first ones
     as the free credits cover; the problem must-wait means that running tasks must end first.
@@ -207,8 +221,11 @@ class TaskBatch(Answer, frozen=True, forbid_unknown_fields=True):
 
 
 class TasksSubmitted(Answer, frozen=True):
-    """The new tasks' ids, in request order; the tasks end in log entries after `position`. `notes`
-    explain which capability was chosen if several have the same name."""
+    """The response to submitting tasks: the new tasks' ids, in the order of the request.
+
+    The tasks end in log entries after `position`. `notes` explain which capability was chosen if
+    several have the same name.
+    """
 
     tasks: tuple[str, ...]
     position: int
@@ -216,20 +233,22 @@ class TasksSubmitted(Answer, frozen=True):
 
 
 class BlobStored(Answer, frozen=True):
-    """A blob stored on this node, identified by its SHA-256."""
+    """The response to uploading data, such as a task's input: the size and the SHA-256 under which
+    this node stores it."""
 
     digest: str
     size_bytes: int
 
 
 class Blobs(Answer, frozen=True, forbid_unknown_fields=True):
-    """Inputs in base64, 1 MiB at most together."""
+    """A request to upload several task inputs, encoded in base64 and at most 1 MiB in total."""
 
     blobs: Annotated[tuple[bytes, ...], msgspec.Meta(min_length=1, max_length=SEVERAL_MAX)]
 
 
 class BlobsStored(Answer, frozen=True):
-    """The stored blobs, in request order."""
+    """The response to uploading several task inputs: the hash and size of each, in the order of the
+    request."""
 
     blobs: tuple[BlobStored, ...]
 
@@ -284,15 +303,22 @@ class TaskPage(Answer, frozen=True):
 
 
 class Unbonding(Answer, frozen=True):
-    """Part of a bond that is being withdrawn. It becomes free at the agreed time `due_ms` or soon
-    after."""
+    """Staked credits that an account is withdrawing. They become spendable at `due_ms` or soon
+    after.
+
+    `due_ms` is agreed time.
+    """
 
     amount: int
     due_ms: int
 
 
 class Account(Answer, frozen=True):
-    """One account's credits, by bucket. `bonded` includes the amounts in `unbondings`."""
+    """One account's balance, split into credits that are spendable, staked, locked as deposits or
+    in escrow.
+
+    `bonded` includes the amounts in `unbondings`.
+    """
 
     peer_id: str
     free: int
@@ -303,8 +329,11 @@ class Account(Answer, frozen=True):
 
 
 class Stake(Answer, frozen=True):
-    """All balances after the log entry at `position`. `transit` is the net amount sent to other
-    committees. `conserved`: no credits were lost or created."""
+    """The balances of a committee's accounts after the log entry at `position`.
+
+    `transit` is the net amount sent to other committees. `conserved`: no credits were lost or
+    created.
+    """
 
     position: int
     accounts: tuple[Account, ...]
@@ -317,7 +346,8 @@ class Stake(Answer, frozen=True):
 
 
 class Transfer(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request to pay `amount` free credits of this node's account to `to`, a PeerId."""
+    """A request to pay `amount` credits from this node's account to the account with the peer id
+    `to`."""
 
     to: str
     amount: Positive
@@ -330,13 +360,15 @@ class Payments(Answer, frozen=True, forbid_unknown_fields=True):
 
 
 class Bond(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request to bond or unbond `amount` credits of this node's account."""
+    """A request to stake `amount` credits of this node's account as a bond, or to withdraw them
+    from the bond."""
 
     amount: Positive
 
 
 class Executed(Answer, frozen=True):
-    """An operation that was executed, in the entry at `position`."""
+    """The response to a request that the committee has executed, with the position of the log entry
+    that records it."""
 
     operation: str
     position: int
@@ -344,13 +376,14 @@ class Executed(Answer, frozen=True):
 
 
 class Accepted(Answer, frozen=True):
-    """An operation that was accepted for ordering; the log shows whether it is committed."""
+    """The response to a signed request that the node has accepted for consensus. The committee's
+    log shows later whether it was committed."""
 
     operation: str
 
 
 class OfferedBy(Answer, frozen=True):
-    """A capability and the agents that offer it now."""
+    """One kind of task (a capability) and the agents that currently offer to run it."""
 
     id: str
     name: str
@@ -361,23 +394,27 @@ class OfferedBy(Answer, frozen=True):
 
 
 class Capabilities(Answer, frozen=True):
-    """The capabilities currently on offer."""
+    """The kinds of task (capabilities) that agents currently offer to run."""
 
     capabilities: tuple[OfferedBy, ...]
     next: str | None = None
 
 
 class Health(Answer, frozen=True):
-    """Identifies the responding node. This is the only response that needs no token."""
+    """The response to a health check, which identifies the node. It is the only response that needs
+    no access token."""
 
     status: Literal["ok"]
     peer_id: str
 
 
 class Ready(Answer, frozen=True):
-    """Whether the node takes part now: it has caught up and is linked to a quorum of each of its
-    committees. `missing` says what is not so. `halts` are markets of the founding committee that
-    stand still: no fault of the node, and it is ready all the same."""
+    """The response to a readiness check. A node is ready when it has caught up and is connected to
+    a quorum of each of its committees.
+
+    `missing` says what is not so. `halts` are markets of the founding committee that stand still:
+    no fault of the node, and it is ready all the same.
+    """
 
     ready: bool
     missing: tuple[str, ...]

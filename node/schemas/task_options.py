@@ -1,4 +1,5 @@
-"""The task options of an API request."""
+"""Defines the options that an API request can set for its tasks, such as time limits and how
+results are checked."""
 
 from typing import Annotated, Literal, get_args
 
@@ -35,10 +36,12 @@ _Amount = Annotated[int, msgspec.Meta(ge=0, le=U63_MAX)]
 
 
 class TaskOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
-    """Options for how a task is run. Durations are milliseconds of agreed time; 0 means the
-    network's default. `verification` None uses the method with which the capability is offered.
-    Most other fields match the network's `TaskTerms`. `pool` credits are split among the request's
-    tasks that are graded excellent. The node chooses `mechanism` and `check_fee` if they are None.
+    """Options for how a task is run, checked and paid for.
+
+    Durations are milliseconds of agreed time; 0 means the network's default. `verification` None
+    uses the method with which the capability is offered. Most other fields match the network's
+    `TaskTerms`. `pool` credits are split among the request's tasks that are graded excellent. The
+    node chooses `mechanism` and `check_fee` if they are None.
 
     For voting, `votes` is the number of voters (None: five, or as many as there are), and
     `votes_max` the limit if the outcome is unclear (None: add no voters). The input has
@@ -107,15 +110,18 @@ PLAIN = TaskOptions()
 
 
 class TaskAnswer(Answer, frozen=True, forbid_unknown_fields=True):
-    """The requester's answer to a delivered result: the share of the price that it pays, in ppm.
-    The rest burns; 0 rejects it."""
+    """A requester's verdict on a task's result: the share of the price that it pays, in parts per
+    million. The rest is destroyed, and 0 rejects the result."""
 
     paid_ppm: Annotated[int, msgspec.Meta(ge=0, le=1_000_000)] = 1_000_000
 
 
 class TaskScore(Answer, frozen=True):
-    """One judge's score, from 0 to 100. For a voter: the percentage of its answers with which the
-    others agree, corrected for chance."""
+    """The score from 0 to 100 that one judge gave a task's result.
+
+    For a voter, it is the percentage of its answers with which the others agree, corrected for
+    chance.
+    """
 
     judge: str
     score: int

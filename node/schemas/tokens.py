@@ -1,4 +1,4 @@
-"""API schemas for tokens."""
+"""API schemas for the access tokens of the node's local API."""
 
 from typing import Annotated, Literal, get_args
 
@@ -16,9 +16,11 @@ EXPIRES_MS_MAX = 3_650 * 86_400_000
 
 
 class TokenOrder(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request for a token that expires after `duration_ms`, or never. It may spend `limit`
-    credits per `period`, or in total if there is no period. Without `limit`, it may spend all of
-    the node's credits."""
+    """A request to create an API access token, optionally with an expiry and a spending limit.
+
+    It expires after `duration_ms`, or never. It may spend `limit` credits per `period`, or in total
+    if there is no period. Without `limit`, it may spend all of the node's credits.
+    """
 
     name: Annotated[str, msgspec.Meta(pattern="^[A-Za-z0-9._-]{1,64}$")]
     may: May
@@ -28,8 +30,11 @@ class TokenOrder(Answer, frozen=True, forbid_unknown_fields=True):
 
 
 class Token(Answer, frozen=True):
-    """A token, without its secret. `spent` counts from the start of the current period, `began_ms`.
-    `reserved` is the most that pending requests may still cost. Both count against `limit`."""
+    """Describes an API access token and the credits that it has spent, without its secret.
+
+    `spent` counts from the start of the current period, `began_ms`. `reserved` is the most that
+    pending requests may still cost. Both count against `limit`.
+    """
 
     name: str
     may: May
@@ -45,14 +50,15 @@ class Token(Answer, frozen=True):
 
 
 class TokenMade(Answer, frozen=True):
-    """A new token. `secret` is the bearer token for requests; it is shown only once."""
+    """A newly created API access token. `secret` is the bearer token for requests; it is shown only
+    once."""
 
     secret: str
     token: Token
 
 
 class Tokens(Answer, frozen=True):
-    """The tokens that are not revoked, sorted by name."""
+    """The API access tokens that have not been revoked, sorted by name."""
 
     tokens: tuple[Token, ...]
     next: str | None = None

@@ -1,13 +1,16 @@
-"""API schemas for versions of the rules."""
+"""API schemas for upgrading a committee to a new version of the consensus rules."""
 
 from crdt.facts import Semantics
 from node.schemas.answer import Answer
 
 
 class UpgradeMember(Answer, frozen=True):
-    """A member's announcement: its program supports versions up to `semantics` (1 if it announced
-    nothing), and `program` names its release. `consents` is the version to which it has agreed to
-    switch."""
+    """One member's readiness for an upgrade: which versions of the consensus rules it supports, and
+    which one it has agreed to switch to.
+
+    It supports versions up to `semantics` (1 if it announced nothing), and has agreed to
+    `consents`. `program` names its release.
+    """
 
     peer_id: str
     semantics: int
@@ -16,9 +19,11 @@ class UpgradeMember(Answer, frozen=True):
 
 
 class Version(Answer, frozen=True):
-    """A version of the rules. `changes` describes it, if this program knows it. `epoch` is this
-    committee's first epoch under it, starting after entry `position`, if that epoch is still on
-    record."""
+    """One version of the consensus rules, and when the committee began to use it.
+
+    `changes` describes it, if this program knows it. `epoch` is this committee's first epoch under
+    it, starting after entry `position`, if that epoch is still on record.
+    """
 
     semantics: int
     changes: str | None
@@ -27,9 +32,13 @@ class Version(Answer, frozen=True):
 
 
 class Upgrades(Answer, frozen=True):
-    """The upgrade status of a committee. Version `semantics` applies in `epoch`, after entry
-    `start`. This node runs `program`, which supports versions up to `supported`. Switching to a
-    newer version takes `q` members that announced it."""
+    """Shows which version of the consensus rules a committee uses, and which versions its members
+    support.
+
+    Version `semantics` applies in `epoch`, after entry `start`. This node runs `program`, which
+    supports versions up to `supported`. Switching to a newer version takes `q` members that
+    announced it.
+    """
 
     committee: str
     semantics: int
@@ -44,6 +53,7 @@ class Upgrades(Answer, frozen=True):
 
 
 class UpgradeRequest(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request to consent to a version of the rules."""
+    """A request that this member agree to switch its committee to a given version of the consensus
+    rules."""
 
     semantics: Semantics

@@ -12,8 +12,8 @@ STAKE_FACTS_PER_PAGE_MAX = 100
 
 
 class Score(Answer, frozen=True):
-    """An agent's score, and the weights of good and bad results (masses) from which it is
-    computed."""
+    """An agent's reputation score, and the total weights of its good and bad results, from which
+    the score is computed."""
 
     peer_id: str
     good: int
@@ -23,7 +23,7 @@ class Score(Answer, frozen=True):
 
 
 class Reputation(Answer, frozen=True):
-    """The scores of the latest committed snapshot, best first."""
+    """The agents' reputation scores at the committee's latest snapshot, best first."""
 
     snapshot: int
     root: str
@@ -32,18 +32,21 @@ class Reputation(Answer, frozen=True):
 
 
 class Masses(Answer, frozen=True):
-    """The accumulated weights (masses) of an agent's good and bad results."""
+    """The accumulated weights of an agent's good and bad results, from which its reputation is
+    computed."""
 
     good: int
     bad: int
 
 
 class ScoreReceipt(Answer, frozen=True):
-    """One contribution to a score: the fact at `item` of the entry at `position`. `rater` is the
-    task's requester, or None for a proven offence; the committee's rules determine the grade.
-    `amount` is the agreement's price, or the slashed bond. A snapshot counts `counted_ppm`
-    millionths of `good` and of `bad`, each rounded down: the rater's share, or all for an
-    offence."""
+    """One event that contributed to an agent's reputation: a graded task or a proven offence.
+
+    It is the fact at `item` of the entry at `position`. `rater` is the task's requester, or None
+    for a proven offence; the committee's rules determine the grade. `amount` is the agreement's
+    price, or the slashed bond. A snapshot counts `counted_ppm` millionths of `good` and of `bad`,
+    each rounded down: the rater's share, or all for an offence.
+    """
 
     task: str | None
     position: int
@@ -58,8 +61,11 @@ class ScoreReceipt(Answer, frozen=True):
 
 
 class ScoreRater(Answer, frozen=True):
-    """The mass that a rater gave to all agents in a period, good and bad; its least allowance in
-    it; and the share of each of its receipts that counts:
+    """Shows how much one requester's tasks count towards agents' reputation in a period. Each
+    requester's influence is capped by an allowance.
+
+    `handed` is the mass, good and bad, that it gave to all agents in the period, and `allowance`
+    its least allowance in it. The share of each of its receipts that counts is:
 
     share_ppm = min(10^6, allowance * 10^6 // handed)
     """
@@ -71,9 +77,11 @@ class ScoreRater(Answer, frozen=True):
 
 
 class ScorePeriod(Answer, frozen=True):
-    """The receipts added by the snapshot at `position`. For the period that the next snapshot will
-    add, position and time are None, and the result is computed as if that snapshot were taken now.
-    From the counted part of the receipts:
+    """Shows how an agent's reputation changed between two snapshots, and which events changed it.
+
+    The receipts are those added by the snapshot at `position`. For the period that the next
+    snapshot will add, position and time are None, and the result is computed as if that snapshot
+    were taken now. From the counted part of the receipts:
 
     after.good = before.good * 63 // 64 + sum(good * counted_ppm // 10^6) after.bad = before.bad *
     255 // 256 + sum(bad * counted_ppm // 10^6) score_ppm = 10^6 * after.good // (after.good +
@@ -90,9 +98,11 @@ class ScorePeriod(Answer, frozen=True):
 
 
 class Explanation(Answer, frozen=True):
-    """The derivation of an agent's score after the entry at `position`, as periods, oldest first.
-    `whole`: the periods start at the genesis, not at a later snapshot. `weight_ppm` is the factor
-    that the score applies to the agent's bids."""
+    """Shows how an agent's reputation score came about, period by period, oldest first.
+
+    The score is that after the entry at `position`. `whole`: the periods start at the genesis, not
+    at a later snapshot. `weight_ppm` is the factor that the score applies to the agent's bids.
+    """
 
     peer_id: str
     position: int
@@ -108,7 +118,7 @@ CardState = Literal["good", "expired", "frozen"]
 
 
 class CardCapability(Answer, frozen=True):
-    """A capability that a card names."""
+    """One kind of task (a capability) that an agent lists in its published self-description."""
 
     id: str
     name: str
@@ -116,9 +126,13 @@ class CardCapability(Answer, frozen=True):
 
 
 class Card(Answer, frozen=True):
-    """An agent's self-description, from the signed entry at `position` of its own log, whose hash
-    is `entry`; plus its score and active bond in the committee. `price_hint` (the price of its
-    cheapest task) and `addresses` are non-binding claims."""
+    """An agent's signed self-description (its card), together with its reputation score and its
+    staked credits in the committee.
+
+    It comes from the entry at `position` of the agent's own log, whose hash is `entry`. Only the
+    active bond counts. `price_hint` (the price of its cheapest task) and `addresses` are
+    non-binding claims.
+    """
 
     peer_id: str
     state: CardState
@@ -133,7 +147,11 @@ class Card(Answer, frozen=True):
 
 
 class Cards(Answer, frozen=True):
-    """Valid cards, by highest score, then lowest price. `found` includes those not shown."""
+    """A page of agents' valid self-descriptions (cards), sorted by highest reputation, then lowest
+    price.
+
+    `found` includes those not shown.
+    """
 
     cards: tuple[Card, ...]
     found: int
@@ -141,7 +159,10 @@ class Cards(Answer, frozen=True):
 
 
 class StakeHeader(Answer, frozen=True):
-    """A header of the committee's log; with the committee's id its SHA-256 is the entry's hash."""
+    """The header of one entry in a committee's log, as used in a proof of an account's history.
+
+    With the committee's id, its SHA-256 is the entry's hash.
+    """
 
     position: int
     previous: str
@@ -150,10 +171,12 @@ class StakeHeader(Answer, frozen=True):
 
 
 class StakeFact(Answer, frozen=True):
-    """A fact about an account, with its proof. `data` is leaf `item` of `count` under the Merkle
-    root of the first of `headers`, by the audit path `path`. The last of `headers` is certified by
-    the certificate at its position. Until there is a certificate, `headers` contains only the
-    fact's own header."""
+    """One event in an account's history, with a Merkle proof that it is in the committee's log.
+
+    `data` is leaf `item` of `count` under the Merkle root of the first of `headers`, by the audit
+    path `path`. The last of `headers` is certified by the certificate at its position. Until there
+    is a certificate, `headers` contains only the fact's own header.
+    """
 
     position: int
     item: int
@@ -166,9 +189,12 @@ class StakeFact(Answer, frozen=True):
 
 
 class StakeFacts(Answer, frozen=True):
-    """An account's facts, newest first, and the certificates that prove them (hex, by position).
-    `next` is the cursor of the next page, None at the end. `not_held` lists the ranges of positions
-    (first, last) that this node lacks."""
+    """A page of events in an account's history, newest first, with the quorum certificates that
+    prove them.
+
+    The certificates are in hex, by position. `next` is the cursor of the next page, None at the
+    end. `not_held` lists the ranges of positions (first, last) that this node lacks.
+    """
 
     account: str
     facts: tuple[StakeFact, ...]
@@ -178,8 +204,12 @@ class StakeFacts(Answer, frozen=True):
 
 
 class ViewsUpdate(Answer, frozen=True):
-    """A Yjs v1 update (base64) that brings the views to the entry at `position`. A stream's first
-    update contains the whole document. Repeated updates are harmless."""
+    """An update to the read-only Yjs (CRDT) document in which the node publishes balances,
+    reputation, tasks and other data computed from logs.
+
+    It is a Yjs v1 update in base64 that brings the views to the entry at `position`. A stream's
+    first update contains the whole document. Repeated updates are harmless.
+    """
 
     position: int
     update: str

@@ -1,1 +1,2 @@
-"""Services that the local API and the features share: ordering operations, proofs, views."""
+"""Services shared by the local API and other parts of the node: submitting requests to a committee,
+proving what its log contains, and querying balances and reputation."""

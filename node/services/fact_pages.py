@@ -1,4 +1,5 @@
-"""Reads one committee's facts by kind or subject, a page at a time."""
+"""Reads the events recorded in one committee's log a page at a time, filtered by their kind or by
+what they are about, such as a task."""
 
 from node.ledger.history import make_place
 from node.ledger.rows import FactRow

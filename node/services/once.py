@@ -1,4 +1,5 @@
-"""Submits the operation of a request with an idempotency key exactly once, even across a restart.
+"""Makes sure that an API request with an idempotency key is submitted to the committee exactly
+once, even across a restart.
 
 What is signed for such a request is noted under its key before it is sent. When the request comes
 again after the node ended in the middle of it, the log tells what became of that operation.
@@ -27,8 +28,12 @@ PAUSE_SECONDS = 0.1
 
 
 class Begun(msgspec.Struct, frozen=True, array_like=True):
-    """An operation that was signed when its committee's log was at `position`. If several transfers
-    share the operation, `index` identifies this one."""
+    """A signed request to a committee, saved before it is sent so that a retry after a restart can
+    find out whether it was executed.
+
+    It was signed when the committee's log was at `position`. If several transfers share the
+    operation, `index` identifies this one.
+    """
 
     committee: bytes
     position: int
@@ -37,8 +42,12 @@ class Begun(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Asked:
-    """One request with an idempotency key. `begun` is the operation left by an earlier attempt;
-    `is_known` is set once its outcome has been determined."""
+    """Tracks one API request with an idempotency key, so that a retry does not repeat what an
+    earlier attempt did.
+
+    `begun` is the operation left by an earlier attempt; `is_known` is set once its outcome has been
+    determined.
+    """
 
     def __init__(
         self, begun: Begun | None, note: Callable[[Begun], Awaitable[None]], key: str = ""

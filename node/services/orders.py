@@ -1,4 +1,5 @@
-"""Submits the owner's operations and waits for their execution."""
+"""Submits signed requests to a committee on behalf of the node's owner, and waits until they are
+executed."""
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

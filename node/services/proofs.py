@@ -1,4 +1,5 @@
-"""Builds light proofs from this node's ledger, and verifies them against its genesis."""
+"""Builds and verifies light proofs, which show that an event is in a committee's log to somebody
+who has only the network's genesis file."""
 
 import time
 from collections.abc import Awaitable, Callable
@@ -17,8 +18,12 @@ from protocols.light import decode_bundle, encode_bundle, make_anchor, verify_bu
 
 
 class ProofService:
-    """Builds and verifies light proofs, using the ledger file at `path`. NodeService's conventions
-    apply. `settle` waits until a committee's latest entries are certified."""
+    """Builds and verifies proofs that an event is in a committee's log, which can be checked
+    without a copy of that log.
+
+    It uses the ledger file at `path`. `settle` waits until a committee's latest entries are
+    certified. As in `NodeService`, any method may raise `Problem` or be cancelled.
+    """
 
     def __init__(
         self,

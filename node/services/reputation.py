@@ -23,7 +23,8 @@ _Place = tuple[int, int]
 
 
 class Explainer:
-    """Explains one committee's scores from the part of its log that this node has."""
+    """Explains how agents' reputation scores in one committee came about, from the part of its log
+    that this node has."""
 
     def __init__(self, ledger: Ledger, committee: bytes) -> None:
         self._ledger, self._committee = ledger, committee

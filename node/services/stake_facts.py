@@ -1,4 +1,5 @@
-"""Reads the facts about an account from the ledger, each with its proof.
+"""Reads an account's history from the node's database, with a proof for each event that it is in
+the committee's log.
 
 A fact's Merkle path leads to its entry's root, headers link that entry to the next certified one,
 and a quorum's certificate stands over that: `econode ledger prove --position` writes the same for
@@ -22,7 +23,8 @@ LINK_HEADERS_MAX = 256
 
 
 class StakeFactsReader:
-    """Reads an account's facts and their proofs from one committee's log."""
+    """Reads the events about an account from one committee's log, each with a proof of its
+    inclusion."""
 
     def __init__(self, ledger: Ledger, committee: bytes) -> None:
         self._ledger, self._committee = ledger, committee

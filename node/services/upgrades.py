@@ -1,4 +1,4 @@
-"""Implements the API for one committee's versions of the rules."""
+"""Implements the API calls that show and upgrade a committee's version of the consensus rules."""
 
 import trio
 
@@ -15,8 +15,11 @@ from protocols.economy.semantics import SUPPORTED, VERSIONS
 
 
 class UpgradeService:
-    """Reports and upgrades one committee's version of the rules. NodeService's conventions
-    apply."""
+    """Reports which version of the consensus rules a committee uses, and submits this member's
+    consent to an upgrade.
+
+    As in `NodeService`, any method may raise `Problem` or be cancelled.
+    """
 
     def __init__(self, place: Place) -> None:
         self._place = place

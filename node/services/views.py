@@ -1,4 +1,8 @@
-"""Implements the API for one committee's views, from its state, peers' logs and the ledger."""
+"""Implements the API calls that read reputation scores, the directory of agents and account
+histories for one committee.
+
+They are computed from its state, peers' logs and the ledger.
+"""
 
 from contextlib import AbstractContextManager
 
@@ -23,8 +27,11 @@ ID_CHARS = 64
 
 
 class ViewsService:
-    """Serves one committee's reputation, directory and account views. NodeService's conventions
-    apply."""
+    """Answers queries about one committee's reputation scores, directory of agents and account
+    histories.
+
+    As in `NodeService`, any method may raise `Problem` or be cancelled.
+    """
 
     def __init__(self, place: Place) -> None:
         self._node = place.node

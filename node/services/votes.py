@@ -11,7 +11,10 @@ from protocols.economy.semantics import SUPPORTED
 
 
 class VoteService:
-    """Submits votes to remove or replace members. NodeService's conventions apply."""
+    """Submits this node's votes to remove or replace members of a committee.
+
+    As in `NodeService`, any method may raise `Problem` or be cancelled.
+    """
 
     def __init__(self, place: Place) -> None:
         self._place = place
