@@ -95,7 +95,8 @@ def __getattr__(name: str) -> object:
 
 
 class _FormerGateways:
-    """Import hook for the gateways' former module names, such as `econode.mcp_server`.
+    """An import hook that keeps the old module names of the MCP and A2A servers working, such as
+    `econode.mcp_server`.
 
     The hook loads `identity.legacy` only for such a name, so other programs never import it.
     """

@@ -54,7 +54,8 @@ class ActorMethod:
 
 
 class ActorRef:
-    """A reference to an actor on any host. Each attribute is an `ActorMethod` of that name.
+    """A reference for calling an actor, whichever node runs it. Each attribute is the actor's
+    method of that name, as an `ActorMethod`.
 
     Get one from `node.actor(...)`, or from `self.actor(...)` inside an actor.
 
@@ -77,7 +78,8 @@ class ActorRef:
 
 
 class Turn(Protocol):
-    """The services that a host provides to an actor while the actor handles one message."""
+    """The interface through which an actor reaches the node that runs it, while the actor handles
+    one message."""
 
     key: str
     caller: str
@@ -97,7 +99,8 @@ class Turn(Protocol):
 
 
 class Actor:
-    """Base class of actors: named objects whose state is replicated on several hosts.
+    """Base class of actors: named objects that handle one message at a time, and whose state is
+    replicated on several nodes (their hosts).
 
     Annotated fields with an initial value are the state, and `async def` methods handle messages,
     one at a time. A method's state changes, sent messages, publications and timers take effect
@@ -108,7 +111,8 @@ class Actor:
 
     @property
     def key(self) -> str:
-        """The key in this actor's address: `anna` for `shopping/anna`."""
+        """The key that distinguishes this actor from others of its program: `anna` if the actor's
+        address is `shopping/anna`."""
         return self._turn.key
 
     @property
@@ -118,7 +122,8 @@ class Actor:
 
     @property
     def fence(self) -> int:
-        """A fencing token that increases each time a host takes over this actor."""
+        """A fencing token: a number that increases each time a node takes over running this
+        actor."""
         return self._turn.fence
 
     def actor(self, address: str) -> ActorRef:

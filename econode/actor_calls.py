@@ -21,8 +21,10 @@ def refer(
     key: str | None,
     finish: Callable[[Awaitable[Any]], Any] = lambda asking: asking,
 ) -> ActorRef:
-    """Make a reference to an actor. Its calls return `finish(coroutine)`: by default, the
-    coroutine."""
+    """Make a reference for calling a remote actor through a node.
+
+    Each call creates a coroutine and returns `finish(coroutine)`: by default, the coroutine itself.
+    """
 
     def deliver(
         verb: str, actor: str, method: str, arguments: Sequence[Any], keywords: Mapping[str, Any]

@@ -27,7 +27,8 @@ def encode(value: Any) -> bytes:
 
 
 def find_dropped(given: Any, typed: Any, *, counting: bool = False) -> str | None:
-    """Find a field of the JSON value `given` that was lost when it was converted to `typed`.
+    """Find a field that was lost when a JSON value (`given`) was converted to a typed Python object
+    (`typed`).
 
     Returns the field's path, such as `[].paid`, or None. With `counting`, items that a set has
     dropped as duplicates also count as lost.
@@ -78,7 +79,8 @@ def _open_struct(value: msgspec.Struct) -> dict[str, Any] | list[Any]:
 
 
 def find_change(stored: Any, loaded: Any) -> str | None:
-    """Describe the first difference in value or type between `stored` and `loaded`, or return None.
+    """Describe the first difference in value or type between an object (`stored`) and its copy read
+    back from JSON (`loaded`). Returns None if there is none.
 
     An int that was loaded as an equal float is not a difference.
     """

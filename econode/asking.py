@@ -1,4 +1,5 @@
-"""Runs tasks for which the node chooses the verification, the auction and the committee."""
+"""Runs tasks for which the node, not the caller, chooses how the result is verified, which kind of
+auction is held and which committee handles the task."""
 
 from typing import Any, Literal, TypedDict
 
@@ -8,7 +9,8 @@ from econode.work import Accept, Input, Result, name_limits, read_input, read_qu
 
 
 class Wishes(TypedDict, total=False):
-    """Keyword arguments of `ask_for` and `plan_ask`. All are optional.
+    """The optional keyword arguments of `ask_for` and `plan_ask`, which state the caller's
+    requirements when the node chooses how to run a task.
 
     Attributes:
         budget: The highest total cost in credits, including verification and fees. Default: the
@@ -31,7 +33,8 @@ class Wishes(TypedDict, total=False):
 
 
 class Explained(Result):
-    """The result of `ask_for`: a `Result` that also explains the node's choice.
+    """A task's result, with an explanation of how the node chose to auction and verify the task.
+    `ask_for` returns this kind of `Result`.
 
     Attributes:
         why: The terms that the node chose and the reason, in one line.
@@ -43,7 +46,7 @@ class Explained(Result):
 
 
 async def plan(caller: Caller, capability: str, data: Input, wishes: Wishes) -> dict[str, Any]:
-    """Ask the node which terms it would choose for a task, without opening the task."""
+    """Ask the node how it would auction and verify a task, without submitting the task."""
     params, body = _make_request(caller, capability, wishes)
     body["input_bytes"] = len(read_input(data))
     return dict(await caller.ask_json("POST", "/v1/ask/plan", params, body=body))
@@ -57,7 +60,8 @@ async def ask_for(
     accept: Accept | None,
     key: str | None,
 ) -> Explained:
-    """Run a task on terms that the node chooses. If it fails, ask the node for one more attempt."""
+    """Run a task, letting the node choose how to auction and verify it. If the task fails, ask the
+    node for one more attempt."""
     params, body = _make_request(caller, capability, wishes)
     sealed = {"sealed": "true"} if body.pop("sealed", False) else None
     read = read_questions if wishes.get("questions", 1) > 1 else read_input

@@ -24,7 +24,8 @@ ID_CHARS = 12
 
 @dataclass(slots=True)
 class _Round:
-    """The state of a barrier, as stored in its cell.
+    """The shared state of a distributed barrier: how many parties it expects, and which are
+    waiting.
 
     `fence` is the current round's fencing token, or 0 if the token is the cell's own revision.
     `passed` is the token of the last complete round.
@@ -40,7 +41,8 @@ class _Round:
 
 
 class Barrier:
-    """One party's wait at a barrier. Callers with the same `party` name count as one party."""
+    """One participant's wait at a distributed barrier. Callers that give the same `party` name
+    count as one participant."""
 
     def __init__(self, cell: Cell, parties: int, party: str | None) -> None:
         self._cell, self._parties, self._fence = cell, parties, 0
@@ -94,8 +96,8 @@ class Barrier:
         return self._fence
 
     async def _come(self) -> None:
-        """Try once to register this party and learn the fencing token; a concurrent write defeats
-        it."""
+        """Try once to register this party at the barrier and to learn the round's fencing token.
+        The attempt has no effect if another program updates the barrier at the same time."""
         found = await self._cell.read()
         now = self._parse(found)
         if now.parties != self._parties:

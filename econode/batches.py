@@ -1,4 +1,5 @@
-"""Uploads the inputs of a `map` and opens their tasks, as fast as free credits allow."""
+"""Uploads the inputs of a batch (`Node.map`) and submits a task for each, as fast as the account's
+available credits allow."""
 
 from collections import deque
 from collections.abc import Callable, Iterable
@@ -27,7 +28,8 @@ T = TypeVar("T")
 
 @dataclass(slots=True)
 class Entry(Generic[T]):
-    """One input of a batch, with its index (`number`) and either its `task` id or its `fault`."""
+    """One input of a batch of tasks, with its index (`number`) and either the id of its task
+    (`task`) or the error that prevented submitting it (`fault`)."""
 
     number: int
     given: T
@@ -68,8 +70,8 @@ class Feeder(Generic[T]):
         return bool(self._stored) or not self._is_read
 
     async def advance(self, room: int) -> list[Entry[T]] | None:
-        """Open tasks for up to `room` more inputs, and return the entries that got a task or a
-        fault.
+        """Submit tasks for up to `room` more inputs of the batch, and return the records of the
+        inputs that were submitted or failed.
 
         Returns None if the next input must wait for credits. Raises Error for a failure that would
         affect every input.
@@ -94,7 +96,8 @@ class Feeder(Generic[T]):
         return [self._stored.popleft() for _ in done["tasks"]]
 
     async def _store(self, count: int) -> list[Entry[T]]:
-        """Upload up to `count` more inputs. Returns those that are unreadable or too large."""
+        """Upload up to `count` more inputs to the node. Returns the inputs that are unreadable or
+        too large."""
         good: list[Entry[T]] = []
         faulty: list[Entry[T]] = []
         contents: list[bytes] = []

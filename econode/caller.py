@@ -49,7 +49,8 @@ class Caller:
         self._address: Address | None = None
 
     def at(self, committee: str) -> "Caller":
-        """Return a caller for another committee that shares this caller's connections."""
+        """Return a copy of this client that directs its requests to another of the node's
+        committees. Both copies share their HTTP connections."""
         other = copy(self)
         other.committee = committee
         return other
@@ -213,7 +214,8 @@ def _is_of_proxy(refusal: Refused) -> bool:
 
 
 def _read_failure(request: Request, answer: Answer) -> Refused | NoAnswer:
-    """Convert an error response to NoAnswer if the request may take effect, else to Refused."""
+    """Convert an HTTP error response to an exception: `NoAnswer` if the request may still take
+    effect, otherwise `Refused`."""
     refusal = read_refusal(answer.status, answer.content)
     if refusal.type == "in-flight":
         return tell_late(request)

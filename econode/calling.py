@@ -1,4 +1,5 @@
-"""Calls a seller's function, and decides whether a failure is the input's fault or the machine's.
+"""Calls a function that runs tasks for other nodes, and decides whether a failure is the fault of
+the task's input or of this machine.
 
 The node's workers, `econode serve` and `econode.capability` all use this module, so a function
 rejects an input with the same code however it is offered. The module needs only the standard
@@ -54,7 +55,7 @@ Run = Callable[[bytes], bytes]
 
 
 class RunFailed(Exception):
-    """One run of a seller's program ended without a result.
+    """Raised when the program that runs a task ends without a result.
 
     Args:
         reason: The kind of failure: crashed, timeout, memory, output or unreachable.
@@ -86,15 +87,15 @@ def name_limit(what: str, limit: str, value: float) -> str:
 
 
 def fail_in_time(seconds_max: float) -> RunFailed:
-    """Make the failure for a run that exceeded its time limit."""
+    """Make the exception that reports that a task's program exceeded its time limit."""
     return RunFailed(
         "timeout", name_limit("the program ran too long", "wall_s", seconds_max), limit="wall_s"
     )
 
 
 def fail_in_output(size: int | None, bytes_max: int) -> RunFailed:
-    """Make the failure for a result that is too large. `size` is None if it was not read in
-    full."""
+    """Make the exception that reports that a task's result is too large. `size` is None if the
+    result was not read in full."""
     what = "the result is too large" + ("" if size is None else f": {size} bytes")
     detail = name_limit(what, "output_bytes_max", bytes_max)
     return RunFailed("output", detail, limit="output_bytes_max")
@@ -111,7 +112,8 @@ def takes_text(function: Callable[..., Any]) -> bool:
 
 
 def call(function: Callable[..., Any], data: bytes) -> bytes:
-    """Call a seller's function on an input, converting between text and bytes as needed.
+    """Call the function that runs a task on the task's input, converting between text and bytes as
+    needed.
 
     Raises RunFailed for an input or a result of the wrong type, and passes the function's own
     exceptions on.
@@ -159,7 +161,8 @@ def describe(error: BaseException) -> str:
 
 
 def make_code(text: str) -> str:
-    """Turn a text into a valid rejection code: 1 to 64 printable ASCII characters."""
+    """Turn a text into a short code that tells the buyer why a task's input was rejected: 1 to 64
+    printable ASCII characters."""
     return re.sub(r"[^ -~]", "_", text[:CODE_CHARS_MAX]).strip() or "_"
 
 
@@ -175,7 +178,8 @@ def classify_exit(code: int | None, errors: str = "") -> tuple[str | None, str |
 
 
 def classify_message(code: str, errors: str) -> tuple[str | None, str | None]:
-    """Classify a failure by its error output, and return (rejection code, limit key).
+    """Decide from a failed program's error output whether it rejected its input or exceeded a
+    resource limit. Returns (rejection code, name of the limit).
 
     The input is rejected with `code`, unless `errors` ends with a known message of the system or of
     Python about an exceeded limit or a fault of the machine.

@@ -1,4 +1,5 @@
-"""Reads, watches and atomically updates one cell, for locks, counters and barriers."""
+"""Reads, watches and atomically updates one cell: a small named value that all nodes of a committee
+agree on. Locks, counters and barriers are built on cells."""
 
 import os
 import threading
@@ -18,7 +19,8 @@ TURN_S, TURN_S_MAX = 0.01, 1.0
 
 
 class _Queues:
-    """The queues of this process's callers that wait for a cell, one queue per cell."""
+    """The queues in which this process's callers take turns to wait for a shared value (a cell),
+    such as a lock. Each cell has one queue."""
 
     def __init__(self) -> None:
         self.clear()
@@ -34,7 +36,8 @@ if hasattr(os, "register_at_fork"):
 
 
 def split_owner(text: str) -> dict[str, Any]:
-    """Split a cell's address, NAME or PEERID/NAME, into the query parameters `name` and `owner`."""
+    """Split the address of a shared value (a cell), `NAME` or `PEERID/NAME`, into the query
+    parameters `name` and `owner`."""
     first, slash, rest = text.partition("/")
     is_foreign = slash and first.startswith("12D3Koo")
     return {"name": rest, "owner": first} if is_foreign else {"name": text}
@@ -62,11 +65,12 @@ class Cell:
         self._given = {"name": name, "owner": owner}
 
     async def read(self) -> Any:
-        """Fetch the cell's value and revision from the node."""
+        """Fetch the current content and the revision number of this shared value from the node."""
         return await self._caller.ask_json("GET", PATH, self._given)
 
     async def watch(self, revision: int, patience: Patience) -> Any:
-        """Fetch the cell as soon as its revision differs from `revision`, or after a timeout."""
+        """Wait until this shared value's revision differs from `revision`, or until a timeout, and
+        return the value."""
         seconds = max(1, round(min(WATCH_S_MAX, patience.left_s)))
         news = {"changed_from": revision, "seconds": seconds}
         try:
@@ -78,7 +82,8 @@ class Cell:
 
     @asynccontextmanager
     async def queue(self, patience: Patience) -> AsyncIterator[None]:
-        """Wait until this client's earlier waiters for the cell are done, or `patience` expires.
+        """Wait until the callers in this client that asked earlier for the same shared value are
+        done, or until the timeout `patience` expires.
 
         This way only one waiter at a time polls the node.
         """
@@ -97,7 +102,8 @@ class Cell:
                     _queues.by_cell.pop(key, None)
 
     async def swap(self, expected: int, value: str, seconds: float = 0) -> int:
-        """Write `value` if the cell has the `expected` revision (compare-and-swap).
+        """Replace this shared value with `value` if its revision is still `expected`
+        (compare-and-swap).
 
         The value expires after `seconds`, or never for 0. Returns the new revision, or 0 if the
         revision did not match.
@@ -114,12 +120,13 @@ class Cell:
         return revision
 
     async def delete(self, expected: int) -> None:
-        """Delete the cell if it has the `expected` revision; otherwise raise Refused."""
+        """Delete this shared value if its revision is still `expected`; otherwise raise
+        `Refused`."""
         await self._caller.send("DELETE", PATH, self._given | {"expected": expected})
 
     def explain_other_use(self, found: Any, kind: str) -> Error:
-        """Make the error for a cell whose content (`found`) is not the expected `kind`, such as a
-        lease."""
+        """Make the error for a shared value that is in use for another purpose: its content
+        (`found`) is not of the expected `kind`, such as a lease."""
         shown = "bytes" if found["text"] is None else repr(found["text"][:SHOWN_CHARS_MAX])
         article = "an" if kind[0] in "aeiou" else "a"
         detail = f"expected the cell to hold {article} {kind}, got {shown}"

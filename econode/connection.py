@@ -16,7 +16,8 @@ from econode.transport import Blocking, Transport, Waiting, finish
 
 
 class Connection(Node):
-    """A `Node` that connects at its first call. Get one from `econode.connect`.
+    """A client of a node (a `Node`) that connects at its first call. Get one from
+    `econode.connect`.
 
     `with` connects at once, yields a `Node` and disconnects at the end of the block. `async with`
     does the same with an `AsyncNode`. `await` returns an `AsyncNode` that stays connected.

@@ -1,4 +1,5 @@
-"""A shared counter in a cell, which programs on many machines can add to without losing updates."""
+"""A shared counter that programs on many machines can add to without losing updates. It is stored
+in a cell, a named value that the committee agrees on."""
 
 import operator
 import re
@@ -22,7 +23,8 @@ class Count:
 
 
 async def add(cell: Cell, amount: int) -> Count:
-    """Add `amount` to the counter in `cell` atomically. A missing counter starts at 0."""
+    """Add `amount` atomically to the shared counter that is stored in `cell`. A missing counter
+    starts at 0."""
     amount = operator.index(amount)
     while True:
         found = await cell.read()

@@ -1,4 +1,5 @@
-"""Reads the leader of an election: the holder of a lease, with the value that it published."""
+"""Finds out which program leads a leader election, and the value that it published. The leader is
+the holder of the election's lease (an expiring lock)."""
 
 from collections.abc import AsyncGenerator
 from dataclasses import dataclass
@@ -23,12 +24,14 @@ class Leader:
 
 
 async def find(cell: Cell) -> Leader | None:
-    """Return the leader of the election stored in `cell`, or None if there is no leader."""
+    """Return the current leader of an election, or None if there is no leader. `cell` is the shared
+    value that stores the election."""
     return _read(cell, await cell.read())
 
 
 async def follow(cell: Cell) -> AsyncGenerator[Leader | None, None]:
-    """Yield the leader of the election stored in `cell`, at once and after each change."""
+    """Yield the leader of an election, at once and after each change. `cell` is the shared value
+    that stores the election."""
     found = await cell.read()
     while True:
         yield _read(cell, found)

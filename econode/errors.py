@@ -8,7 +8,7 @@ TYPE_PREFIX = "urn:econode:problem:"
 
 
 class Error(Exception):
-    """Base class of the client's exceptions. The arguments become attributes.
+    """Base class of the client's exceptions. The constructor's arguments become attributes.
 
     Args:
         type_: A stable identifier for programs to test, such as `"not-running"`. The attribute is
@@ -59,7 +59,7 @@ class NoAnswer(Error):
 
 
 class Refused(Error):
-    """The node rejected a request. The arguments become attributes.
+    """The node rejected a request. The constructor's arguments become the exception's attributes.
 
     Args:
         status: The HTTP status of the response.
@@ -89,7 +89,7 @@ class TaskFailed(Error):
 
 
 class InputRejected(TaskFailed):
-    """The capability rejected a task's input, so a retry would fail too.
+    """The program that ran a task rejected the task's input, so a retry would fail too.
 
     Args:
         task: The task's id.

@@ -38,7 +38,7 @@ class GraphResult:
 
 
 class Named(NamedTuple):
-    """A file that a graph refers to.
+    """A local file that is named in the definition of a graph of tasks.
 
     Attributes:
         mention: The path or pattern as written in the graph.
@@ -69,7 +69,7 @@ class Named(NamedTuple):
 
 
 def list_files(graph: Mapping[str, Any], folder: Path) -> Iterator[Named]:
-    """Yield the files that a graph refers to.
+    """Yield the local files that are named in the definition of a graph of tasks.
 
     Raises Error if a file is missing or two files conflict. The node validates the rest of the
     graph.
@@ -144,7 +144,8 @@ def make_plain(graph: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def parse(path: Path) -> dict[str, Any]:
-    """Read a graph from its TOML file. Raises Error if the file is unreadable or invalid."""
+    """Read the definition of a graph of tasks from a TOML file. Raises Error if the file is
+    unreadable or invalid."""
     try:
         return make_plain(tomllib.loads(decode(path.read_bytes())))
     except OSError as error:
@@ -154,7 +155,8 @@ def parse(path: Path) -> dict[str, Any]:
 
 
 async def submit(caller: Caller, job: Job, folder: str | os.PathLike[str], key: str | None) -> str:
-    """Upload a graph's files and submit the graph. Returns the graph's id."""
+    """Submit a graph of dependent tasks, after uploading the files that it names. Returns the
+    graph's id."""
     if isinstance(job, Mapping):
         return await _submit(caller, job, Path(folder), key)
     path = Path(job)
@@ -179,7 +181,8 @@ async def _submit(caller: Caller, graph: Mapping[str, Any], folder: Path, key: s
 
 
 async def wait(caller: Caller, graph: str) -> GraphResult:
-    """Wait for a graph to end, and return its results. Raises GraphFailed if it has none."""
+    """Wait for a graph of tasks to end, and return its results. Raises GraphFailed if it has
+    none."""
     while (found := await caller.ask_json("GET", f"/v1/graphs/{graph}"))["state"] not in ENDED:
         await caller.sleep(LOOK_S)
     if found["state"] != "done":

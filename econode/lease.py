@@ -112,8 +112,8 @@ class Lease:
             await self._cell.delete(self.fence)
 
     async def _write(self) -> float:
-        """Write the lease's cell. Returns the monotonic time until which the lease is safe, or 0 if
-        another program wrote the cell first."""
+        """Write this program's claim to the shared value that stores the lease. Returns the
+        monotonic time until which the lease is safe, or 0 if another program wrote first."""
         begun = time.monotonic()
         revision = await self._cell.swap(self.fence, self._value, self._seconds)
         if not revision:
@@ -131,7 +131,8 @@ class Lease:
             found = await self._cell.watch(found["revision"], patience)
 
     def _check_holder(self, found: Any) -> None:
-        """Raise Error if the cell holds a permanent value, since waiting for it would never end."""
+        """Raise Error if the lock's name is taken by a stored value that never expires, since
+        waiting for the lock would never end."""
         if found["left_ms"] is None:
             raise self._cell.explain_other_use(found, "lease")
 

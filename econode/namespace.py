@@ -21,7 +21,8 @@ T = TypeVar("T")
 
 
 class Namespace(Generic[T]):
-    """Descriptor that gives a feature's client class the connection of an `AsyncNode`.
+    """A descriptor that exposes a group of client methods as one attribute of an `AsyncNode`, such
+    as `node.polls`, and lets them use that client's connection.
 
     Args:
         kind: The feature's async class. Each access to the attribute makes a new instance from the

@@ -38,7 +38,8 @@ class RunCancelled(BaseException):
 
 
 def _call_until_cancelled(function: Callable[..., Any], data: bytes) -> bytes:
-    """Call a seller's function, raising RunCancelled in its thread if the run is cancelled.
+    """Call the function that runs a task, raising RunCancelled in its thread if the node cancels
+    the run.
 
     A late RunCancelled arrives while the `with` block exits, never afterwards. Do not clear a
     pending one by passing NULL: Python 3.11 then hangs under debuggers and coverage tools.
@@ -177,7 +178,8 @@ class Capability(Generic[P, R]):
                 self._renew(node, host)
 
     def _withdraw(self, node: Node) -> None:
-        """Withdraw the offer, and wait until the tasks in progress have finished."""
+        """Stop offering the function to the network, and wait until the tasks in progress have
+        finished."""
         with suppress(Error):  # nothing is under way, or the node is away
             while node.ask("DELETE", f"/v1/offers/{self._terms['name']}")["under_way"]:
                 threading.Event().wait(RENEW_S)

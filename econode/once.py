@@ -1,4 +1,5 @@
-"""Completes a job once across machines: its holder replaces the lease with a permanent marker.
+"""Lets only one program, on any machine, complete a job: the program holds a lease (an expiring
+lock) while it works, then replaces the lease with a permanent "done" marker.
 
 The lease and the marker share one cell, so no other program can start the job in between.
 """

@@ -1,4 +1,4 @@
-"""Applies the system's resource limits to a process that runs a seller's code. Needs only the
+"""Applies the system's resource limits to a process that runs tasks for other nodes. Needs only the
 standard library."""
 
 import contextlib

@@ -1,5 +1,5 @@
-"""Shares the state of one run of a seller's program between threads: its standard error, its
-progress and its cancellation. Needs only the standard library."""
+"""Shares the state of a running task between threads: its program's standard error, its progress
+and its cancellation. Needs only the standard library."""
 
 import threading
 from collections.abc import Callable, Iterator
@@ -34,7 +34,7 @@ class Tail:
 
 
 class Control:
-    """The log, the progress and the cancellation of one run of a seller's program.
+    """Holds the log and the progress of one running task, and lets another thread cancel the run.
 
     `task` is the task's id in hex, or empty if the run has no task.
     """
@@ -85,7 +85,8 @@ _current: ContextVar[Control] = ContextVar("run")
 
 
 def get_control() -> Control:
-    """Return the `Control` of the current thread's run, or an unused one outside a run."""
+    """Return the `Control` (log, progress and cancellation) of the task that this thread runs, or
+    an unused one if the thread runs no task."""
     return _current.get(None) or Control()
 
 

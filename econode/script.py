@@ -20,7 +20,8 @@ MODULE_START = b"\0asm"
 
 @dataclass(frozen=True, slots=True)
 class ScriptResult:
-    """The outcome of `run_script`, which is the same on every machine.
+    """The outcome of a script that `run_script` ran in a sandbox. It is deterministic: every
+    machine produces the same one.
 
     Attributes:
         exit_code: The program's exit code; 152 if it ran out of fuel.

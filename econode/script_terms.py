@@ -1,4 +1,5 @@
-"""Chooses the capability and the lease for a task that runs a script or a WASI module."""
+"""Chooses the kind of task (capability) and the time allowed (lease) for running a Python script or
+a WASI module on another node."""
 
 from econode.errors import Error
 from econode.fuel import RATES
@@ -10,7 +11,8 @@ MODULE_BYTES_PER_KIB = 768
 
 
 def choose_terms(source: str | bytes, fuel: int | None, terms: Terms) -> tuple[str, Terms]:
-    """Return the capability that runs `source`, and `terms` with a lease long enough for `fuel`.
+    """Choose the kind of task (capability) that runs the program `source`. Returns its name, and
+    the task's options (`terms`) with enough time for `fuel` execution steps.
 
     Raises Error if `source` is invalid, or if `fuel` is out of range or does not fit the lease.
     """

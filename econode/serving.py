@@ -1,4 +1,5 @@
-"""Hosts a seller's function for a node: loads the function, and serves it over loopback HTTP.
+"""Makes a Python function available to a node for running tasks: loads the function, and serves it
+over loopback HTTP.
 
 The function gets a task's input as bytes and returns the result as bytes; text is UTF-8. This
 module needs only the standard library.
@@ -64,7 +65,7 @@ class CannotServe(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Ended:
-    """A report on one request that the host has finished.
+    """A report on one finished call of the function that this process serves to the node.
 
     `task` is empty if the request was to judge a result. `failure` is empty on success. `rejection`
     and `limit` are copied from RunFailed.
@@ -109,18 +110,21 @@ def load(target: str, folder: Path) -> Callable[..., Any]:
 
 
 def name_capability(function: Callable[..., Any]) -> str:
-    """Derive a capability's name from a function's name: count_words becomes count-words."""
+    """Derive the name under which a function is offered to the network from its Python name:
+    `count_words` becomes `count-words`."""
     name: str = getattr(function, "__name__", type(function).__name__)
     return name.strip("_<>").replace("_", "-").lower()
 
 
 def read_specification(function: Callable[..., Any]) -> str:
-    """Return the first line of a function's docstring, as the capability's specification."""
+    """Return the first line of a function's docstring, which describes the function to buyers when
+    it is offered to the network."""
     return (inspect.getdoc(function) or "").partition("\n")[0].strip()
 
 
 class Host:
-    """An HTTP server on a free loopback port that runs a seller's function for the node.
+    """An HTTP server on a free loopback port, through which the node calls a Python function to run
+    tasks.
 
     Requests must carry `secret`. A run is cancelled when the node closes its connection.
 
@@ -152,7 +156,8 @@ class Host:
         self._wall_s, self._output_bytes_max = float("inf"), INPUT_BYTES_MAX
 
     def adopt_limits(self, limits: Mapping[str, Any]) -> None:
-        """Adopt the limits that the node enforces, so that reports match what the buyer sees."""
+        """Use the same limits on a run as the node enforces, so that this server reports the same
+        outcome for a task as the task's buyer sees."""
         self._wall_s = limits.get("wall_s", self._wall_s)
         self._output_bytes_max = limits.get("output_bytes_max", self._output_bytes_max)
 
@@ -174,7 +179,8 @@ class Host:
         return self._runs.get(path)
 
     def open_control(self, task: str) -> Control:
-        """Create the `Control` of a new run, and keep it for the node to fetch the run's log."""
+        """Create the object that holds a new run's log and progress (a `Control`), and keep it so
+        that the node can fetch the log."""
         with self._lock:
             control = self._controls[task] = Control(task)
             if len(self._controls) > LOGS_MAX:
@@ -192,8 +198,8 @@ class Host:
     def answer(
         self, run: Run, data: bytes, task: str, control: Control | None = None
     ) -> bytes | RunFailed:
-        """Call `run` on an input once a job slot is free, report to `tell`, and return the
-        outcome."""
+        """Run one task once fewer than the maximum are running: call `run` on the input, report the
+        outcome to the `tell` callback, and return it."""
         control, asked = control or Control(task), time.monotonic()
         with self._places, control.as_current():
             began = time.monotonic()

@@ -1,4 +1,5 @@
-"""The subjects of proofs, shared by the client and by the node's code that checks proofs."""
+"""Lists the kinds of things that a node can prove, such as a task's result. Both the client and the
+node's code that checks proofs use the list."""
 
 from typing import Literal
 

@@ -32,7 +32,8 @@ def trace_call(name: str) -> Iterator[Callable[[str], None]]:
 
 
 def trace_each(name: str, inputs: Iterable[Input], work_off: WorkOff) -> AsyncGenerator[Done, None]:
-    """Run `work_off` on `inputs`, recording one span per input from its reading to its outcome."""
+    """Run a batch of tasks by calling `work_off` on `inputs`, and record one OpenTelemetry span per
+    input, from when it is read until its task ends."""
     api: Any = sys.modules.get("opentelemetry.trace")
     return work_off(inputs) if api is None else _trace_each(api, name, inputs, work_off)
 
@@ -63,7 +64,8 @@ async def _trace_each(
 
 
 def _link(api: Any, span: Any, task: str) -> None:
-    """Link a client span to the node's span for the whole task.
+    """Link the client's OpenTelemetry span for a call to the span that the node records for the
+    whole task.
 
     The trace id and the span id of the node's span are taken from the task's id; see the node's
     `make_root_id`.

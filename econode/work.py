@@ -35,7 +35,8 @@ Accept = Callable[[bytes], bool]
 
 
 class Terms(TypedDict, total=False):
-    """Keyword arguments of `run`, `map`, `submit` and `run_script`. All are optional.
+    """The options of a task, such as its budget, given as keyword arguments to `run`, `map`,
+    `submit` and `run_script`. All are optional.
 
     Names that end in `_ms` are milliseconds; names that end in `_ppm` are millionths.
 
@@ -125,7 +126,7 @@ class Result(bytes):
 
 @dataclass(frozen=True, slots=True)
 class Done:
-    """The outcome of one input of `map`.
+    """The outcome of one task in a batch that `map` runs: its input, and its result or failure.
 
     Attributes:
         number: The input's index, counted from 0.
@@ -159,7 +160,8 @@ async def submit(
     terms: Terms,
     key: str | None = None,
 ) -> tuple[list[str], int]:
-    """Open one task per input, waiting while other tasks hold the credits.
+    """Submit one task per input. If unfinished tasks have reserved the account's credits, wait
+    until enough are released.
 
     Returns the task ids in input order, and the log position after which their events appear. Calls
     with the same idempotency `key` open the tasks only once.
@@ -260,7 +262,8 @@ async def wait_behind(caller: Caller, task: str, accept: Accept | None, start: i
 async def _follow(
     caller: Caller, under_way: "dict[str, _Open]", start: int, accept: Accept | None
 ) -> AsyncGenerator[Done, None]:
-    """Yield the outcome of each task in `under_way` as it ends, until the generator is closed.
+    """Yield the outcome of each unfinished task (those in `under_way`) as it ends, until the
+    generator is closed.
 
     Uses an event stream if one is free, and otherwise polls the tasks.
     """
@@ -391,6 +394,7 @@ def read_input(given: Input) -> bytes:
 
 
 def read_questions(given: Input) -> bytes:
-    """Read an input with one question per line, converting a string or file to UTF-8 with LF."""
+    """Read a task's input that lists one question per line, converting a string or a file to UTF-8
+    with LF line endings."""
     data = read_input(given)
     return normalise_list(data) if isinstance(given, str | PathLike) else data

@@ -1,4 +1,5 @@
-"""Runs a seller's function in a pool of processes, and replaces those that crash or hang.
+"""Runs a function that serves tasks in a pool of processes, and replaces processes that crash or
+hang.
 
 Needs only the standard library.
 """
@@ -44,7 +45,8 @@ _SPAWN = get_context("spawn")  # a fork of a process with threads may hang
 
 @dataclass(frozen=True, slots=True)
 class Described:
-    """A loaded function's capability name, specification and input type."""
+    """The name, the description and the input type with which a loaded function is offered to the
+    network."""
 
     name: str
     specification: str
@@ -52,7 +54,7 @@ class Described:
 
 
 class Workers:
-    """A pool of processes that each load and run a seller's function.
+    """A pool of processes that each load the same Python function and run tasks with it.
 
     Args:
         target: The function, as `module:function`.

@@ -1,1 +1,2 @@
-"""Gateways between a node and other agent protocols, MCP and A2A. Each needs its own extra."""
+"""Gateways that connect a node to the AI agent protocols MCP and A2A. Each needs its own optional
+dependencies (a pip extra)."""

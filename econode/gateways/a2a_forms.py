@@ -49,8 +49,8 @@ _ID = re.compile(r"([0-9a-f]{64})\.([A-Za-z0-9_-]+)")
 
 
 class Order(BaseModel, extra="forbid"):
-    """The capability to run, its budget in credits and its deadline in seconds. The node chooses
-    omitted values."""
+    """The settings of a task requested over A2A: the kind of task (capability), its budget in
+    credits and its deadline in seconds. The node chooses omitted values."""
 
     capability: str
     budget: int | None = None
@@ -59,8 +59,8 @@ class Order(BaseModel, extra="forbid"):
 
 @dataclass(frozen=True, slots=True)
 class TaskName:
-    """The node's task id and its A2A context. An A2A id encodes both, as the node stores no
-    contexts."""
+    """A task's id on the node, paired with its A2A context (conversation). The task's A2A id
+    encodes both, because the node stores no contexts."""
 
     task: str
     context: str
@@ -93,8 +93,8 @@ def read_states(status: a2a.TaskState) -> list[str]:
 
 
 def read_order(message: a2a.Message, usual: Order | None) -> tuple[Order, bytes]:
-    """Return the order and the input of an A2A message. `usual` is the order if the message has
-    none.
+    """Extract a task's settings (an `Order`) and its input from an A2A message. `usual` gives the
+    settings if the message has none.
 
     Raises A2AError for an invalid message.
     """
@@ -181,7 +181,7 @@ def make_artifact(found: responses.Task, result: bytes) -> a2a.Artifact:
 def make_card(
     url: str, version: str, offered: Iterable[Document], usual: Order | None
 ) -> a2a.AgentCard:
-    """Build the A2A agent card, with one skill for each capability in `offered`."""
+    """Build the A2A agent card, which advertises one skill for each kind of task in `offered`."""
     bearer = a2a.HTTPAuthSecurityScheme(
         scheme="bearer", description="A token of this node: econode token new NAME --may trade"
     )

@@ -78,7 +78,8 @@ Connect = Callable[[str | None], Connection]
 
 
 class Door(RequestHandler):
-    """Handles A2A requests. `usual` is the order for messages whose metadata contains none."""
+    """Handles requests of the A2A agent protocol by running them as tasks on the node. `usual`
+    gives the task's settings for messages whose metadata contains none."""
 
     def __init__(self, connect: Connect, usual: Order | None, book: TaskBook | None = None) -> None:
         self._connect, self._usual, self._book = connect, usual, book or TaskBook()
@@ -403,7 +404,7 @@ async def _find(node: AsyncNode, name: TaskName) -> responses.Task:
 
 
 async def _fetch(node: AsyncNode, found: responses.Task) -> bytes | None:
-    """Return a task's result if the task is settled, otherwise None."""
+    """Return a task's result if the task is settled (finished and paid for), otherwise None."""
     return await node.wait(found["id"]) if found["state"] == "settled" else None
 
 

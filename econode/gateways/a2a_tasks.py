@@ -1,4 +1,5 @@
-"""Records which token opened each A2A task, and in which context, in the home's `a2a.sqlite3`."""
+"""Records which API token submitted each A2A task, and in which A2A context (conversation), in the
+file `a2a.sqlite3` in the node's home directory."""
 
 import hashlib
 import os
@@ -32,7 +33,8 @@ class Row:
 
 
 class TaskBook:
-    """The database of A2A tasks by token, in the node's home or, without a home, in memory.
+    """The database that records which API token submitted each A2A task. It is in the node's home
+    directory or, if there is none, in memory.
 
     Tokens are stored only as hashes. Methods raise sqlite3.Error and OSError.
     """
@@ -45,7 +47,8 @@ class TaskBook:
         self._db.executescript(_SCHEMA)
 
     def add(self, token: str, task: str, context: str, now_ms: int) -> None:
-        """Record that a token opened a task. A task that is already recorded is left unchanged."""
+        """Record which API token submitted a task. A task that is already recorded is left
+        unchanged."""
         holder = _digest(token)
         with self._db:
             last = "SELECT coalesce(max(number), 0) FROM tasks WHERE holder = ?"
@@ -73,7 +76,8 @@ class TaskBook:
             self._db.execute(query, (_digest(token), task))
 
     def list_unfinished(self, token: str) -> list[str]:
-        """Return the ids of a token's tasks whose last recorded state is not final."""
+        """Return the ids of the tasks that an API token submitted and that were unfinished when
+        last seen."""
         query = "SELECT task FROM tasks WHERE holder = ? AND state NOT IN (?, ?, ?)"
         return [task for (task,) in self._db.execute(query, (_digest(token), *FINAL_STATES))]
 
@@ -87,8 +91,8 @@ class TaskBook:
         before: tuple[int, int],
         limit: int,
     ) -> tuple[list[Row], int]:
-        """Return one page of a token's tasks, most recently changed first, and the total of
-        matches.
+        """Return one page of the tasks that an API token submitted, most recently changed first,
+        and the total number of matches.
 
         `before` is the (changed_ms, number) of the previous page's last row.
         """

@@ -21,7 +21,8 @@ CANCEL_S_MAX = 10.0
 
 @dataclass(slots=True)
 class Call:
-    """The task shared by identical `delegate` calls.
+    """The one task shared by identical calls of the MCP tool `delegate`, so that a retry does not
+    pay twice.
 
     `key` is the idempotency key that opens the task. `is_told` is True once a response has given
     the task's id to the client.
@@ -35,7 +36,8 @@ class Call:
     lock: anyio.Lock = field(default_factory=anyio.Lock)
 
     async def open(self, node: AsyncNode, capability: str, text: str, **terms: Any) -> bool:
-        """Open the call's task, or a new one if the last one failed or expired.
+        """Submit the task for this tool call, or reuse the one already submitted unless it failed
+        or expired.
 
         Returns False if the existing task is reused.
         """
@@ -70,8 +72,8 @@ _WITHOUT_RESULT = ("failed", "cancelled")
 
 
 def _is_definite(refused: Refused) -> bool:
-    """Return whether a refusal proves that neither this attempt nor an earlier one opened a
-    task."""
+    """Return whether the node's error proves that no task was created, either by this request or by
+    an earlier attempt at it."""
     return (
         refused.status < 500
         and refused.status not in (401, 403, 408, 421, 429)
@@ -80,7 +82,8 @@ def _is_definite(refused: Refused) -> bool:
 
 
 class Calls:
-    """A cache of the last CALLS_MAX distinct `delegate` calls."""
+    """Remembers the last `CALLS_MAX` distinct calls of the MCP tool `delegate`, so that a repeated
+    call reuses its task."""
 
     def __init__(self) -> None:
         self._calls: dict[bytes, Call] = {}
@@ -94,8 +97,8 @@ class Calls:
         return call
 
     def note_given(self, task: str) -> None:
-        """Record that a response has delivered the task's result, which starts the REPEAT_S
-        timer."""
+        """Record that a task's result was returned to the MCP client. Identical calls reuse the
+        task for `REPEAT_S` more seconds."""
         for call in self._calls.values():
             if call.task == task:
                 call.given_at = min(call.given_at, time.monotonic())

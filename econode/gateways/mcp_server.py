@@ -1,4 +1,5 @@
-"""An MCP server whose tools let an AI agent find capabilities, get prices and run paid tasks.
+"""An MCP server whose tools let an AI agent list the kinds of task on offer, get prices and run
+paid tasks.
 
 `econode mcp` runs it on standard input and output. Each call connects to the node again, so the
 server survives a restart of the node.

@@ -1,4 +1,5 @@
-"""Offers a tool of an MCP server as a capability, by calling the tool with each task's input."""
+"""Offers a tool of an MCP server to the network as a kind of task (a capability), by calling the
+tool with each task's input."""
 
 import base64
 import json

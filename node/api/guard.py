@@ -279,7 +279,11 @@ def _parse_host(value: bytes) -> str | None:
 
 
 def _too_large(limit: int) -> Problem:
-    return Problem("too-large", f"the body may have at most {limit} bytes here", status=413)
+    return Problem(
+        "too-large",
+        f"the body may have at most {limit} bytes here, in a request to this route",
+        status=413,
+    )
 
 
 async def send_problem(send: Send, problem: Problem) -> None:

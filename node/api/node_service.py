@@ -204,7 +204,7 @@ class NodeService:
         if len(self._node.places) >= PLACES_MAX:
             raise Problem(
                 "too-many-committees",
-                f"this node takes part in {PLACES_MAX} committees already",
+                f"this node takes part in {PLACES_MAX} committees already, which is the limit",
                 remedy="use another node, with its own key, as the member",
                 status=409,
             )

@@ -28,7 +28,15 @@ class Watching:
             await send({"type": "websocket.close"})
         elif scope["path"] not in PATHS:
             remedy = f"this port serves only {', '.join(PATHS)}; the API has its own port"
-            await send_problem(send, Problem("not-found", "not here", remedy=remedy, status=404))
+            await send_problem(
+                send,
+                Problem(
+                    "not-found",
+                    "this path is not here, on the monitoring port",
+                    remedy=remedy,
+                    status=404,
+                ),
+            )
         elif scope["method"] not in ("GET", "HEAD"):
             await send_problem(send, Problem("read-only", "this port accepts only GET", status=405))
         else:

@@ -109,7 +109,8 @@ class _Source:
         if len(committees) > COMMITTEES_MAX:
             raise Problem(
                 "too-many-committees",
-                f"more than {COMMITTEES_MAX} committees",
+                f"more than {COMMITTEES_MAX} committees would be in the export, which is too many"
+                " for one file",
                 remedy="export them one by one: --committee NAME",
             )
         return LogsHeader("econode/logs", VERSION, self._network, committees, peers, author)

@@ -56,7 +56,8 @@ def read_anchor(path: Path) -> Anchor:
     except (msgspec.DecodeError, ValueError, EconodeError) as error:
         raise Problem(
             "invalid-anchor",
-            f"not an anchor: {explain_json(text, str(error))}",
+            "not an anchor (a trusted list of a committee's members):"
+            f" {explain_json(text, str(error))}",
             where=str(path),
             remedy="give a file that `econode ledger verify --light FILE --save-anchor` wrote",
         ) from None

@@ -162,7 +162,8 @@ class ProofReader:
         if size > STATE_BYTES_MAX:
             raise Problem(
                 "too-large",
-                f"the state has {size} bytes, but a proof may have at most {STATE_BYTES_MAX}",
+                f"the committee's snapshot of the state has {size} bytes, but a proof may have at"
+                f" most {STATE_BYTES_MAX}",
                 remedy="prove the facts about it: econode stake show PEER --certificates",
                 status=409,
             )
@@ -199,7 +200,11 @@ class ProofReader:
                 "result", prefix, "`econode auction list` shows the auctions that ended"
             )
         if any(row[0] != found[0] for row in rows):
-            raise Problem("ambiguous", f"several auctions begin with {prefix}", status=409)
+            raise Problem(
+                "ambiguous",
+                f"several auctions begin with {prefix}: give more digits of the id",
+                status=409,
+            )
         return found[1], found[2]
 
     def _bundle(self, network: bytes, entry: ProvenEntry) -> Bundle:
@@ -231,7 +236,11 @@ class ProofReader:
             known = "`econode task list` shows those that are known here"
             raise self._not_held("task", prefix, known)
         if len(rows) > 1:
-            raise Problem("ambiguous", f"several tasks begin with {prefix}", status=409)
+            raise Problem(
+                "ambiguous",
+                f"several tasks begin with {prefix}: give more digits of the id",
+                status=409,
+            )
         return rows[0][0], rows[0][1]
 
     def _prove_entry(self, position: int, task: bytes | None) -> ProvenEntry:

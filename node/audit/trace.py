@@ -62,7 +62,11 @@ def trace(
     for name, path in ledgers:
         task, rows = _read(path, find_committee(path, network, committee), prefix)
         if rows and id_ and task != id_:
-            raise Problem("ambiguous", f"several tasks begin with {prefix}", status=409)
+            raise Problem(
+                "ambiguous",
+                f"several tasks begin with {prefix}: give more digits of the id",
+                status=409,
+            )
         id_ = task or id_
         found[name] = rows
     if not id_:

@@ -220,7 +220,9 @@ def prune(
     if (keep is None) == (before is None):
         raise typer.BadParameter("give --keep TIME or --before POSITION")
     if blobs and keep is None:
-        raise typer.BadParameter("--blobs needs --keep")
+        raise typer.BadParameter(
+            "--blobs needs --keep TIME, the age above which stored inputs and results are deleted"
+        )
     keep_ms = None if keep is None else parse_duration(keep, least_ms=_HOUR_MS, most_ms=_AGE_MS_MAX)
     node_home = open_home(home)
     node_home.check_initialised()

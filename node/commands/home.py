@@ -88,7 +88,7 @@ def _already(home: "Home") -> Exception:
 
     return Problem(
         "already-initialised",
-        f"this is the home of {home.load_peer_id()} already",
+        f"this is the home of {home.load_peer_id()} already: the folder holds that node's key",
         where=str(home.path),
         remedy=f"edit {quote(home.config_path)} to change it, or give another folder with --home",
         status=409,

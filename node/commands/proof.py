@@ -61,7 +61,9 @@ def get(
 
     name = _read_name(about, name)
     if (about == "members") == bool(name):
-        raise typer.BadParameter("give an ID, except for members")
+        raise typer.BadParameter(
+            "give an ID, except for members: a proof of the committee's members takes no ID"
+        )
     with open_client(home) as client:
         data = client.prove(about, name)
     write_output(out, data + b"\n")

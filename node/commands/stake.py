@@ -253,7 +253,8 @@ def _cross(
         if time.monotonic() > deadline:
             raise Problem(
                 "on-its-way",
-                f"{amount} credits have left {now.source} and not arrived in {now.target} yet",
+                f"{amount} credits have left {now.source} and not arrived in {now.target} yet: the"
+                " transfer between these committees is still in progress",
                 remedy="they will still arrive: `econode stake show` shows their progress",
                 status=504,
             )

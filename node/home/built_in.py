@@ -56,7 +56,8 @@ def list_new_offers(config_path: Path, names: Iterable[str]) -> list[Capability]
         if not config.agent.enabled:
             raise Problem(
                 "agent-disabled",
-                "config.toml already exists and disables the agent",
+                "config.toml already exists and disables the agent, the part of the node that"
+                " runs tasks for others",
                 where=f"{config_path}, [agent] enabled",
                 remedy="set it to true, or leave --offer out",
                 status=409,

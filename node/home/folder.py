@@ -110,7 +110,7 @@ class Home:
         if self.has_history() and not self.key_path.exists():
             raise Problem(
                 "no-key",
-                "this home has data but no key",
+                "this home has data but no key: the node's folder lacks its private key file",
                 where=str(self.key_path),
                 remedy="restore the key file from your copy; a new key cannot continue this home",
             )

@@ -33,7 +33,12 @@ def read_given(name: str, environment: Mapping[str, str] | None = None) -> str |
     where = f"environment variable {variable}_FILE"
     if text:
         remedy = f"set {variable} or {variable}_FILE, and not both"
-        raise Problem("given-twice", f"{variable} is set, too", where=where, remedy=remedy)
+        raise Problem(
+            "given-twice",
+            f"{variable} is set, too, so the value is given both directly and as a file",
+            where=where,
+            remedy=remedy,
+        )
     try:
         return read_text(Path(path), BYTES_MAX)
     except OSError as error:

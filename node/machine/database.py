@@ -40,7 +40,8 @@ def _prepare(
     if found > version:
         raise Problem(
             newer,
-            f"a newer release wrote it (format {found}, this one knows {version})",
+            f"this database cannot be read: a newer release wrote it (format {found}, this one"
+            f" knows {version})",
             where=str(path),
             remedy="install that release again",
         )

@@ -17,7 +17,9 @@ def read_bounded(path: Path, size_max: int) -> bytes:
     with path.open("rb") as file:
         data = file.read(size_max + 1)
     if len(data) > size_max:
-        raise Problem("too-large", f"more than {size_max} bytes", where=str(path))
+        raise Problem(
+            "too-large", f"the file is too large: more than {size_max} bytes", where=str(path)
+        )
     return data
 
 

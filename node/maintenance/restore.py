@@ -96,7 +96,8 @@ def _check_free(home: Home) -> None:
             pass
     raise Problem(
         "home-exists",
-        "a backup can only be restored into a new home: this one may have voted since",
+        "a backup can only be restored into a new home: this one may have voted since the backup,"
+        " and a node that forgets its votes could contradict them",
         where=str(home.path),
         remedy="give another folder: --home NEW",
         status=409,
@@ -109,7 +110,12 @@ def _check_room(source: Path, folder: Path) -> None:
     except OSError as error:
         raise Problem("unreadable", f"cannot read: {error.strerror}", where=str(source)) from None
     if free < needed:
-        raise Problem("disk-full", f"{needed} bytes are needed, {free} are free", where=str(folder))
+        raise Problem(
+            "disk-full",
+            f"the disk is too full to restore the backup: {needed} bytes are needed, {free} are"
+            " free",
+            where=str(folder),
+        )
 
 
 def _unpack(source: Path, folder: Path, progress: Progress) -> Manifest:
@@ -210,7 +216,8 @@ def _settle_votes(
     if not votes_are_current and len(genesis.members) == 1:
         raise Problem(
             "nobody-to-ask",
-            "in a committee of one, no other member knows what was signed after the backup",
+            "in a committee of one, no other member knows what was signed after the backup, so"
+            " the restored node could contradict its own votes",
             remedy="if nothing was signed, add --votes-are-current; otherwise you need the latest"
             " files",
         )

@@ -94,7 +94,8 @@ class Explainer:
                 if count > FACTS_READ_MAX:
                     raise Problem(
                         "too-many-receipts",
-                        f"the explanation would cover more than {FACTS_READ_MAX} settlements",
+                        f"the explanation would cover more than {FACTS_READ_MAX} settlements"
+                        " (finished tasks that affect this reputation)",
                         remedy="ask for fewer snapshots",
                         status=409,
                     )

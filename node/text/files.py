@@ -33,7 +33,9 @@ def decode_text(data: bytes, where: str, size_max: int) -> str:
         place, remedy = f"{where}, line {error.line}", "save it as UTF-8"
         raise Problem("not-text", str(error), where=place, remedy=remedy) from None
     if len(text.encode(errors="replace")) > size_max:
-        raise Problem("too-large", f"more than {size_max} bytes", where=where)
+        raise Problem(
+            "too-large", f"the text is too large: more than {size_max} bytes", where=where
+        )
     return text
 
 

@@ -60,7 +60,11 @@ def _check(order: TokenOrder) -> None:
             remedy="leave the limit out, or let it `trade` or `operate`",
         )
     if order.limit is None and order.period is not None:
-        raise Problem("invalid-request", "a period needs a limit", where="period")
+        raise Problem(
+            "invalid-request",
+            "a period needs a limit: give the credits that the token may spend in each period",
+            where="period",
+        )
 
 
 def _describe(grant: Grant) -> Token:

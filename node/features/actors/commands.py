@@ -243,7 +243,7 @@ def _deliver(
 
     seconds, key = parse_duration(timeout) / 1000, key or token_hex(8)
     if seconds > CALL_S_MAX:
-        raise typer.BadParameter(f"at most {CALL_S_MAX}s", param_hint="--timeout")
+        raise typer.BadParameter(f"a call can wait at most {CALL_S_MAX}s", param_hint="--timeout")
     message = ActorMessage(*what, are_words=True, seconds=seconds)
     with open_client(home) as client:
         try:

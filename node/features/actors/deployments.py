@@ -96,7 +96,12 @@ class DeploymentService:
         owner = self._calls.find_peer(wanted.owner, "owner")
         if owner == self._me:
             remedy = "run this command on the other machine, with this node's PeerId"
-            raise Problem("invalid-request", "that is this node", where="owner", remedy=remedy)
+            raise Problem(
+                "invalid-request",
+                "that is this node, which needs no permission to run its own actors",
+                where="owner",
+                remedy=remedy,
+            )
         if self._registry.is_willing(self._me, owner) != wanted.is_willing:
             await order(self._node.main, self._registry.make_consent(owner, wanted.is_willing))
         return replace(wanted, owner=compute_peer_id(owner))
@@ -144,7 +149,13 @@ class DeploymentService:
             plan = replace(plan, state="running").with_hosts(hosts)
         if len(plan.former) > PEERS_MAX:
             remedy = "deploy it to hosts that it had before"
-            raise Problem("no-host", "too many hosts are still leaving", remedy=remedy, status=409)
+            raise Problem(
+                "no-host",
+                "too many hosts are still leaving: nodes that ran these actors before have yet to"
+                " hand over their state",
+                remedy=remedy,
+                status=409,
+            )
         if wanted.callers is not None:
             named = self._find_peers([x for x in wanted.callers if x != ANYONE], "callers")
             plan = replace(plan, callers=named, is_open=ANYONE in wanted.callers)

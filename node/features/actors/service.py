@@ -148,9 +148,14 @@ class ActorService:
                 "see `econode actor list`; for another node's actors, use NAME@OWNER",
             )
         if found.state != "running":
-            how = "stopped" if found.state == "stopped" else "deployment incomplete"
+            how = "stopped" if found.state == "stopped" else "not fully deployed"
             remedy = "its owner starts it with `econode actor deploy`"
-            raise Problem("actor-stopped", f"{name} is {how}", remedy=remedy, status=409)
+            raise Problem(
+                "actor-stopped",
+                f"the actor cannot be called: {name} is {how}",
+                remedy=remedy,
+                status=409,
+            )
         return found, actor
 
     async def _ask(

@@ -171,7 +171,12 @@ def _check_output(output: Path | None) -> None:
         return
     if output.is_dir() or not os.access(output if output.exists() else output.parent, os.W_OK):
         remedy = "name a file in a folder that you may write to; nothing was paid"
-        raise Problem("unwritable", "cannot write there", where=str(output), remedy=remedy)
+        raise Problem(
+            "unwritable",
+            "cannot write there, so the task's result could not be saved",
+            where=str(output),
+            remedy=remedy,
+        )
 
 
 def _attempt(

@@ -109,7 +109,8 @@ class AskService:
         except Unfit as unfit:
             raise Problem(
                 "no-rule-fits",
-                f"no rule fits this request for {wanted.capability!r}; {unfit}",
+                "the node chooses a task's auction and verification by rules, and no rule fits"
+                f" this request for {wanted.capability!r}; {unfit}",
                 remedy="change the request, or the rules (`econode ask --rules`); nothing was paid",
                 status=409,
             ) from None

@@ -148,7 +148,8 @@ class AuctionService:
         if found[0].blob is None:
             raise Problem(
                 "no-file",
-                f"it was delivered without a file: {found[0].note}",
+                "the auctioned item has nothing to download, since it was delivered without a"
+                f" file: {found[0].note}",
                 remedy="the item was delivered another way",
                 status=409,
             )
@@ -382,7 +383,7 @@ class AuctionService:
 def _name_winner(count: int) -> Problem:
     return Problem(
         "ambiguous",
-        f"{count} winners have an agreement",
+        f"{count} winners have an agreement (a sale to complete) in this auction",
         where="winner",
         remedy="choose one: --winner PEERID",
     )

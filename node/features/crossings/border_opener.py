@@ -37,7 +37,8 @@ def _check_sight(here: Place, there: Place) -> None:
         version = here.committee.semantics
         raise Problem(
             "semantics-missing",
-            f"{here.name} follows version {version} of the rules, which cannot reopen a bridge",
+            f"{here.name} follows version {version} of the rules, which cannot reopen a bridge"
+            " (the link that carries credits between two committees)",
             remedy=f"upgrade it to version {REOPENING_SINCE} first: econode upgrade status",
             status=409,
         )

@@ -98,7 +98,8 @@ class Funder:
         if len(self._open) >= OPEN_MAX:
             raise Problem(
                 "too-many-fundings",
-                f"{OPEN_MAX} submissions paid from other committees are in progress",
+                f"{OPEN_MAX} submissions paid from other committees are in progress, which is the"
+                " limit",
                 remedy="wait until one has ended",
                 status=409,
             )

@@ -95,7 +95,8 @@ class CrossingService:
         if wanted.options.pool:
             raise Problem(
                 "invalid-option",
-                "a bonus pool cannot be funded from another committee",
+                "a bonus pool cannot be funded from another committee: the credits for a batch's"
+                " bonuses must be in the committee that runs its tasks",
                 remedy="submit without it, or with credits of the committee itself",
             )
         specs = await make_specs(target, wanted)

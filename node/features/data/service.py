@@ -65,7 +65,8 @@ class DataService:
             ) from None
         raise Problem(
             "log-not-ready",
-            "too few members have reported how much of this node's log they have",
+            "this node cannot publish data yet: too few members have reported how much of this"
+            " node's log they have",
             remedy="see `econode peers`: are enough members connected?",
             status=503,
         )

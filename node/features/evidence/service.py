@@ -96,8 +96,8 @@ class EvidenceService:
         if claim.committee in self._node.places:
             return Problem(
                 "expired",
-                f"epoch {claim.epoch} of that committee ended too long ago: its members may have "
-                "their bonds back",
+                f"epoch {claim.epoch} of that committee ended too long ago: its members may have"
+                " their bonds back, so the offence can no longer be punished",
                 status=409,
             )
         return not_found(
@@ -146,7 +146,8 @@ class EvidenceService:
         if not self._node.is_account(told.subject):
             raise Problem(
                 "unknown-account",
-                f"{compute_peer_id(told.subject)} never held credits here, so nobody keeps its log",
+                f"{compute_peer_id(told.subject)} never held credits here, so nobody keeps its"
+                " log, and evidence about that log cannot be used",
                 status=404,
             )
         fork = ForkProof.make(told.subject, 0, told.first, told.second)

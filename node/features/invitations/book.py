@@ -77,7 +77,8 @@ class InvitationBook:
             if not over:
                 raise Problem(
                     "too-many-invitations",
-                    f"{INVITATIONS_MAX} invitations are open already",
+                    f"{INVITATIONS_MAX} invitations are open already (neither used nor expired),"
+                    " which is the limit",
                     remedy="revoke one: econode invite remove ID",
                     status=409,
                 )

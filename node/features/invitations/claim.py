@@ -89,7 +89,8 @@ async def _move_all(place: Place, source: bytes, to: bytes) -> int:
             raise Problem(
                 "no-progress",
                 f"the network's log has been stuck at position {position} for"
-                f" {STUCK_SECONDS_MAX:.0f} s, and the invitation's credits have not arrived",
+                f" {STUCK_SECONDS_MAX:.0f} s, and the invitation's credits have not arrived (the"
+                " starting balance that the inviter gave this node)",
                 remedy="run the same command again; if that fails, ask the person who invited you"
                 " whether enough members are running",
                 status=504,

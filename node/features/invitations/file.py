@@ -42,7 +42,8 @@ def read_file(path: Path) -> dict[str, Kept]:
         if found > FORMAT:
             raise Problem(
                 "newer-invitations",
-                f"a newer release wrote it (format {found}, this one knows {FORMAT})",
+                "this file of invitations cannot be read: a newer release wrote it (format"
+                f" {found}, this one knows {FORMAT})",
                 where=str(path),
                 remedy="install that release again",
                 status=409,
@@ -54,7 +55,8 @@ def read_file(path: Path) -> dict[str, Kept]:
         reason = explain(error, path)[0] if isinstance(error, OSError) else str(error)
         raise Problem(
             "damaged-invitations",
-            f"the invitations cannot be read, so none expires: {reason}",
+            "the invitations cannot be read, so none expires and returns its credits to this"
+            f" node: {reason}",
             where=str(path),
             remedy="restore the file from a copy; otherwise move it away, which loses the"
             " unclaimed credits",

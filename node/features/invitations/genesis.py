@@ -99,7 +99,8 @@ def explain_silence(links: list[LinkInfo]) -> Problem:
     if any(link.frames_out or link.last_error.startswith(NO_STREAM) for link in links):
         return Problem(
             "unknown-invitation",
-            "the network refuses this invitation: its credits never arrived there",
+            "the network refuses this invitation: its credits never arrived there (an invitation"
+            " must carry a starting balance for the new node)",
             remedy="ask for another invitation",
             status=403,
         )

@@ -35,7 +35,8 @@ class InvitationService:
         if wanted.credits <= fee:
             raise Problem(
                 "invalid-request",
-                f"claiming {wanted.credits} credits costs a fee of {fee}, so nothing would be left",
+                f"the invitation gives the new node too few credits: claiming {wanted.credits}"
+                f" credits costs a fee of {fee}, so nothing would be left",
                 where="credits",
                 remedy="give more credits",
             )

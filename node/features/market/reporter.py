@@ -63,8 +63,10 @@ class Reporter(Woken):
         if len(self._notes) >= OPEN_MAX:
             raise Problem(
                 "too-many-reports",
-                f"this node has {OPEN_MAX} unrevealed reports, which is the limit",
-                remedy="wait until some terms have ended",
+                f"this node has {OPEN_MAX} unrevealed reports (measurements committed to by hash),"
+                " which is the limit",
+                remedy="wait until some terms have ended: a report is revealed after the term"
+                " (period) that it measures",
                 status=409,
             )
         self._place.node.ledger.put_report(id_, note)  # first: if it fails, nothing is noted

@@ -186,7 +186,10 @@ class MarketService:
             raise not_found("capability", named, "`econode market prices` shows all capabilities")
         if len(found) > 1:
             raise Problem(
-                "ambiguous", f"several capabilities are named {named!r}", remedy="give its id"
+                "ambiguous",
+                f"several capabilities are named {named!r}, so the name does not identify one kind"
+                " of task",
+                remedy="give its id",
             )
         return found[0]
 

@@ -106,7 +106,8 @@ class VariableService:
         if mine is not None and mine.commitment != reporter.compute_seal(found, objective_ppm):
             raise Problem(
                 "another-report",
-                "this node has already committed to another number for that term",
+                "this node has already committed to another number for that term (the period"
+                " whose measured outcome it reports)",
                 remedy="nothing is left to do: the node reveals the committed number",
                 status=409,
             )
@@ -144,7 +145,11 @@ class VariableService:
     async def _get_open(self, named: str) -> model.Variable:
         _, under_way = await self._find(named)
         if under_way is None:
-            raise Problem("variable-closed", f"variable {named!r} is closed", status=409)
+            raise Problem(
+                "variable-closed",
+                f"variable {named!r} is closed: its value is no longer being decided",
+                status=409,
+            )
         return under_way
 
     async def _find(self, named: str) -> tuple[VariableOpened | None, model.Variable | None]:
@@ -181,7 +186,8 @@ class VariableService:
         if not closed:
             raise Problem(
                 "not-held",
-                f"variable {opened.terms.name!r} was closed while this node was offline",
+                f"variable {opened.terms.name!r} was closed while this node was offline, so this"
+                " node does not know the value last decided for it",
                 remedy="ask a node that holds the whole log for its last value",
                 status=409,
             )
@@ -229,7 +235,9 @@ def _choose(names: dict[bytes, str], named: str) -> bytes | None:
         found = [id_ for id_ in names if id_.hex().startswith(named.lower())]
     if len(found) > 1:
         raise Problem(
-            "ambiguous", f"several variables begin with {named}", remedy="give more characters"
+            "ambiguous",
+            f"several variables begin with {named}, so the id is ambiguous",
+            remedy="give more characters",
         )
     return found[0] if found else None
 

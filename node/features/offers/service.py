@@ -140,7 +140,7 @@ class OfferService:
         if not node.config.agent.enabled:
             raise Problem(
                 "agent-disabled",
-                "this node takes no work",
+                "this node takes no work: its agent, which runs tasks for others, is disabled",
                 where="config.toml, [agent] enabled",
                 remedy="set it to true and start the node again",
                 status=409,
@@ -189,7 +189,7 @@ class OfferService:
         if known is None and len(self._offers.costs) >= CAPABILITIES_MAX:
             raise Problem(
                 "too-many-offers",
-                f"an agent offers at most {CAPABILITIES_MAX} capabilities",
+                f"an agent offers at most {CAPABILITIES_MAX} capabilities (kinds of task)",
                 remedy="withdraw another one first",
                 status=409,
             )

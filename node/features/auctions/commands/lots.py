@@ -42,8 +42,8 @@ def _split_lot(item: str) -> tuple[str, int]:
     if _CLOCK.fullmatch(item.strip()):
         time, priced = quote(f"{item.strip()}:0"), quote(f"{name.strip()}: {limit.strip()}")
         raise typer.BadParameter(
-            f"{item!r} could end with a time or a limit: write {time} for the time, {priced} for a"
-            f" limit of {limit.strip()}"
+            f"{item!r} could end with a time or a limit on the price: write {time} for the time,"
+            f" {priced} for a limit of {limit.strip()}"
         )
     return (_check_name(name), _read_price(limit, item, 0)) if colon else (_check_name(item), 0)
 

@@ -80,7 +80,7 @@ def join(
     offer = offer or []
     if line is None:
         if listen or offer or member or no_start:
-            raise typer.BadParameter("give the line of an invitation", param_hint="LINE")
+            raise typer.BadParameter("give the line from `econode invite`", param_hint="LINE")
         from node.features.invitations.commands.nearby import list_networks
 
         list_networks(json)

@@ -188,13 +188,16 @@ def _check_company(
     """Which options need, or exclude, another one."""
     if kind in ("command", "http") and name is None:
         raise typer.BadParameter(
-            "a command or HTTP service needs a capability name", param_hint="--name"
+            "a command or HTTP service needs a capability name, under which buyers request its"
+            " tasks",
+            param_hint="--name",
         )
     if tool is not None and kind != "mcp":
         raise typer.BadParameter("--tool needs --mcp", param_hint="--tool")
     if judge is not None and kind == "mcp":
         raise typer.BadParameter(
-            "an MCP tool cannot have a judge: its results are exact or accepted",
+            "an MCP tool cannot have a judge: its results are exact or accepted (verified by"
+            " running the task again, or by the requester), never scored",
             param_hint="--judge",
         )
     if verification == "judged" and judge is None:

@@ -83,7 +83,8 @@ def _walk(folder: Path) -> Iterator[tuple[Path, bool]]:
         if count > FILES_MAX:
             raise Problem(
                 "too-many-files",
-                f"more than {FILES_MAX} files",
+                f"more than {FILES_MAX} files are in the folder, which is too many for one"
+                " submission",
                 where=str(folder),
                 remedy="submit parts of the folder; nothing was submitted",
             )

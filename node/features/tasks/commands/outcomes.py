@@ -55,7 +55,11 @@ class Saved:
         name, count = Counter(self._names).most_common(1)[0]
         try:
             if count > 1:
-                raise Problem("same-name", "inputs have the same name", where=str(name))
+                raise Problem(
+                    "same-name",
+                    "inputs have the same name, so their results would be written to the same file",
+                    where=str(name),
+                )
             for number, each in enumerate(self._names):
                 OutputFolder(folder, replaces=replaces or number in paid).check(each)
         except Problem as problem:

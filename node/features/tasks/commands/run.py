@@ -166,10 +166,20 @@ def _read_script(path: Path) -> str | bytes:
     is_module = code.startswith(MODULE_START)
     if not is_module and path.suffix in (".wasm", ".wat"):
         remedy = "compile it for WASI: clang --target=wasm32-wasi, or wat2wasm"
-        raise Problem("no-module", "this is not a compiled module", where=str(path), remedy=remedy)
+        raise Problem(
+            "no-module",
+            "this is not a compiled module in WebAssembly's binary format",
+            where=str(path),
+            remedy=remedy,
+        )
     if len(code) > (most := MODULE_BYTES_MAX if is_module else SCRIPT_BYTES_MAX):
         remedy = "strip debug information, and send data with --file"
-        raise Problem("too-large", f"it has over {most} bytes", where=str(path), remedy=remedy)
+        raise Problem(
+            "too-large",
+            f"the program is too large: it has over {most} bytes",
+            where=str(path),
+            remedy=remedy,
+        )
     return code if is_module else decode_text(code, str(path), SCRIPT_BYTES_MAX)
 
 

@@ -274,7 +274,8 @@ def _submit(client: "NodeClient", batch: Batch, terms: Terms, saved: Saved | Non
     if terms.options.pool and len(files) > TASKS_PER_REQUEST_MAX:
         raise Problem(
             "too-many-files",
-            f"a bonus pool is for at most {TASKS_PER_REQUEST_MAX} tasks",
+            f"a bonus pool is for at most {TASKS_PER_REQUEST_MAX} tasks (the pool is the credits"
+            " set aside for a batch's bonuses)",
             remedy="submit smaller batches, each with its own pool; nothing was submitted",
         )
     sent, end = Sent(), 0
