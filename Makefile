@@ -104,10 +104,11 @@ test-full: setup-dev ## Run the tests, the long ones too
 	@$(PYTEST) $(ARGS)
 
 .PHONY: generate
-generate: setup-dev ## Regenerate the blocking client, its response types and docs/reference-*.md
+generate: setup-dev ## Regenerate the blocking client, its response types, the references and the CDDL schema
 	@$(BIN)/python tools/generate_blocking.py
 	@$(BIN)/python tools/generate_responses.py
 	@$(BIN)/python docs/generate.py
+	@$(BIN)/python docs/protocol_cddl.py --write
 
 lint: setup-dev ## Check style and formatting
 	@$(BIN)/ruff check .

@@ -218,7 +218,7 @@ class Node:
     def plan_ask(
         self, capability: str, data: Input = b"", **wishes: Unpack[Wishes]
     ) -> responses.AskPlan:
-        """Preview the terms and the cost that `ask_for` would choose now. Costs nothing.
+        """Preview how `ask_for` would auction and verify a task, and its cost. The preview is free.
 
         Args:
             capability: The work to be done: a name such as `"word-count"`, `NAME@VERSION`, or a
@@ -256,7 +256,7 @@ class Node:
         return iterate(self._node.watch(task))
 
     def logs(self, task: str, *, agent: str | None = None, offset: int = 0) -> responses.TaskLog:
-        """Read the standard error and the progress of the agent that runs a task.
+        """Read a task's standard error and progress from the node that runs the task.
 
         To follow the log, pass the `agent` and `offset` of each response to the next call.
 
@@ -272,7 +272,7 @@ class Node:
         return finish(self._node.logs(task, agent=agent, offset=offset))
 
     def cancel(self, task: str) -> responses.Task:
-        """Cancel a task. Cancelling is free until an agent works on the task.
+        """Cancel a task. Cancelling is free until another node starts to work on the task.
 
         Args:
             task: The task's id, or a unique prefix of the id.
@@ -326,7 +326,7 @@ class Node:
         return finish(self._node.run_graph(job, folder=folder, key=key))
 
     def wait_graph(self, graph: str) -> GraphResult:
-        """Wait for the results of a graph that was submitted earlier.
+        """Wait for the results of a graph of dependent tasks that was submitted earlier.
 
         Args:
             graph: The graph's id, or a unique prefix of the id.
@@ -351,7 +351,7 @@ class Node:
         return finish(self._node.graph(graph))
 
     def get_receipt(self, graph: str) -> bytes:
-        """Get the receipt of a graph: a proof of which tasks made its results, and at what price.
+        """Get a proof of which tasks made a graph's results, and at what price (its receipt).
 
         Args:
             graph: The graph's id, or a unique prefix of the id.
@@ -362,7 +362,7 @@ class Node:
         return finish(self._node.get_receipt(graph))
 
     def cancel_graph(self, graph: str) -> responses.GraphShown:
-        """Cancel a graph: start no more of its tasks, and cancel the open ones where possible.
+        """Cancel a graph of tasks: start no more of them, and cancel the open ones where possible.
 
         Args:
             graph: The graph's id, or a unique prefix of the id.
@@ -381,8 +381,7 @@ class Node:
         seconds: float | None = None,
         input_bytes: int = 0,
     ) -> responses.TaskPlan:
-        """Preview who would run a batch of tasks, how they are verified and their cost. Costs
-        nothing.
+        """Preview a batch of tasks for free: who would run them, their verification and their cost.
 
         Args:
             capability: The work to be done: a name such as `"word-count"`, `NAME@VERSION`, or a
@@ -448,7 +447,7 @@ class Node:
         return finish(self._node.pay_all(payments, key=key))
 
     def set_data(self, namespace: str, key: str, value: bytes | None) -> responses.DataWritten:
-        """Publish or delete a value in this node's application data, which all peers can read.
+        """Publish or delete a value in this node's key-value store, which all peers can read.
 
         Args:
             namespace: The name that groups an application's keys.
@@ -461,7 +460,7 @@ class Node:
         return finish(self._node.set_data(namespace, key, value))
 
     def get_data(self, namespace: str, key: str, peer: str | None = None) -> responses.DataPage:
-        """Read the values that peers have published under one key of their application data.
+        """Read the values that peers have published under one key, each in its own key-value store.
 
         Args:
             namespace: The name that groups an application's keys.
@@ -523,7 +522,7 @@ class Node:
     def delete_cell(
         self, name: str, *, owner: str | None = None, expected: int | None = None
     ) -> None:
-        """Delete a cell, and free the credits that were locked for storing it.
+        """Delete a cell (a small shared, named value), and get back the deposit for storing it.
 
         Args:
             name: The cell's name.
@@ -536,7 +535,7 @@ class Node:
         finish(self._node.delete_cell(name, owner=owner, expected=expected))
 
     def watch_cell(self, name: str, owner: str | None = None) -> Iterator[responses.Cell]:
-        """Follow the value of a cell until you stop iterating.
+        """Follow the changes of a cell (a small shared, named value) until you stop iterating.
 
         Args:
             name: The cell's name.
@@ -641,7 +640,7 @@ class Node:
         seconds: float = LEASE_S,
         wait: float | None = None,
     ) -> AbstractContextManager[Lease | None]:
-        """Complete a job once across all machines, in a `with` or `async with` block.
+        """Let only one program, on any machine, complete the job in a `with` or `async with` block.
 
         The block runs under a lock. If it ends without an exception, the job is marked as done;
         otherwise the next program tries.
@@ -672,7 +671,7 @@ class Node:
         party: str | None = None,
         wait: float | None = None,
     ) -> int:
-        """Wait until a given number of parties reach the barrier.
+        """Wait at a distributed barrier until a given number of programs have reached it.
 
         Args:
             name: The barrier's name, which is also the name of the cell that stores it.
@@ -704,7 +703,7 @@ class Node:
         return finish(self._node.count(name, by, owner=owner))
 
     def open_auction(self, order: Document, *, key: str | None = None) -> responses.AuctionOpened:
-        """Open an auction to sell or to buy.
+        """Open an auction in which other nodes bid to buy from this node, or to sell to it.
 
         Args:
             order: The auction's `kind`, `direction`, `lots` and bidding time (`bid_ms`); see
@@ -768,7 +767,7 @@ class Node:
         return iterate(self._node.events(*topics, after=after))
 
     def prove(self, about: Subject, name: str = "") -> bytes:
-        """Get a proof, signed by a quorum of the committee, that anyone can check without a node.
+        """Get a quorum-signed proof, e.g. of a task's result, that anyone can check without a node.
 
         Args:
             about: The kind of thing to prove, such as `"result"` or `"account"`.

@@ -6,10 +6,12 @@ from typing import Any, Literal, NotRequired, TypedDict
 
 
 class TaskOptions(TypedDict):
-    """Options for how a task is run. Durations are milliseconds of agreed time; 0 means the
-    network's default. `verification` None uses the method with which the capability is offered.
-    Most other fields match the network's `TaskTerms`. `pool` credits are split among the request's
-    tasks that are graded excellent. The node chooses `mechanism` and `check_fee` if they are None.
+    """Options for how a task is run, checked and paid for.
+
+    Durations are milliseconds of agreed time; 0 means the network's default. `verification` None
+    uses the method with which the capability is offered. Most other fields match the network's
+    `TaskTerms`. `pool` credits are split among the request's tasks that are graded excellent. The
+    node chooses `mechanism` and `check_fee` if they are None.
 
     For voting, `votes` is the number of voters (None: five, or as many as there are), and
     `votes_max` the limit if the outcome is unclear (None: add no voters). The input has
@@ -39,9 +41,12 @@ class TaskOptions(TypedDict):
 
 
 class AskPlan(TypedDict):
-    """The settings chosen by the rule named `rule`, with a one-line reason in `why`. `POST
-    /v1/tasks` in `committee` with `capability`, `budget` and `options` opens the same task. Its
-    total cost is at most `most` credits, and about `expected` if known."""
+    """The settings that the node chose for a task from its table of rules, with the reason and the
+    cost.
+
+    `rule` names the rule, and `why` gives a one-line reason. `POST /v1/tasks` in `committee` with
+    `capability`, `budget` and `options` opens the same task. Its total cost is at most `most`
+    credits, and about `expected` if known."""
 
     why: str
     rule: str
@@ -56,9 +61,11 @@ class AskPlan(TypedDict):
 
 
 class AuctionSummary(TypedDict):
-    """A summary of an auction. `title` is the name of the first of its `lots`. `price` is the best
-    open bid, and later the total price of all winners. `paid` is the amount that sellers finally
-    received; it is set by the history routes."""
+    """A summary of an auction, as shown in lists.
+
+    `title` is the name of the first of its `lots`. `price` is the best open bid, and later the
+    total price of all winners. `paid` is the amount that sellers finally received; it is set by the
+    history routes."""
 
     id: str
     state: Literal["bidding", "cancelled", "delivering", "revealing", "sold", "unsold"]
@@ -77,8 +84,10 @@ class AuctionSummary(TypedDict):
 
 
 class AuctionLot(TypedDict):
-    """One item to sell or buy. `limit` is the reserve price when selling, or the highest price when
-    buying. `blob` is the digest of a description."""
+    """One good (a "lot") to be sold or bought in an auction.
+
+    `limit` is the reserve price when selling, or the highest price when buying. `blob` is the
+    digest of a description."""
 
     name: str
     limit: int
@@ -87,8 +96,10 @@ class AuctionLot(TypedDict):
 
 
 class AuctionOrder(TypedDict):
-    """A request to open an auction; docs/market.md lists the terms of each kind. `forward`: this
-    node's account sells; `reverse`: it buys. Durations are milliseconds."""
+    """A request to open an auction in which this node's account sells or buys goods.
+
+    `forward` means that the account sells, `reverse` that it buys. Durations are milliseconds.
+    docs/market.md lists the terms of each kind of auction."""
 
     kind: Literal[
         "call", "combinatorial", "dutch", "english", "first_price", "multi_unit", "vickrey"
@@ -112,14 +123,16 @@ class AuctionOrder(TypedDict):
 
 
 class AuctionBundle(TypedDict):
-    """A price for a bundle of lots."""
+    """Part of an auction bid: one price for a set of goods (lots) that are won together or not at
+    all."""
 
     lots: list[str]
     price: int
 
 
 class AuctionBid(TypedDict):
-    """The public view of a bid; `bundles` is None while it is sealed."""
+    """An auction bid as everybody can see it. Its prices (`bundles`) are None until a sealed bid is
+    revealed."""
 
     bidder: str
     weight_ppm: int
@@ -127,9 +140,11 @@ class AuctionBid(TypedDict):
 
 
 class AuctionAward(TypedDict):
-    """The lots that `winner` buys or supplies for `price`. `delivery` is none (paid when the
-    auction ended), due, delivered, or the outcome: accepted, silent (no answer, so paid in full) or
-    undelivered."""
+    """One winner's share of an auction's result: the goods (lots) that the winner buys or supplies,
+    their price, and the state of their delivery.
+
+    `delivery` is `none` (paid when the auction ended), `due`, `delivered`, or the outcome:
+    `accepted`, `silent` (no answer, so paid in full) or `undelivered`."""
 
     winner: str
     lots: list[str]
@@ -141,9 +156,11 @@ class AuctionAward(TypedDict):
 
 
 class Auction(TypedDict):
-    """Full details of an auction. `quote`: the price that this account must bid now (english) or
-    would accept (dutch). `own`: this node's unrevealed bid. `waiting`: accounts that must act next.
-    `gap_ppm`: how far the result may be from the optimum."""
+    """The full details of one auction, as the HTTP API returns them.
+
+    `quote`: the price that this account must bid now (english) or would accept (dutch). `own`: this
+    node's unrevealed bid. `waiting`: accounts that must act next. `gap_ppm`: how far the result may
+    be from the optimum."""
 
     summary: AuctionSummary
     terms: AuctionOrder
@@ -160,8 +177,10 @@ class Auction(TypedDict):
 
 
 class AuctionBidDone(TypedDict):
-    """A bid recorded in the log entry at `position`. `said` is sealed, placed, accepted (a dutch
-    price) or passed. The node reveals sealed bids automatically."""
+    """Confirms that the committee has recorded an auction bid in its log.
+
+    `position` is that of the log entry. `said` is `sealed`, `placed`, `accepted` (the price of a
+    Dutch auction) or `passed`. The node reveals sealed bids automatically."""
 
     auction: str
     said: Literal["accepted", "passed", "placed", "sealed"]
@@ -170,7 +189,8 @@ class AuctionBidDone(TypedDict):
 
 
 class AuctionOpened(TypedDict):
-    """An auction that was opened, in the entry at `position`."""
+    """Confirms that an auction was opened. `position` says where in the committee's log this is
+    recorded."""
 
     auction: str
     position: int
@@ -178,9 +198,12 @@ class AuctionOpened(TypedDict):
 
 
 class Cell(TypedDict):
-    """The value of `owner`'s cell `name`, as `base64`, and as `text` if it is UTF-8. If the cell
-    does not exist, `revision` is 0 and the rest is null. `holder` is the account that wrote it.
-    `left_ms` is the agreed time until it expires, or null if it never does."""
+    """The content of a cell, which is a small named value that a committee replicates.
+
+    The cell is identified by `owner` and `name`. Its value is given as `base64`, and as `text` if
+    it is UTF-8. If the cell does not exist, `revision` is 0 and the rest is null. `holder` is the
+    account that wrote it. `left_ms` is the agreed time until it expires, or null if it never
+    does."""
 
     owner: str
     name: str
@@ -192,10 +215,11 @@ class Cell(TypedDict):
 
 
 class DataValue(TypedDict):
-    """The value that `peer_id` published under a key, in the entry at `position` of its log.
-    `time_ms` is the entry's time as claimed by its author. `text` is the value if it is UTF-8, else
-    None. Frozen means that the author later forked its log, and its entries from there on are
-    ignored."""
+    """A value that the peer `peer_id` published under a key, in its own signed log.
+
+    `position` is that of the log entry, and `time_ms` is the entry's time as claimed by its author.
+    `text` is the value if it is UTF-8, else None. Frozen means that the author later forked its
+    log, and its entries from there on are ignored."""
 
     peer_id: str
     namespace: str
@@ -209,14 +233,17 @@ class DataValue(TypedDict):
 
 
 class DataPage(TypedDict):
-    """Values of one key, by peer; `next` is the cursor of the next page, None at the end."""
+    """One page of the values that different peers have published under the same key.
+
+    The values are sorted by peer. `next` is the cursor of the next page, None at the end."""
 
     values: list[DataValue]
     next: str | None
 
 
 class DataWritten(TypedDict):
-    """A change recorded in this node's own log, in the entry at `position`."""
+    """Confirms that this node published or removed a value. The change is recorded at `position` in
+    the node's own signed log."""
 
     peer_id: str
     namespace: str
@@ -229,7 +256,8 @@ Fact = dict[str, Any]
 
 
 class Executed(TypedDict):
-    """An operation that was executed, in the entry at `position`."""
+    """The response to a request that the committee has executed, with the position of the log entry
+    that records it."""
 
     operation: str
     position: int
@@ -237,8 +265,10 @@ class Executed(TypedDict):
 
 
 class GraphTask(TypedDict):
-    """One task of a step. `id` identifies its latest attempt, `tries` counts the attempts, and
-    `paid` is their total cost. The state `taken` means that it is being opened."""
+    """The progress of one task in a graph (a job of dependent tasks).
+
+    `id` identifies its latest attempt, `tries` counts the attempts, and `paid` is their total cost.
+    The state `taken` means that it is being opened."""
 
     state: Literal["done", "failed", "open", "taken", "waiting"]
     tries: int
@@ -250,7 +280,10 @@ class GraphTask(TypedDict):
 
 
 class GraphStep(TypedDict):
-    """A step, and the steps that it depends on. `tasks` is empty until their number is known."""
+    """One step of a graph (a job of dependent tasks): the tasks that carry it out, and the steps
+    whose results it needs.
+
+    `tasks` is empty until their number is known."""
 
     name: str
     capability: str
@@ -260,8 +293,9 @@ class GraphStep(TypedDict):
 
 
 class GraphShown(TypedDict):
-    """The progress of a graph. `paid` plus `held` (reserved for running tasks) never exceeds
-    `budget`.
+    """The progress and the cost so far of a graph (a job of dependent tasks).
+
+    `paid` plus `held` (reserved for running tasks) never exceeds `budget`.
 
     In the state `stopping`, no more tasks start, because of `reason`, and the running ones end.
     `waiting`: why the next tasks cannot be opened now."""
@@ -283,8 +317,10 @@ class GraphShown(TypedDict):
 
 
 class TaskScore(TypedDict):
-    """One judge's score, from 0 to 100. For a voter: the percentage of its answers with which the
-    others agree, corrected for chance."""
+    """The score from 0 to 100 that one judge gave a task's result.
+
+    For a voter, it is the percentage of its answers with which the others agree, corrected for
+    chance."""
 
     judge: str
     score: int
@@ -333,11 +369,13 @@ class Task(TypedDict):
 
 
 class TaskLog(TypedDict):
-    """The unverified output that a task's executor reports. `agent` is None until there is an
-    executor.
+    """A piece of a task's standard error output, with the task's progress, as reported by the node
+    that runs it. Nobody verifies this report.
 
-    `text` is a piece of its standard error, with control characters escaped. Repeat the request
-    with `agent` and `offset` to get the next piece; `more`: the next piece is already available.
+    `agent` is that node, or None until there is one.
+
+    `text` is the piece of standard error, with control characters escaped. Repeat the request with
+    `agent` and `offset` to get the next piece; `more`: the next piece is already available.
     `skipped`: bytes before `text` that the agent no longer has. `failure`: why its last run gave no
     result."""
 
@@ -364,8 +402,10 @@ class TaskLog(TypedDict):
 
 
 class TaskPlan(TypedDict):
-    """The estimated auction and cost of tasks, as of log `position`; see
-    `protocols/agents/task_plan.py`."""
+    """An estimate of what some tasks would cost and how they would be auctioned, made before they
+    are submitted.
+
+    It is based on the state at log `position`; see `protocols/agents/task_plan.py`."""
 
     position: int
     capability: str

@@ -1,7 +1,7 @@
 """Log records of general auctions, in which any account with credits buys or sells goods and
 services.
 
-(Facts about bidding for a task are in `facts.py`, from `BiddingOpened` on.)
+(Facts about bidding for a task are in `__init__.py`, from `BiddingOpened` on.)
 """
 
 from typing import Annotated, Literal

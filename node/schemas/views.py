@@ -83,9 +83,9 @@ class ScorePeriod(Answer, frozen=True):
     snapshot will add, position and time are None, and the result is computed as if that snapshot
     were taken now. From the counted part of the receipts:
 
-    after.good = before.good * 63 // 64 + sum(good * counted_ppm // 10^6) after.bad = before.bad *
-    255 // 256 + sum(bad * counted_ppm // 10^6) score_ppm = 10^6 * after.good // (after.good +
-    after.bad + 10^6)
+    after.good = before.good * 63 // 64 + sum(good * counted_ppm // 10^6)
+    after.bad = before.bad * 255 // 256 + sum(bad * counted_ppm // 10^6)
+    score_ppm = 10^6 * after.good // (after.good + after.bad + 10^6)
     """
 
     snapshot: int | None
