@@ -50,7 +50,7 @@ def serve_a2a(
     if budget is not None and capability is None:
         raise Problem(
             "invalid-option",
-            "--budget needs --capability: it applies only to messages that name no capability",
+            "--budget needs --capability: it is the budget for that default kind of task",
             remedy="add --capability NAME; other messages set their own budget",
         )
     found = open_home(home)

@@ -203,7 +203,7 @@ def prune(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Delete a committee's old batches and facts, up to a certified state.
+    """Free disk space by deleting the old entries of a committee's log.
 
     The remaining log is verifiable from that state on; `ledger verify` shows where it starts.
     Votes, balances, open tasks, peers' logs and evidence are kept. The node must not be running; a

@@ -157,7 +157,7 @@ def reopen(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Reopen the stale bridge between NAME and --committee.
+    """Allow transfers of credits between two committees again, after their bridge expired.
 
     A bridge goes stale if it is not renewed for too long: certificates alone can then no longer
     prove who the other committee's members are. This command attests to those members, from this

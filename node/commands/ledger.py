@@ -124,7 +124,7 @@ def prove(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Write a light proof, which anybody can verify with only the genesis.
+    """Write a proof of a log entry, which anybody can verify with only the genesis file.
 
     It proves a task's outcome, or the facts at one log position.
 

@@ -47,7 +47,7 @@ def get(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Fetch certified data together with its proof.
+    """Fetch a balance, task or other record, with the members' signatures that prove it.
 
     Needs the running node; the output is the API's response to `?proof=1`. Accounts and reputations
     are proven as of the latest certified state, everything else by the latest facts about it.

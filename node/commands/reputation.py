@@ -103,7 +103,7 @@ def explain(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show how a score was computed, receipt by receipt.
+    """Show how a reputation score was computed from the ratings of past work.
 
     G and B are the accumulated weights of an agent's good and bad results. Each receipt is a fact
     in the committee's log, at the position shown.

@@ -30,7 +30,7 @@ app = make_app("Upgrade the network's rules.")
 def status(
     committee: CommitteeOption = MAIN, home: HomeOption = None, json: JsonOption = False
 ) -> None:
-    """Show the active version of the rules, and the versions that each member supports.
+    """Show the active version of the consensus rules, and the versions each member supports.
 
     \b
     Example:
@@ -55,7 +55,7 @@ def status(
 def list_versions(
     committee: CommitteeOption = MAIN, home: HomeOption = None, json: JsonOption = False
 ) -> None:
-    """List the versions that this program or the committee's log knows.
+    """List the versions of the consensus rules, and which one the committee uses.
 
     \b
     Example:
@@ -80,7 +80,7 @@ def consent(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Vote, as a member, to switch to a newer version of the rules.
+    """Vote, as a member, to switch to a newer version of the consensus rules.
 
     The first consent proposes the switch. Once a quorum has consented, the epoch ends and the new
     version takes effect; this cannot be undone. A member whose software does not support the

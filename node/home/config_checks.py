@@ -97,9 +97,9 @@ def _check_trades(name: str, items: Sequence[Want | Sell], place: Place) -> None
         if any(other.lots == item.lots for other in items[:number]):
             raise Problem(
                 "invalid-config",
-                f"[[{name}]] {', '.join(item.lots)} appears twice",
+                f"two [[{name}]] entries name the same goods: {', '.join(item.lots)}",
                 where=place((name, number, "lots")),
-                remedy="units are counted by lot name: merge the two entries",
+                remedy="merge the two entries into one",
             )
 
 

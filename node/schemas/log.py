@@ -1,4 +1,4 @@
-"""API schemas for a committee's log: entries, pages and gaps."""
+"""API schemas for reading a committee's log: its entries, and the ranges this node lacks."""
 
 from collections.abc import Sequence
 

@@ -378,7 +378,7 @@ def pay(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Prepay calls to an actor.
+    """Pay in advance for calls to an actor (a replicated object) that charges for them.
 
     The actor's owner receives the credits at once. Each of your calls deducts its price from the
     prepaid amount.

@@ -153,7 +153,7 @@ class AuctionService:
                 "no-file",
                 "the auctioned item has nothing to download, since it was delivered without a"
                 f" file: {found[0].note}",
-                remedy="the item was delivered another way",
+                remedy="follow the seller's note, or ask the seller",
                 status=409,
             )
         return await fetch_delivery(self._place, found[0])

@@ -159,9 +159,11 @@ class MarketHandlers(Handlers):
     async def _report(
         self, request: Request, name: Name, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """Rate how well an auction's winner tuned a shared setting (body: VariableReport). The
-        first request commits to this committee member's rating; repeating it after reporting has
-        closed reveals the rating.
+        """Rate, as a committee member, how well a shared setting was managed by the account that
+        had bought the right to set it.
+
+        The body is a VariableReport. The first request commits to this member's rating; repeating
+        it after reporting has closed reveals the rating.
 
         The setting is a variable, and the rating is the member's report on one term (the period for
         which the winner controlled it).

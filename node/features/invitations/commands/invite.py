@@ -118,7 +118,7 @@ def show_line(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Print an invitation's line again.
+    """Print again the line of text with which an invited node joins.
 
     \b
     Example:

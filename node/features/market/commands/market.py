@@ -101,7 +101,7 @@ def halts(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show when markets were halted, and why.
+    """Show when the sale of a kind of task was halted, and why.
 
     \b
     Example:

@@ -108,7 +108,7 @@ def open_variable(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Create a variable, and auction the right to set it for its first term.
+    """Create a variable (a shared setting), and auction the right to set it for a period.
 
     The reward pool is taken from this account; the remainder is returned after the last term.
 
@@ -142,7 +142,7 @@ def _open(terms: dict[str, Any], committee: str, home: Path | None, json: bool) 
 def list_variables(
     committee: CommitteeOption = MAIN, home: HomeOption = None, json: JsonOption = False
 ) -> None:
-    """List the variables that are open.
+    """List the variables: shared settings whose control is auctioned for a period.
 
     \b
     Example:
@@ -187,7 +187,7 @@ def set_variable(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Set a variable; this account must have won its current term.
+    """Set a variable (a shared setting) whose control this account has won at auction.
 
     \b
     Example:
@@ -209,7 +209,7 @@ def report(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Report, as a member, how well a variable's last term met its objective.
+    """Rate, as a member, how well the last holder of a shared setting met its stated goal.
 
     The node commits to the report, stores it in its home, and reveals it once all members have
     reported or the time is up. Keep the node running until then, or restart it in time.
@@ -233,7 +233,7 @@ def history(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show a variable's history: holders, values and reports.
+    """Show who has controlled a shared setting, the values they set, and their ratings.
 
     \b
     Example:
