@@ -111,13 +111,13 @@ class Actor:
 
     @property
     def key(self) -> str:
-        """The key that distinguishes this actor from others of its program: `anna` if the actor's
-        address is `shopping/anna`."""
+        """The key that tells this actor apart from other actors running the same program: `anna` if
+        the actor's address is `shopping/anna`."""
         return self._turn.key
 
     @property
     def caller(self) -> str:
-        """The PeerId of the account that sent the current message."""
+        """The id (PeerId) of the account that sent the message that this actor is handling."""
         return self._turn.caller
 
     @property

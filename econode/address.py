@@ -44,8 +44,8 @@ class Place:
 
 
 def make_url(address: str, port: int) -> str:
-    """Return the URL at which local programs reach a listener; a wildcard address becomes
-    loopback."""
+    """Return the URL at which programs on this machine reach a server that listens on `address` and
+    `port`. A wildcard address, such as `0.0.0.0`, is replaced by the loopback address."""
     host = _ANY.get(address, address)
     return f"http://[{host}]:{port}" if ":" in host else f"http://{host}:{port}"
 
@@ -57,7 +57,8 @@ def make_place(home: str | os.PathLike[str] | None, url: str | None, token: str 
 
 
 def _read_info(home: Path) -> dict[str, Any]:
-    """Read the API address and the PeerId that a running node writes to node.json."""
+    """Read a running node's API address and id (PeerId) from the file `node.json`, which the node
+    writes in its home directory."""
     try:
         info = json.loads((home / "node.json").read_bytes())
         return {key: info[key] for key in ("api_address", "api_port", "peer_id")}

@@ -229,7 +229,8 @@ class AsyncNode:
         key: str | None = None,
         **wishes: Unpack[Wishes],
     ) -> Explained:
-        """Run one task, and let the node choose its verification, auction and committee.
+        """Run one task, and let the node choose how to auction it, how to verify its result and
+        which committee handles it.
 
         If no agent takes or can verify the first task, the node may try once more on other terms,
         within the same budget.
@@ -410,7 +411,8 @@ class AsyncNode:
         return cast(responses.GraphShown, await self.ask("GET", f"/v1/graphs/{graph}"))
 
     async def get_receipt(self, graph: str) -> bytes:
-        """Get a proof of which tasks made a graph's results, and at what price (its receipt).
+        """Get the receipt of a graph of dependent tasks: a proof of which tasks produced the
+        graph's results, and at what price.
 
         Args:
             graph: The graph's id, or a unique prefix of the id.

@@ -53,7 +53,8 @@ class Barrier:
         self._id = hashlib.sha256(name).hexdigest()[:ID_CHARS]
 
     async def cross(self, wait: float | None) -> int:
-        """Wait until all parties have arrived, and return the round's fencing token.
+        """Wait until all parties have arrived at the barrier, and return a fencing token: a number
+        that increases each time the barrier opens.
 
         A party that is cancelled leaves the barrier.
         """
@@ -67,7 +68,8 @@ class Barrier:
             raise
 
     def cross_blocking(self, wait: float | None) -> int:
-        """Block until all parties have arrived, and return the round's fencing token.
+        """Block until all parties have arrived at the barrier, and return a fencing token: a number
+        that increases each time the barrier opens.
 
         A party that is interrupted by Ctrl-C leaves the barrier.
         """

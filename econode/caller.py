@@ -49,8 +49,8 @@ class Caller:
         self._address: Address | None = None
 
     def at(self, committee: str) -> "Caller":
-        """Return a copy of this client that directs its requests to another of the node's
-        committees. Both copies share their HTTP connections."""
+        """Return a copy of this client whose requests concern `committee`, for a node that takes
+        part in several committees. Both copies share their HTTP connections."""
         other = copy(self)
         other.committee = committee
         return other
@@ -188,8 +188,8 @@ class Caller:
         return Request(method, self._address.url + path, authorised, given, content)
 
     async def _look(self) -> Address:
-        """Find the node's address and check its PeerId, so that no other program receives the
-        token."""
+        """Find the node's address and check the identity of the server there, so that the API token
+        is not sent to another program by mistake."""
         address = self._find()
         request = Request("GET", f"{address.url}/health", {}, {}, answer_s=CONNECT_S_MAX)
         try:

@@ -134,7 +134,8 @@ def call(function: Callable[..., Any], data: bytes) -> bytes:
 
 
 def attempt(run: Run, data: bytes) -> bytes | RunFailed:
-    """Call `run` on an input and return its result, or a RunFailed for any exception."""
+    """Call `run`, the function that runs a task, on the task's input. Returns the result, or a
+    `RunFailed` that describes any exception that the function raised."""
     try:
         return run(data)
     except RunFailed as failed:

@@ -53,8 +53,8 @@ class Connection(Node):
 
     @property
     def asker(self) -> bytes:
-        """A hash of the token passed to `connect`, to tell callers apart without exposing
-        tokens."""
+        """A hash of the API token passed to `connect`. It identifies the user of this connection
+        without exposing the token."""
         return hashlib.sha256((self._place.token or "").encode()).digest()
 
     def close(self) -> None:
@@ -80,7 +80,11 @@ class Connection(Node):
         finish(self._entered.pop().close())
 
     def _choose_trust(self) -> SSLContext | bool:
-        """Return the TLS context, or False for plain HTTP: loading certificates takes 30 ms."""
+        """Return the TLS context for checking the node's certificate, or False if the node is
+        reached over plain HTTP.
+
+        Skipping the context saves the 30 ms that loading certificates takes.
+        """
         is_plain = (self._place.url or "http://").lower().startswith("http://")
         return False if is_plain else make_context(self._ca_file)
 

@@ -104,7 +104,8 @@ class InputRejected(TaskFailed):
 
 
 class LeaseLost(Error):
-    """The lease of a lock, election or job expired while its holder was still working.
+    """A program lost its lease (the expiring claim on a lock, a leadership or a one-time job) while
+    it was still working.
 
     Args:
         name: The name of the lock, election or job.

@@ -55,7 +55,10 @@ class Named(NamedTuple):
     is_list: bool = False
 
     def read(self) -> bytes:
-        """Read the file, converting scripts and lists to UTF-8. Raises Error if that fails."""
+        """Read this file for upload with a graph of tasks. Raises Error if the file is unreadable.
+
+        A Python script or a list of lines is converted to UTF-8; Error is raised if it is not text.
+        """
         try:
             data = self.path.read_bytes()
             if self.is_list:
@@ -88,7 +91,8 @@ def list_files(graph: Mapping[str, Any], folder: Path) -> Iterator[Named]:
 
 
 def check_names(paths: Iterable[Path], where: str) -> None:
-    """Raise Error if two of a script's files have the same name, since they share one directory."""
+    """Raise Error if two files that are sent along with a script have the same name, because the
+    script receives all of them in one directory."""
     first: dict[str, Path] = {}
     for path in paths:
         if (other := first.setdefault(path.name, path)).resolve() != path.resolve():

@@ -103,7 +103,8 @@ class Lease:
             raise LeaseLost(self.name, "the lease expired, or its cell was overwritten")
 
     async def conclude(self) -> None:
-        """Hook for subclasses, called before `release` if the block ended without an exception."""
+        """Do any final work before the lease is released. Subclasses override this hook, which runs
+        only if the `with` block that held the lease raised no exception."""
 
     async def release(self) -> None:
         """Release the lease, so that other programs need not wait for it to expire."""

@@ -24,7 +24,8 @@ class Once(Lease):
     """The lease held by the program that is doing a one-time job."""
 
     async def begin(self, wait: float | None) -> bool:
-        """Acquire the job's lease. Returns False if the job is already done."""
+        """Acquire the lease (an expiring lock) that lets only this program do a one-time job.
+        Returns False if the job is already done."""
         try:
             await self.take(wait)
         except _DoneBefore:
@@ -50,7 +51,8 @@ class Once(Lease):
 
 @asynccontextmanager
 async def do_once(job: Once, wait: float | None) -> AsyncGenerator[Lease | None, None]:
-    """Yield the job's lease to an `async with` block, or None if the job is already done."""
+    """Hold the lease (an expiring lock) on a one-time job during an `async with` block. Yields the
+    lease, or None if some program has already completed the job."""
     if await job.begin(wait):
         async with keep(job):
             yield job
@@ -60,7 +62,8 @@ async def do_once(job: Once, wait: float | None) -> AsyncGenerator[Lease | None,
 
 @contextmanager
 def do_once_blocking(job: Once, wait: float | None) -> Iterator[Lease | None]:
-    """Yield the job's lease to a `with` block, or None if the job is already done."""
+    """Hold the lease (an expiring lock) on a one-time job during a `with` block. Yields the lease,
+    or None if some program has already completed the job."""
     if finish(job.begin(wait)):
         with keep_blocking(job):
             yield job

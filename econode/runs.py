@@ -73,7 +73,11 @@ class Control:
 
     @contextmanager
     def as_current(self) -> Iterator[None]:
-        """Make `get_control` return this control in the current thread during the `with` block."""
+        """Mark this object's task as the one that the current thread runs during the `with` block,
+        so that the thread's progress reports and error output are recorded for that task.
+
+        Inside the block, `get_control` returns this object.
+        """
         token = _current.set(self)
         try:
             yield

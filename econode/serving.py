@@ -156,8 +156,8 @@ class Host:
         self._wall_s, self._output_bytes_max = float("inf"), INPUT_BYTES_MAX
 
     def adopt_limits(self, limits: Mapping[str, Any]) -> None:
-        """Use the same limits on a run as the node enforces, so that this server reports the same
-        outcome for a task as the task's buyer sees."""
+        """Adopt the node's limits on a task's running time and result size, so that this server and
+        the node agree on whether a task exceeded them."""
         self._wall_s = limits.get("wall_s", self._wall_s)
         self._output_bytes_max = limits.get("output_bytes_max", self._output_bytes_max)
 
@@ -198,8 +198,11 @@ class Host:
     def answer(
         self, run: Run, data: bytes, task: str, control: Control | None = None
     ) -> bytes | RunFailed:
-        """Run one task once fewer than the maximum are running: call `run` on the input, report the
-        outcome to the `tell` callback, and return it."""
+        """Run one task by calling `run` on its input, and return the result or the failure. Waits
+        first if the maximum number of tasks is already running.
+
+        The outcome is also reported to the `tell` callback.
+        """
         control, asked = control or Control(task), time.monotonic()
         with self._places, control.as_current():
             began = time.monotonic()
@@ -228,7 +231,8 @@ class _Server(ThreadingHTTPServer):
     request_queue_size = 128
 
     def handle_error(self, *_: Any) -> None:
-        """Ignore a broken connection: the node stopped waiting, and logs that itself."""
+        """Ignore a broken connection to the node. It means that the node stopped waiting for the
+        response, which the node records in its own log."""
 
 
 class _Handler(BaseHTTPRequestHandler):
@@ -328,4 +332,8 @@ class _Handler(BaseHTTPRequestHandler):
             self.wfile.write(body)
 
     def log_message(self, *_: Any) -> None:
-        """Suppress the HTTP access log; the host's `tell` callback reports each request instead."""
+        """Suppress the HTTP server's access log, because each task's outcome is reported
+        separately.
+
+        The report goes to the `tell` callback of `Host`.
+        """

@@ -113,7 +113,8 @@ class Waiting:
     """The async HTTP transport, for asyncio or trio."""
 
     def __init__(self, verify: SSLContext | bool) -> None:
-        """`verify` is the TLS context, or False for plain HTTP, to avoid loading certificates."""
+        """Create the async HTTP transport. `verify` is the TLS context for HTTPS; for plain HTTP it
+        is False, which avoids loading certificates."""
         self._pools = _Pools(httpx.AsyncClient, verify)
 
     async def ask(self, request: Request) -> Answer:

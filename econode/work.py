@@ -254,7 +254,8 @@ async def wait(caller: Caller, task: str, accept: Accept | None) -> Result:
 
 
 async def wait_behind(caller: Caller, task: str, accept: Accept | None, start: int) -> Result:
-    """Wait for the result of a task that was opened at log position `start`. Raises TaskFailed."""
+    """Wait for a task's result by following the committee's log after position `start`, where the
+    task was submitted. Raises TaskFailed if the task fails."""
     async with aclosing(_follow(caller, {task: _Open(task, 0, b"")}, start, accept)) as ended:
         return (await anext(ended)).result
 
@@ -293,8 +294,8 @@ async def _follow(
 async def _listen(
     caller: Caller, under_way: "dict[str, _Open]", start: int, accept: Accept | None
 ) -> AsyncGenerator[Done, None]:
-    """Yield the outcome of each task in `under_way`, from the log's events after position
-    `start`."""
+    """Yield the outcome of each unfinished task (those in `under_way`) as it ends, by reading the
+    events that the committee's log records after position `start`."""
     events = caller.follow("/v1/events", {"topic": "tasks", "from": start + 1}, queues=False)
     async with aclosing(events):
         async for _, event in events:

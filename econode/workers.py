@@ -177,8 +177,8 @@ class _Worker:
         raise fail_in_time(seconds_max)
 
     def _pass_errors(self, control: Control) -> bool:
-        """Copy the worker's pending standard error to ours and to the run's log. Returns False at
-        EOF."""
+        """Copy the worker's pending error output to this process's standard error and to the
+        running task's log. Returns False once the worker has closed the stream."""
         try:
             data = os.read(self._errors.fileno(), _PIPE_BYTES_MAX)
         except BlockingIOError:
@@ -228,8 +228,9 @@ def _work(
     folder: Path,
     limits: dict[str, int],
 ) -> None:
-    """Run a worker process: load and describe the function, then answer inputs until the pipe
-    closes."""
+    """Run the main loop of a worker process: load the function that runs tasks, send its
+    description to the parent process, then call it on each input until the parent closes the pipe.
+    """
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C is for the parent, which lets us finish
     os.setsid()
     os.dup2(2, 1)  # what the function prints is no answer of the command
@@ -262,7 +263,8 @@ def _work(
 
 
 def _forget_command() -> None:
-    """Unload the node's packages from a new worker, which inherits them from the `econode` command.
+    """Remove Econode's server modules from `sys.modules` in a new worker process, which inherits
+    them from the `econode` command that started it.
 
     Otherwise they would shadow a user's module of the same name, such as `node.py`.
     """

@@ -147,8 +147,8 @@ def make_task(name: TaskName, found: responses.Task, result: bytes | None) -> a2
 
 
 def make_status(name: TaskName, found: responses.Task) -> a2a.TaskStatus:
-    """Build an A2A task status, with a message that gives the state or why the task failed or
-    waits."""
+    """Convert the node's status of a task to an A2A task status. The attached message says why the
+    task failed or is waiting, or otherwise names the task's state."""
     text = found["reason"] or found["waiting"] or found["state"]
     message = a2a.Message(
         message_id=f"{name.task}.{found['state']}",
@@ -164,7 +164,8 @@ def make_status(name: TaskName, found: responses.Task) -> a2a.TaskStatus:
 
 
 def make_artifact(found: responses.Task, result: bytes) -> a2a.Artifact:
-    """Build the A2A artifact of a task's result, with the receipt in its metadata."""
+    """Wrap a task's result as an artifact, the A2A protocol's form of output. The metadata gives
+    the task's id and price, the node that ran it, and whether the result was verified."""
     try:
         part = a2a.Part(text=result.decode(), media_type=MEDIA_TYPES[0])
     except UnicodeDecodeError:

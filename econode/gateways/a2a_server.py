@@ -175,8 +175,8 @@ class Door(RequestHandler):
         return found
 
     async def _read_own(self, node: AsyncNode, id_: str, context: ServerCallContext) -> TaskName:
-        """Decode a task id and check that the caller's token opened the task or is the owner's
-        token.
+        """Decode an A2A task id and check that the caller may access the task: the caller's API
+        token must be the one that submitted the task, or belong to the node's owner.
 
         Raises TaskNotFoundError for another token's task, as if the task did not exist.
         """
@@ -249,7 +249,8 @@ class Gate:
         await self._app(scope, _limit(receive), send)
 
     async def _check(self, headers: Mapping[str, str]) -> Refused | None:
-        """Return the node's refusal if the request's token is invalid, otherwise None.
+        """Ask the node whether an HTTP request's API token is valid. Returns the node's error if
+        the token is invalid, otherwise None.
 
         Other errors are ignored here: the request's handler meets them again and reports them as
         A2A errors.
@@ -409,7 +410,7 @@ async def _fetch(node: AsyncNode, found: responses.Task) -> bytes | None:
 
 
 async def _pay(node: AsyncNode, found: responses.Task) -> responses.Task:
-    """Pay for a delivered result that no other agent verifies, and return the task's new status."""
+    """Pay for a task's result that no second node verifies, and return the task's new status."""
     with suppress(Refused):  # whoever may not pay it waits until silence has
         body = {"paid_ppm": 1_000_000}
         return cast(
@@ -419,7 +420,8 @@ async def _pay(node: AsyncNode, found: responses.Task) -> responses.Task:
 
 
 async def _follow(node: AsyncNode, name: TaskName) -> AsyncGenerator[responses.Task, None]:
-    """Yield each status of a task until it ends, and pay for its result if nobody verifies it."""
+    """Yield each status of a task until the task ends. If the result is not to be verified by
+    another node, pay for the result as soon as it is delivered."""
     async with aclosing(node.watch(name.task)) as steps:
         async for found in steps:
             yield found
@@ -428,8 +430,8 @@ async def _follow(node: AsyncNode, name: TaskName) -> AsyncGenerator[responses.T
 
 
 async def _tell(node: AsyncNode, name: TaskName) -> AsyncGenerator[Event, None]:
-    """Yield a task's A2A events: the current task, each status change, and the result before the
-    last."""
+    """Yield the events that an A2A client receives while it follows a task: first the task as it is
+    now, then each change of status. The result is sent just before the final status."""
     is_first = True
     async with aclosing(_follow(node, name)) as steps:
         async for found in steps:

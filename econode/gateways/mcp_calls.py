@@ -56,7 +56,8 @@ class Call:
             return True
 
     async def give_up(self, node: AsyncNode) -> None:
-        """Cancel the task, unless a client knows its id or another call is waiting for it."""
+        """Cancel the task of an abandoned MCP tool call, unless the client was told the task's id
+        or an identical call is still waiting for the result."""
         with anyio.move_on_after(CANCEL_S_MAX, shield=True):
             async with self.lock:
                 if self.task and not self.is_told and self.waiting == 1:
