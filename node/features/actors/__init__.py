@@ -1,1 +1,2 @@
-"""Actors: stateful programs that are replicated on several nodes, their hosts."""
+"""Actors: stateful programs that are replicated on several nodes. Those nodes are called the hosts
+of the actor."""

@@ -90,7 +90,7 @@ def deploy(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Deploy actors, or update a deployment.
+    """Deploy a program as actors (replicated stateful objects), or update its deployment.
 
     Options that you omit keep their values, and the actors keep their state. With three hosts, the
     actors survive the loss of one.
@@ -161,7 +161,7 @@ def list_actors(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show deployments and where they run.
+    """List the deployed actors (replicated stateful programs) and where they run.
 
     \b
     Example:
@@ -308,7 +308,7 @@ def move(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Move an actor to another host.
+    """Move an actor (a replicated stateful program) to another node that hosts a replica.
 
     The other actors of its group move too, and no call is lost. They stay there as long as that
     host is up.
@@ -331,7 +331,7 @@ def stop(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Stop a deployment; `deploy` starts it again.
+    """Stop a deployed program's actors (stateful objects); `deploy` starts them again.
 
     \b
     Example:
@@ -344,7 +344,7 @@ def stop(
 
 @app.command("allow")
 def allow(owner: OwnerArgument, home: HomeOption = None, json: JsonOption = False) -> None:
-    """Host another node's actors on this machine.
+    """Let another node run its actors (replicated stateful programs) on this machine.
 
     That node, and the other hosts that it names, can then run any code on this machine, as the user
     that runs this node. Allow only people to whom you would give a login.
@@ -360,7 +360,7 @@ def allow(owner: OwnerArgument, home: HomeOption = None, json: JsonOption = Fals
 
 @app.command("deny")
 def deny(owner: OwnerArgument, home: HomeOption = None, json: JsonOption = False) -> None:
-    """Stop hosting another node's actors.
+    """Stop running another node's actors (replicated stateful programs) on this machine.
 
     \b
     Example:

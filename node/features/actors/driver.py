@@ -1,6 +1,8 @@
 """Connects the protocol that replicates actors (stateful programs) to this node's network, disk and
-worker processes. It feeds inputs to the state machine `Host`, and carries out the steps that it
-returns.
+worker processes.
+
+The driver feeds inputs to the protocol's state machine, `Host`, and carries out the steps that
+`Host` returns.
 
 Whatever arrives during a sync is handled together after it, and shares the next one. A failure of
 the disk ends the hosting as a crash would, and it begins again; the rest of the node goes on.

@@ -92,7 +92,7 @@ def ask(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Run a task; the node picks its checks.
+    """Run a task; the node picks the settings.
 
     A table of rules selects the verification method, the number of agents, the auction and the
     committee. The selection is printed on standard error, the result on standard output. To use

@@ -1,6 +1,7 @@
-"""Reopens the bridge (the channel for transfers of credits) between two committees after their
-knowledge of each other's membership has expired. The node attests who the other committee's members
-are now.
+"""Resumes transfers of credits between two committees whose records of each other's members are too
+old to trust. To that end, this node attests who the other committee's members are now.
+
+This reopens the bridge: the channel for transfers between the two.
 
 The rules are in `protocols/economy/members/reopenings.py`.
 

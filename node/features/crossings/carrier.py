@@ -68,8 +68,8 @@ class _Task:
 
 
 class Carrier:
-    """A background service that delivers pending transfers of credits between committees, and keeps
-    each committee's knowledge of the other's membership from expiring.
+    """A background service that delivers pending transfers of credits between committees. It also
+    renews each committee's record of who the other's members are, before that record expires.
 
     `places` holds the node's state in each committee, by committee id.
     """

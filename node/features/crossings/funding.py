@@ -1,4 +1,5 @@
-"""Funds tasks in one committee with credits from another, as a saga of committed steps.
+"""Pays for tasks in one committee with credits from another. The payment is a saga: a series of
+steps that are committed one by one.
 
 Credits leave `source`, arrive in `target`, pay the tasks there, and what is left goes back. Each
 step is an operation of this node's account or something that others do; the node notes a signed

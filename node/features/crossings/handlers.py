@@ -27,8 +27,8 @@ class CrossingHandlers(Handlers):
     async def _export(
         self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """Send credits to an account in a neighbouring committee: one that formed this committee,
-        or was formed by it.
+        """Send credits to an account in a neighbouring committee. Two committees are neighbours if
+        one of them created the other.
 
         The body is a `CrossingRequest`. Responds once the credits have left.
         """
@@ -40,8 +40,9 @@ class CrossingHandlers(Handlers):
     async def _reopen(
         self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
-        """Attest who the members of another committee are now, so that transfers of credits with it
-        can resume after its known membership has expired.
+        """Attest who the members of another committee are now. Transfers of credits from that
+        committee stop when the record of its members is too old to trust, and enough attestations
+        resume them.
 
         The body is a `ReopenRequest`. A quorum of members must attest alike to reopen the bridge.
         """

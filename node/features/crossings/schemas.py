@@ -94,8 +94,8 @@ class Reopened(Answer, frozen=True):
 
 
 class ReopenRequest(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request to resume transfers of credits with another committee, after its known membership
-    has expired.
+    """A request to resume transfers of credits with another committee, which stopped because the
+    record of that committee's members became too old to trust.
 
     `neighbour` is that committee's name or id.
     """

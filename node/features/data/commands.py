@@ -1,4 +1,8 @@
-"""econode data set, get, list, watch, remove: values for applications in peers' logs."""
+"""The commands `econode data set`, `get`, `list`, `watch` and `remove`, with which applications
+publish key-value pairs to other nodes and read theirs.
+
+Each peer keeps its values in its own log.
+"""
 
 import base64
 import json
@@ -61,7 +65,7 @@ def set_value(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Publish a value under this node's name.
+    """Publish a key-value pair from this node, for all peers to read.
 
     Returns once the value is in this node's log; other peers receive it soon after. Each change
     adds an entry to that log, so do not use this for values that change every second.
@@ -155,7 +159,7 @@ def list_keys(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """List the keys of a namespace.
+    """List the keys under which peers have published values in a namespace.
 
     \b
     Example:

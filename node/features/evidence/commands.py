@@ -1,4 +1,8 @@
-"""econode evidence list, show, submit, verify: proofs of offences, on this node and in files."""
+"""The commands `econode evidence list`, `show`, `submit` and `verify`, which handle proofs that a
+node or a committee signed contradictory statements.
+
+The proofs are on this node or in files.
+"""
 
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
@@ -75,7 +79,7 @@ def show_evidence(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show an offence and its outcome, and optionally save its evidence to a file.
+    """Show a proven case of misbehaviour and its penalty, and optionally save the proof.
 
     \b
     Example:

@@ -168,7 +168,7 @@ def list_graphs(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """List this node's graphs, the newest first.
+    """List this node's graphs (jobs of dependent tasks), the newest first.
 
     \b
     Example:
@@ -198,7 +198,9 @@ def show_graph(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show a graph as a tree, each step below a step that it depends on.
+    """Show the progress of a graph (a job of dependent tasks) as a tree of its steps.
+
+    Each step is shown below a step that it depends on.
 
     With --wait, exits with 1 if the graph failed.
 
@@ -228,8 +230,9 @@ def result(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Fetch a step's result. The results of several tasks are concatenated; a script's result is
-    its standard output.
+    """Fetch the result of one step of a graph (a job of dependent tasks).
+
+    The results of several tasks are concatenated; a script's result is its standard output.
 
     \b
     Example:
@@ -277,7 +280,9 @@ def cancel(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Cancel a graph: start no more tasks, and cancel the running ones.
+    """Cancel a graph (a job of dependent tasks), including the tasks that are running.
+
+    No more of its tasks are started.
 
     The cost depends on each task's progress, as with `econode task cancel`.
 

@@ -75,7 +75,7 @@ def add_hook(
 
 @app.command("list")
 def list_hooks(home: HomeOption = None, json: JsonOption = False) -> None:
-    """List webhooks, with the log position that each has reached.
+    """List webhooks, and how far in the committee's log each has received events.
 
     \b
     Example:

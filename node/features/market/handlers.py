@@ -28,9 +28,10 @@ class MarketHandlers(Handlers):
         cursor: Cursor = None,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """List each kind of task with its current guide price and whether its trading is halted.
+        """List each kind of task with its guide price (a non-binding price that follows demand),
+        and say whether trading in that kind of task is halted.
 
-        The guide price, or "posted price", follows demand and binds nobody.
+        The guide price is also called the "posted price".
         """
         found = await self._node.at(committee).market.prices()
         page, following = cut_page(found.prices, lambda each: each.capability, limit, cursor)
@@ -44,10 +45,11 @@ class MarketHandlers(Handlers):
         cursor: Cursor = None,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
-        """List the past guide prices of one kind of task, newest first.
+        """List the past guide prices (non-binding prices that follow demand) of one kind of task,
+        newest first.
 
-        The capability (the kind of task) is given by name or id. The guide price, or "posted
-        price", follows demand and binds nobody.
+        The capability (the kind of task) is given by name or id. The guide price is also called the
+        "posted price".
         """
         return answer(
             await self._node.at(committee).market.price_history(capability, limit, cursor)

@@ -1,5 +1,6 @@
-"""Reveals this node's sealed ratings when they are due, even after a restart. A rating (a "report")
-says how well an auction's winner tuned a shared setting (a "variable")."""
+"""Reveals this node's secret ratings when they are due, even after a restart. A rating (a "report")
+says how well an account managed a shared setting (a "variable") after winning control of that
+setting at auction."""
 
 import hashlib
 import logging
@@ -32,8 +33,8 @@ OPEN_MAX = 1_000
 
 
 class Reporter(Woken):
-    """Stores this node's sealed ratings of how well an auction's winner tuned a shared setting (a
-    "variable"), and reveals them when they are due.
+    """Stores this node's secret ratings, and reveals them when they are due. A rating says how well
+    an account managed a shared setting (a "variable") after winning control of it at auction.
 
     There is one instance for each committee.
     """

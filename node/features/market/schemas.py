@@ -49,8 +49,8 @@ class MarketPrices(Answer, frozen=True):
 
 
 class PricePoint(Answer, frozen=True):
-    """One point in the history of the guide price for a kind of task, with the figures of supply
-    and demand from which the price was computed.
+    """One past guide price for a kind of task, with the figures of supply and demand from which it
+    was computed. A guide price follows demand and binds nobody.
 
     The price was posted in the log entry at `position`.
     """
@@ -211,8 +211,9 @@ class VariableValue(Answer, frozen=True, forbid_unknown_fields=True):
 
 
 class VariableReport(Answer, frozen=True, forbid_unknown_fields=True):
-    """A committee member's rating of how well an auction's winner tuned a shared setting (a
-    "variable"), in millionths of the goal.
+    """A committee member's rating of an account that won, at auction, the right to control a shared
+    setting (a "variable"). It says how much of the setting's goal was reached, in parts per
+    million.
 
     The rating covers one term. The first request commits to the report; repeating it reveals the
     report once that is due.

@@ -1,5 +1,6 @@
-"""Registers the parts of a node that sell work: the list of the kinds of task that it offers, the
-agent that bids for tasks and runs them, and the HTTP handlers that manage the offers."""
+"""Registers the parts of a node that sell work: the list of the kinds of task on offer, the
+background service (the "agent") that bids for tasks and runs them, and the HTTP handlers that
+manage the offers."""
 
 from functools import partial
 

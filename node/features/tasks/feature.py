@@ -1,5 +1,6 @@
-"""Registers the parts of a node that serve its own tasks: the HTTP handlers, the exchange of task
-logs, and the background jobs that send input keys, count votes and explain failures."""
+"""Registers the parts of a node that handle the tasks that its user submits: the HTTP handlers, the
+exchange of task logs, and the background jobs that send decryption keys for inputs, count votes on
+results and explain failures."""
 
 from node.feature import Feature
 from node.features.tasks.failures import Failures

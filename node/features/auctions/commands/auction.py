@@ -378,7 +378,7 @@ def result(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Download the delivered file.
+    """Download the file that the seller in an auction delivered.
 
     Prints the raw bytes. With --json and without --output, the JSON contains them as base64.
 
@@ -408,7 +408,7 @@ def accept(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Accept a delivery, fully or in part.
+    """Accept goods bought at auction, and pay all or part of their price.
 
     If you do not answer by the deadline, the full price is paid.
 

@@ -86,7 +86,7 @@ def set_cell(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Write a cell's value.
+    """Write a cell, which is a small named value that the committee replicates.
 
     The value is replicated to every node of the committee. It locks a deposit of 256 credits plus
     one per byte, until it is overwritten, is deleted or expires. With --expect the write is a
@@ -112,7 +112,7 @@ def get_cell(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show a cell's value.
+    """Show a cell, which is a small named value that the committee replicates.
 
     \b
     Example:
@@ -137,7 +137,7 @@ def delete_cell(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Delete a cell and release its deposit.
+    """Delete a cell (a small replicated value), and release the deposit for storing it.
 
     \b
     Example:
@@ -164,7 +164,7 @@ def list_cells(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """List an account's cells, and the other accounts that may write them.
+    """List an account's cells (small replicated values), and who else may write them.
 
     \b
     Example:
@@ -189,7 +189,7 @@ def watch_cell(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show a cell's value and every change to it, until Ctrl-C.
+    """Show a cell (a small replicated value) and every change to it, until Ctrl-C.
 
     \b
     Example:
@@ -213,7 +213,7 @@ def allow_writer(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Give another account, such as your second machine's, write access to your cells.
+    """Let another account, such as your second machine's, write your cells (replicated values).
 
     \b
     Example:
@@ -232,7 +232,7 @@ def deny_writer(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Revoke an account's write access to your cells.
+    """Revoke an account's write access to your cells (small replicated values).
 
     \b
     Example:

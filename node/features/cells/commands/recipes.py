@@ -1,4 +1,5 @@
-"""econode elect, once, barrier, count: coordination between machines, built on cells."""
+"""The commands `econode elect`, `once`, `barrier` and `count`, which coordinate machines through
+small values that a committee replicates (cells)."""
 
 import contextlib
 import signal

@@ -93,7 +93,7 @@ def choose_credits(genesis: "Genesis") -> int:
 
 @app.command("list")
 def list_invitations(home: HomeOption = None, json: JsonOption = False) -> None:
-    """List your invitations, and whether their credits were claimed.
+    """List your invitations, and whether each newcomer has claimed the credits you gave.
 
     \b
     Example:
@@ -135,7 +135,7 @@ def remove_invitation(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Revoke an invitation and reclaim its remaining credits.
+    """Revoke an invitation, and take back the credits that the newcomer has not claimed.
 
     \b
     Example:

@@ -50,7 +50,7 @@ def prices(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show agents' asking prices and the prices of recent tasks.
+    """Show the prices that nodes ask for running tasks, and the prices of recent tasks.
 
     Asking prices are for a small input; `econode task plan --input FILE` shows them for a given
     file. With a CAPABILITY, shows the history of its posted price, a non-binding index of demand.
@@ -136,7 +136,9 @@ def screens(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Screen the log for cover bids, bid rotation, shills and wash trading.
+    """Search the committee's log for signs of collusion among bidders.
+
+    The tests look for cover bids, bid rotation, shills and wash trading.
 
     A finding is a hint to investigate, not proof, and changes no payment.
 

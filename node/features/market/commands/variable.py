@@ -168,7 +168,7 @@ def show_variable(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show a variable, its terms, and who holds the right to set it.
+    """Show a variable (a shared setting), its rules, and who has won the right to set it.
 
     \b
     Example:
@@ -209,7 +209,9 @@ def report(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Rate, as a member, how well the last holder of a shared setting met its stated goal.
+    """Rate, as a committee member, how well the winner of an auction managed a shared setting.
+
+    The rating says how far the last holder of the setting met its stated goal.
 
     The node commits to the report, stores it in its home, and reveals it once all members have
     reported or the time is up. Keep the node running until then, or restart it in time.

@@ -1,4 +1,5 @@
-"""Reads the --limit options of `econode serve`."""
+"""Reads the `--limit` options of `econode serve`, which restrict the resources that a task may use
+on this machine."""
 
 from dataclasses import fields
 from typing import Any

@@ -20,7 +20,7 @@ def reoffer(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Resume an offer after a wrong result.
+    """Sell work again after a wrong result.
 
     A capability whose result was outvoted stays withdrawn for 30 days. If you offer it before then
     and it is outvoted again, the account loses its whole bond and its seat, and is banned.

@@ -134,7 +134,7 @@ def submit(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Submit one task per file, or a graph of tasks.
+    """Submit one task per input file, or a graph: a job of dependent tasks.
 
     With --wait, waits for all results, prints the result of a single task, and exits with 1 if a
     task failed. With --funded-by as well, also waits for the unspent credits to return. Without

@@ -296,7 +296,7 @@ def reject(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Reject a delivered result; the whole price is burned.
+    """Reject a task's result; the credits for its price are destroyed, not paid or refunded.
 
     \b
     Example:
