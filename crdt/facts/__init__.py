@@ -144,8 +144,8 @@ class Offered(Fact, frozen=True, tag="offered"):
 
 
 class Paused(Fact, frozen=True, tag="paused"):
-    """Records that an agent missed a deadline, and is not invited to bid for tasks until it offers
-    its services again."""
+    """Records that an agent (a node that runs tasks) missed a deadline. It gets no invitations to
+    bid for tasks until it offers its services again."""
 
     agent: Key
 
@@ -296,8 +296,11 @@ class Accepted(RoundFact, frozen=True, tag="accepted"):
 
 
 class Undecided(RoundFact, frozen=True, tag="undecided"):
-    """Records that too few nodes got the same result for a task, and none was proven wrong. The
-    attempt ends without a grade for the agent that ran it."""
+    """Records that an attempt at a task ended without a decision: too few nodes got the same
+    result, and none was proven wrong.
+
+    The agent that ran the task gets no grade for the attempt.
+    """
 
     executor: Key
 
@@ -318,8 +321,11 @@ class Settled(RoundFact, frozen=True, tag="settled"):
 
 
 class TaskEnded(TaskFact, frozen=True, tag="task_ended"):
-    """A task ended; the rest of its escrow is returned to the requester. `deserted`: it failed in
-    the queue because no agent was available."""
+    """Records that a task ended, and that the unspent part of its budget returns from escrow to the
+    requester.
+
+    `deserted` means that the task failed in the queue because no agent was available.
+    """
 
     outcome: Literal["settled", "failed", "cancelled"]
     output: Digest | None

@@ -99,7 +99,10 @@ class Exported(Fact, frozen=True, tag="exported"):
 
 
 class Imported(Fact, frozen=True, tag="imported"):
-    """Credits arrived from another committee, which exported them as transfer `number`."""
+    """Records that credits sent from another committee arrived in an account of this committee.
+
+    `number` is the number that the sending committee gave the transfer.
+    """
 
     committee: CommitteeId
     number: U63

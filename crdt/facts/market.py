@@ -146,8 +146,8 @@ class VariableSet(VariableFact, frozen=True, tag="variable_set"):
 
 
 class ReportsAsked(VariableFact, frozen=True, tag="reports_asked"):
-    """Records that an account's period in control of a shared setting (a variable) is over, and
-    that members must now report how well it did.
+    """Records that an account's period in control of a shared setting (a variable) is over.
+    Committee members must now measure and report the results that the account achieved.
 
     Members commit to their measurements until the deadline.
     """
@@ -163,8 +163,8 @@ class ReportCommitted(VariableFact, frozen=True, tag="report_committed"):
 
 
 class ReportsClosed(VariableFact, frozen=True, tag="reports_closed"):
-    """Records that members must now reveal their sealed reports on how well a shared setting (a
-    variable) was controlled.
+    """Records that committee members must now reveal their sealed reports, which measure the
+    results that an account achieved while it controlled a shared setting (a variable).
 
     No more reports are taken; the committed ones are revealed until the deadline.
     """

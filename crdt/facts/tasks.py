@@ -167,8 +167,8 @@ class Judged(RoundFact, frozen=True, tag="judged"):
 
 
 class WorkAnswered(RoundFact, frozen=True, tag="work_answered"):
-    """Records how much of the price a requester chose to pay for a task's result; the rest is
-    destroyed.
+    """Records what share of the agreed price a requester chose to pay after seeing a task's result.
+    The unpaid credits are destroyed, not refunded.
 
     `paid_ppm` is that share. `silent`: the requester did not answer before the deadline, so it pays
     in full.
@@ -199,8 +199,8 @@ class KeyGiven(RoundFact, frozen=True, tag="key_given"):
 
 
 class KeyWithheld(RoundFact, frozen=True, tag="key_withheld"):
-    """Records that a task ended because the agents could not decrypt its input. The requester is
-    held responsible, so the agent that won the task is paid in full."""
+    """Records that a task ended because the nodes chosen to run it could not decrypt its input. The
+    requester, who must supply the key, still pays the winning bidder in full."""
 
     executor: Key
     paid: Amount

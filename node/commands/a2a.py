@@ -36,7 +36,7 @@ def serve_a2a(
     ] = None,
     home: HomeOption = None,
 ) -> None:
-    """Let A2A agents submit tasks to this node.
+    """Accept tasks from AI agents over A2A.
 
     Serves A2A 1.0 over JSON-RPC and REST until Ctrl-C. Its skills are the capabilities that agents
     currently offer. Callers need an API token of this node; the token's rights and spending limit

@@ -43,7 +43,7 @@ def backup(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Back up the node's home to one file.
+    """Back up the node's data directory (its home) to one file.
 
     Includes the ledger, votes, configuration, genesis, tokens, hooks, invitations and actors. The
     node may be running: each database is copied as a snapshot. The file is verified afterwards. The
@@ -125,7 +125,7 @@ def restore(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Restore a backup into a new home.
+    """Restore a node from a backup file into a new data directory (its home).
 
     The node then fetches newer log entries from its peers. A member only observes at first, until
     the committee has passed anything that it may have signed after the backup. Never start the old

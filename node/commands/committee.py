@@ -127,7 +127,7 @@ def list_committees(home: HomeOption = None, json: JsonOption = False) -> None:
 
 @app.command("show")
 def show_committee(name: NameArgument, home: HomeOption = None, json: JsonOption = False) -> None:
-    """Show a committee: its members and terms, and who has consented.
+    """Show a committee's members and settings, and who has agreed to join it.
 
     \b
     Example:
@@ -157,7 +157,8 @@ def reopen(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Allow transfers of credits between two committees again, after their bridge expired.
+    """Vote to resume transfers of credits between two committees. Transfers stop when one
+    committee's record of the other's members (a bridge) is too old to trust.
 
     A bridge goes stale if it is not renewed for too long: certificates alone can then no longer
     prove who the other committee's members are. This command attests to those members, from this

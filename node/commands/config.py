@@ -36,7 +36,7 @@ _REASON_COLUMNS_MAX = 96
 
 @app.command("check")
 def check(settings: SetOption = None, home: HomeOption = None, json: JsonOption = False) -> None:
-    """Validate config.toml, the environment and flags as `start` would.
+    """Check the node's settings (config.toml, environment and flags) without starting the node.
 
     On an error, exits with 1 and names the file and line, the variable or the flag. For an unknown
     key, suggests the closest known one.
@@ -84,7 +84,7 @@ def offer(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Add built-in capabilities to config.toml.
+    """Make this node offer to run built-in kinds of task, by adding them to config.toml.
 
     After its next start, the node offers them at the default price for new nodes.
 

@@ -47,7 +47,7 @@ def find(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Find agents, highest score first.
+    """Search for agents (nodes that offer to run tasks), best reputation first.
 
     Omits agents whose card has expired, who are banned, or who forked their log. Scores and bonds
     come from the committee; prices and addresses are self-reported.

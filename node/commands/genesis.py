@@ -58,7 +58,7 @@ def new(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Create genesis.json, with this node as the first member.
+    """Create genesis.json, the file that defines a new network, with this node as first member.
 
     \b
     Example:
@@ -98,7 +98,7 @@ def add(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Add a founding member, before the first start.
+    """Add a founding member to genesis.json (the network's definition) before the network starts.
 
     Send the file to all members afterwards: any change gives the network a different id.
 

@@ -46,7 +46,7 @@ def init(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Create a node's home directory.
+    """Create a node's data directory (its home).
 
     The home contains the key, the configuration and the API token. An existing config.toml is kept.
     If interrupted, the command can safely be run again. --genesis also adds a genesis to an

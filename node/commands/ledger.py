@@ -211,7 +211,7 @@ def verify(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Verify the whole ledger, an exported file of logs, or a light proof.
+    """Verify this node's copy of the logs, an exported file of logs, or a proof of a log entry.
 
     Checks every hash, signature, certificate and balance. If anything was altered, reports it and
     exits with 1. The node may be running.

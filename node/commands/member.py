@@ -117,7 +117,7 @@ def leave(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """End this node's membership.
+    """End this node's membership of the committee.
 
     It continues as an observer; its bond stays bonded. Members of a committee of four cannot leave.
     Returns when the change is committed.

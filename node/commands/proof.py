@@ -106,7 +106,9 @@ def verify(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Verify a proof or a graph's receipt offline, without a node or a ledger.
+    """Verify a saved proof of a record, or the receipt for a graph of dependent tasks, offline.
+
+    Needs neither a node nor a ledger.
 
     Exits with 1 if any byte of it is not backed by a quorum's signatures. An anchor (`econode
     ledger verify --light FILE --save-anchor`) is needed once the genesis is older than the

@@ -64,7 +64,7 @@ def top(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show the agents with the best scores.
+    """Show the agents (nodes that run tasks) with the best reputation scores.
 
     \b
     Example:

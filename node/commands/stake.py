@@ -176,7 +176,7 @@ def transfer(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Pay free credits to another account, here or in a neighbouring committee.
+    """Pay spendable credits to another account, in this committee or in a parent or child of it.
 
     Returns when the payment is executed. With --to-committee it waits until the credits have
     arrived; they arrive even if it is interrupted.
@@ -283,7 +283,7 @@ def bond(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Bond free credits as a security deposit.
+    """Lock some of this node's spendable credits as a security deposit (its bond).
 
     A bond is required to bid for tasks (bond_min) and to be a member (member_bond_min). It is
     burned if the node is caught cheating.
@@ -305,7 +305,7 @@ def unbond(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Withdraw part of the bond.
+    """Start withdrawing credits from this node's security deposit (its bond).
 
     The credits become free after the network's unbonding_ms. Until then they can still be burned
     for cheating, but no longer count towards a required bond.

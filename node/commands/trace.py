@@ -48,7 +48,7 @@ def trace(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show a task's history across ledgers.
+    """Show a task's history from nodes' logs.
 
     Lists every fact about the task, the agreed time since the first one, and which ledgers contain
     it. The nodes may be running. Exits with 1 if two ledgers disagree.

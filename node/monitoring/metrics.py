@@ -172,8 +172,10 @@ class PlaceMeter:
 
 
 class Telemetry:
-    """The metrics of one node; `render` returns them as text. Use it only from the node's own
-    task."""
+    """Collects the metrics of one node, which `render` returns in Prometheus' text format.
+
+    Use it only from the node's own async task.
+    """
 
     def __init__(self, node: NodeContext, disk: DiskWatch) -> None:
         self._node, self._disk = node, disk

@@ -30,8 +30,10 @@ COMPLAINT_SECONDS = 600.0
 
 
 class SpanSender:
-    """Exports spans as configured by OpenTelemetry's environment variables. Raises ValueError for
-    some invalid values."""
+    """Sends trace spans to the collector that OpenTelemetry's environment variables name.
+
+    Raises ValueError for some invalid values of those variables.
+    """
 
     def __init__(self, peer_id: str) -> None:
         about_node = {

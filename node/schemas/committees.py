@@ -13,7 +13,8 @@ CommitteeRole = Literal["member", "observer", "named", "none"]
 
 
 class Committee(Answer, frozen=True):
-    """An existing or proposed committee, as recorded in its parent's log.
+    """Describes an existing or proposed committee, as recorded in the log of the committee in which
+    it was proposed (its parent).
 
     `bond` and `free` are each member's initial credits; None where they differ (a genesis).
     """
@@ -32,7 +33,8 @@ class Committee(Answer, frozen=True):
 
 
 class Committees(Answer, frozen=True):
-    """The committees known to this node: its own, and those formed or proposed in them."""
+    """The committees known to this node: those that it takes part in, and the new committees that
+    their logs record as proposed or formed."""
 
     committees: tuple[Committee, ...]
     next: str | None = None

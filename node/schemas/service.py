@@ -150,7 +150,10 @@ class CommitteeMember(Answer, frozen=True):
 
 
 class Members(Answer, frozen=True):
-    """The committee's current members. `start` is the position after which this epoch began."""
+    """The committee's current members.
+
+    `start` is the log position after which the current epoch began.
+    """
 
     epoch: int
     start: int
@@ -254,8 +257,11 @@ class BlobsStored(Answer, frozen=True):
 
 
 class Task(Answer, frozen=True):
-    """A task, as recorded in the committee's log. Fields are None until the event has happened. A
-    page of tasks may also omit input, deadline, verifiers and reason."""
+    """The state of one task, as recorded in the committee's log.
+
+    A field is None until the event that sets it has happened. A page of tasks may also omit
+    `input`, `deadline_ms`, `verifiers` and `reason`.
+    """
 
     id: str
     state: TaskState

@@ -110,8 +110,11 @@ PLAIN = TaskOptions()
 
 
 class TaskAnswer(Answer, frozen=True, forbid_unknown_fields=True):
-    """A requester's verdict on a task's result: the share of the price that it pays, in parts per
-    million. The rest is destroyed, and 0 rejects the result."""
+    """A requester's verdict on a task's result: the share of the agreed price that the requester
+    chooses to pay, in parts per million.
+
+    The unpaid credits are destroyed, and 0 rejects the result.
+    """
 
     paid_ppm: Annotated[int, msgspec.Meta(ge=0, le=1_000_000)] = 1_000_000
 

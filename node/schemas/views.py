@@ -61,8 +61,8 @@ class ScoreReceipt(Answer, frozen=True):
 
 
 class ScoreRater(Answer, frozen=True):
-    """Shows how much one requester's tasks count towards agents' reputation in a period. Each
-    requester's influence is capped by an allowance.
+    """Shows how much the grades of one requester's tasks count towards the reputation of the nodes
+    that ran them. A cap for each period (the allowance) limits any one requester's influence.
 
     `handed` is the mass, good and bad, that it gave to all agents in the period, and `allowance`
     its least allowance in it. The share of each of its receipts that counts is:
