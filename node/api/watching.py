@@ -32,7 +32,7 @@ class Watching:
                 send,
                 Problem(
                     "not-found",
-                    "this path is not here, on the monitoring port",
+                    "the node's monitoring port does not serve this path",
                     remedy=remedy,
                     status=404,
                 ),

@@ -164,7 +164,8 @@ class ProofReader:
                 "too-large",
                 f"the committee's snapshot of the state has {size} bytes, but a proof may have at"
                 f" most {STATE_BYTES_MAX}",
-                remedy="prove the facts about it: econode stake show PEER --certificates",
+                remedy="prove the log's records of an account instead:"
+                " econode stake show PEER --certificates",
                 status=409,
             )
         chunks = self._connection.execute(
@@ -321,7 +322,7 @@ class ProofReader:
 def _no_state() -> Problem:
     return Problem(
         "not-certified",
-        "no quorum has certified a state of this committee yet",
+        "no quorum has certified a snapshot of this committee's state yet",
         remedy="a state is certified every `checkpoint_batches` batches of the genesis; until then "
         "prove facts: econode stake show PEER --certificates",
         status=409,
@@ -331,8 +332,8 @@ def _no_state() -> Problem:
 def _not_whole(position: int) -> Problem:
     return Problem(
         "epoch-not-held",
-        f"this node skipped the end of an epoch before position {position} by fetching a state, so"
-        " its ledger cannot prove who the members are",
+        f"this node skipped the end of an epoch before position {position} of the log (it caught"
+        " up from a snapshot), so its ledger cannot prove who the committee's members are",
         remedy="ask a node that has the whole log; `econode ledger verify` shows which part a node"
         " has",
         status=409,

@@ -67,7 +67,7 @@ def connect(home: Home, tell: Callable[[str], None] = lambda _: None) -> "NodeCl
 def not_running(home: Home) -> Problem:
     return Problem(
         "not-running",
-        "the node of this home is not running",
+        "the node of this home (its data folder) is not running",
         where=str(home.path),
         remedy=f"start it: {render_command('start', home=home.path)}",
         status=503,

@@ -144,7 +144,9 @@ def _choose(name: str | None) -> _Shell:
         return _SHELLS.get(Path(os.environ.get("SHELL", "")).name, _SHELLS["bash"])
     if name not in _SHELLS:
         raise Problem(
-            "invalid-option", f"no script for the shell {name!r}", remedy="give bash, zsh or fish"
+            "invalid-option",
+            f"no completion script for the shell {name!r}",
+            remedy="give bash, zsh or fish",
         )
     return _SHELLS[name]
 

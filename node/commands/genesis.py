@@ -157,7 +157,7 @@ def _exists(path: Path) -> Exception:
 
     return Problem(
         "genesis-exists",
-        "this home already belongs to a network",
+        "this home (the node's folder) already belongs to a network: it has a genesis file",
         where=str(path),
         remedy="see it with `econode genesis show`; before the first start you may remove the file",
         status=409,
@@ -176,7 +176,7 @@ def _find_own(home: Any, address: str | None) -> tuple[str, str]:
             "invalid-address",
             "this node picks a random port at start, so peers could not reach it",
             where=f"{home.config_path}, [network] listen",
-            remedy="choose a port there, or give --address MULTIADDR",
+            remedy="set a fixed port in [network] listen, or give --address MULTIADDR",
         )
     return home.load_peer_id(), check_dialable(own, "--address")
 

@@ -222,7 +222,9 @@ def pay_all(
             )
         peer = read_peer(to)
         if peer in wanted:
-            raise typer.BadParameter(f"{peer} is named twice")
+            raise typer.BadParameter(
+                f"{peer} is named twice as a recipient: give one amount for it"
+            )
         wanted[peer] = _read_amount(amount)
     with open_client(home, committee) as client:
         done = client.pay_all(wanted)

@@ -146,7 +146,7 @@ def parse_identity(text: str, address: str | None) -> tuple[str, str]:
     if len(told) > 1:
         raise Problem(
             "invalid-address",
-            f"two addresses: {given} and {address}",
+            f"the new member was given two addresses: {given} and {address}",
             where="--address",
             remedy="give one of them",
         )

@@ -97,7 +97,8 @@ def _check_trades(name: str, items: Sequence[Want | Sell], place: Place) -> None
         if any(other.lots == item.lots for other in items[:number]):
             raise Problem(
                 "invalid-config",
-                f"two [[{name}]] entries name the same goods: {', '.join(item.lots)}",
+                f"two [[{name}]] entries of the configuration name the same goods to trade:"
+                f" {', '.join(item.lots)}",
                 where=place((name, number, "lots")),
                 remedy="merge the two entries into one",
             )

@@ -235,7 +235,9 @@ def _read(path: Path) -> str:
             remedy=f"create this home first: {render_command('init', home=path.parent)}",
         ) from None
     except OSError as error:
-        raise Problem("unreadable", f"cannot read: {error.strerror}", where=str(path)) from None
+        raise Problem(
+            "unreadable", f"cannot read the file: {error.strerror}", where=str(path)
+        ) from None
 
 
 def parse_toml(path: Path, text: str) -> dict[str, Any]:
@@ -399,7 +401,7 @@ def _check_not_meant(name: str, known: Iterable[str], where: str) -> None:
     if near:
         raise Problem(
             _INVALID,
-            f"unknown variable {ENVIRONMENT_PREFIX}{name}",
+            f"unknown environment variable {ENVIRONMENT_PREFIX}{name}",
             where=where,
             remedy=f"did you mean {ENVIRONMENT_PREFIX}{plain[near[0]]}?",
         )

@@ -137,7 +137,10 @@ class Home:
             reason, remedy = explain(error, self.lock_path)
             where = str(self.lock_path)
             raise Problem(
-                "unwritable", f"cannot open: {reason}", where=where, remedy=remedy
+                "unwritable",
+                f"cannot open the lock file of the node's folder: {reason}",
+                where=where,
+                remedy=remedy,
             ) from None
         try:
             try:
@@ -146,7 +149,7 @@ class Home:
                 owner = os.pread(descriptor, 32, 0).decode("ascii", "replace").strip()
                 raise Problem(
                     "home-in-use",
-                    f"process {owner or '(unknown)'} is using this home",
+                    f"process {owner or '(unknown)'} is using this home (the node's folder)",
                     where=str(self.path),
                     remedy=f"stop it (kill {owner or 'PID'}) or give another folder with --home",
                     status=409,
@@ -233,7 +236,9 @@ class Home:
                 remedy=f"create this home first: {render_command('init', home=self.path)}",
             ) from None
         except OSError as error:
-            raise Problem("unreadable", f"cannot read: {error.strerror}", where=str(path)) from None
+            raise Problem(
+                "unreadable", f"cannot read {path.name}: {error.strerror}", where=str(path)
+            ) from None
         if mode & _OTHERS:
             raise Problem(
                 "readable-secret",
@@ -358,8 +363,8 @@ def check_network(genesis: Genesis, recorded: bytes, path: Path) -> None:
     if recorded != network:
         raise Problem(
             "foreign-genesis",
-            f"genesis.json belongs to network {network.hex()[:16]}…, but this file to"
-            f" {recorded.hex()[:16]}…",
+            f"genesis.json belongs to network {network.hex()[:16]}…, but this file (the node's"
+            f" ledger or votes) to network {recorded.hex()[:16]}…",
             where=str(path),
             remedy="put back the genesis.json that this node started with, or make another home",
             status=409,

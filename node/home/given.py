@@ -35,7 +35,8 @@ def read_given(name: str, environment: Mapping[str, str] | None = None) -> str |
         remedy = f"set {variable} or {variable}_FILE, and not both"
         raise Problem(
             "given-twice",
-            f"{variable} is set, too, so the value is given both directly and as a file",
+            f"both {variable} and {variable}_FILE are set, so the value is given twice: directly"
+            " and as a file",
             where=where,
             remedy=remedy,
         )

@@ -253,7 +253,9 @@ def _check_room(home: Home, folder: Path, with_blobs: bool) -> None:
         free = shutil.disk_usage(folder).free
     except OSError as error:
         raise Problem(
-            "unwritable", f"cannot write there: {error.strerror}", where=str(folder)
+            "unwritable",
+            f"cannot write the backup to this folder: {error.strerror}",
+            where=str(folder),
         ) from None
     if free < needed + SPARE_BYTES:
         raise Problem(

@@ -84,8 +84,8 @@ async def _explain_nothing(ledger: Ledger, home: Home, committee: bytes) -> Prob
     positions = ", ".join(str(state.position) for state in reversed(states)) or "none"
     return Problem(
         "nothing-to-prune",
-        "nothing can be deleted from the ledger: no history that old is followed by a certified"
-        " state from which the log could continue",
+        "nothing can be deleted from the ledger: history can be deleted only up to a certified"
+        " snapshot of the state, and the ledger has no snapshot that is old enough",
         where=str(home.ledger_path),
         remedy=f"certified states are held at positions: {positions}; with [ledger]"
         " retention_hours the node also keeps older ones for pruning",

@@ -108,7 +108,9 @@ def _check_room(source: Path, folder: Path) -> None:
     try:
         needed, free = source.stat().st_size, shutil.disk_usage(folder).free
     except OSError as error:
-        raise Problem("unreadable", f"cannot read: {error.strerror}", where=str(source)) from None
+        raise Problem(
+            "unreadable", f"cannot read the backup: {error.strerror}", where=str(source)
+        ) from None
     if free < needed:
         raise Problem(
             "disk-full",
@@ -188,7 +190,9 @@ def _place_key(home: Home, manifest: Manifest, key: Path | None) -> None:
         try:
             data = key.read_bytes()[: SMALL_PARTS["node.key"]]
         except OSError as error:
-            raise Problem("unreadable", f"cannot read: {error.strerror}", where=str(key)) from None
+            raise Problem(
+                "unreadable", f"cannot read the key file: {error.strerror}", where=str(key)
+            ) from None
         write_atomic(home.key_path, data, mode=PRIVATE_MODE)
     elif not home.key_path.exists():
         raise Problem(

@@ -133,7 +133,8 @@ def compile_python() -> None:
     except OSError as error:
         raise Problem(
             _CANNOT,
-            f"compiled Python cannot be kept: {error.strerror}",
+            "the compiled Python interpreter, which runs scripts, cannot be saved in the cache:"
+            f" {error.strerror}",
             where=str(path.parent),
             remedy="let XDG_CACHE_HOME name a folder that this user may write to",
         ) from None

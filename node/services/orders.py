@@ -89,8 +89,8 @@ def require_rules(place: Place, since: int, what: str) -> None:
     if now < since:
         raise Problem(
             "rules-too-old",
-            f"{place.name} follows version {now} of the rules, but {what} only from version"
-            f" {since} on",
+            f"committee {place.name} needs an upgrade for this request: it follows version {now}"
+            f" of the rules, but {what} only from version {since} on",
             remedy="have the members upgrade first: econode upgrade status",
             status=409,
         )

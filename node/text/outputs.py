@@ -48,7 +48,7 @@ def open_output(path: Path) -> Iterator[BinaryIO]:
             raise
         raise Problem(
             "unwritable",
-            f"cannot write: {error.strerror}",
+            f"cannot write the output file: {error.strerror}",
             where=str(path),
             remedy="name another file",
         ) from None

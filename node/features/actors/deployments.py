@@ -65,7 +65,11 @@ class DeploymentService:
     async def deploy(self, wanted: schemas.ActorOrder) -> schemas.ActorDeployment:
         require_rules(self._node.main, SINCE, "there are actors")
         if not re.fullmatch(NAME_PATTERN, wanted.name):
-            raise Problem("invalid-request", f"{wanted.name!r}: {NAME_RULE}", where="name")
+            raise Problem(
+                "invalid-request",
+                f"invalid deployment name {wanted.name!r}: {NAME_RULE}",
+                where="name",
+            )
         program, methods = await self._try(wanted)
         async with self._turns[wanted.name]:
             plan = self._plan(wanted)
@@ -103,7 +107,8 @@ class DeploymentService:
             remedy = "run this command on the other machine, with this node's PeerId"
             raise Problem(
                 "invalid-request",
-                "that is this node, which needs no permission to run its own actors",
+                "the owner that you named is this node, which needs no permission to run its own"
+                " actors",
                 where="owner",
                 remedy=remedy,
             )

@@ -89,7 +89,9 @@ class ActorService:
         found, actor = self._find(wanted.actor)
         if not found.price or self._me in (found.owner, *found.hosts):
             raise Problem(
-                "nothing-to-pay", "calls to this actor are free for this node", status=409
+                "nothing-to-pay",
+                "there is nothing to pay: calls to this actor are free for this node",
+                status=409,
             )
         if not found.is_open and self._me not in found.callers:
             raise Problem(
@@ -157,7 +159,7 @@ class ActorService:
             remedy = "its owner starts it with `econode actor deploy`"
             raise Problem(
                 "actor-stopped",
-                f"the actor cannot be called: {name} is {how}",
+                f"the actor cannot be called until its deployment runs: {name} is {how}",
                 remedy=remedy,
                 status=409,
             )

@@ -110,7 +110,8 @@ class CrossingService:
         if amount > free:
             raise Problem(
                 "insufficient-credits",
-                f"{amount} credits are needed in {source.name} and {free} are free",
+                f"{amount} credits are needed in {source.name}, the committee that the tasks are"
+                f" paid from, and only {free} are free in this node's account there",
                 remedy="check the balance with `econode stake show`; unspent credits are returned",
                 status=409,
             )

@@ -151,8 +151,8 @@ class EvidenceService:
         if not self._node.is_account(told.subject):
             raise Problem(
                 "unknown-account",
-                f"{compute_peer_id(told.subject)} never held credits here, so nobody keeps its"
-                " log, and evidence about that log cannot be used",
+                f"{compute_peer_id(told.subject)} never held credits here, so no node stores that"
+                " peer's own signed log, and evidence that the peer forked it cannot be used",
                 status=404,
             )
         fork = ForkProof.make(told.subject, 0, told.first, told.second)

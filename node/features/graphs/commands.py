@@ -133,7 +133,9 @@ def _explained(path: Path) -> Iterator[dict[str, Any]]:
     try:
         text = read_text(path, GRAPH_BYTES_MAX)
     except OSError as error:
-        raise Problem("no-file", f"cannot read: {error.strerror}", where=str(path)) from None
+        raise Problem(
+            "no-file", f"cannot read the graph's file: {error.strerror}", where=str(path)
+        ) from None
     graph = parse_toml(path, text)
     try:
         yield make_plain(graph)

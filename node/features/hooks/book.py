@@ -167,7 +167,7 @@ class HookBook:
                 )
             raise Problem(
                 "hooks-not-written",
-                f"the hooks cannot be written: {reason}",
+                f"the hooks cannot be written to the node's database of webhooks: {reason}",
                 where=str(self._path),
                 remedy=remedy,
                 status=503,

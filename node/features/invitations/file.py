@@ -62,8 +62,8 @@ def read_file(path: Path) -> dict[str, Kept]:
         reason = explain(error, path)[0] if isinstance(error, OSError) else str(error)
         raise Problem(
             "damaged-invitations",
-            "the invitations cannot be read, so none expires and returns its credits to this"
-            f" node: {reason}",
+            "the invitations cannot be read, so this node cannot take back the credits that it"
+            f" put into those that expire unused: {reason}",
             where=str(path),
             remedy="restore the file from a copy; otherwise move it away, which loses the"
             " unclaimed credits",

@@ -227,7 +227,9 @@ def parse_value(terms: VariableTerms, text: str) -> int:
         try:
             value = read_whole(text, terms.low, terms.high)
         except Unclear as error:
-            raise Problem("value-out-of-bounds", f"{error}; {terms.name} is {wanted}") from None
+            raise Problem(
+                "value-out-of-bounds", f"{error}; the value of {terms.name} must be {wanted}"
+            ) from None
         if not (value - terms.low) % terms.step:
             return value
     raise Problem("value-out-of-bounds", f"{text!r} is not a valid value of {terms.name}: {wanted}")

@@ -202,7 +202,7 @@ class OfferService:
         if silence is not None:
             raise Problem(
                 "no-service",
-                f"capability {item.name}: {silence}",
+                f"capability {item.name} cannot be offered: {silence}",
                 where="port",
                 remedy="the program must listen on 127.0.0.1 of the node's own machine (or "
                 "container) before it offers anything",
@@ -269,7 +269,7 @@ def _make_item(wanted: schemas.OfferRequest, verification: schemas.Verification)
 def _already_offered(item: Capability, by_whom: str, remedy: str) -> Problem:
     return Problem(
         "already-offered",
-        f"capability {item.name} version {item.version}: {by_whom} already",
+        f"capability {item.name} version {item.version} cannot be offered twice: {by_whom} already",
         where="name",
         remedy=f"{remedy} another name",
         status=409,

@@ -146,7 +146,7 @@ class TaskService:
         asked = ", ".join(map(compute_peer_id, holders)) or "nobody: this node held it"
         raise Problem(
             "result-unavailable",
-            f"{reason}. Asked: {asked}",
+            f"the task's result cannot be fetched: {reason}. Asked: {asked}",
             remedy="see `econode peers`: are they connected?",
             status=503,
         )

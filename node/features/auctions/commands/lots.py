@@ -39,11 +39,14 @@ def _split_lot(item: str) -> tuple[str, int]:
     name, colon, limit = item.rpartition(":")
     if _SEVERAL.search(name if _NUMBER.fullmatch(tidy(limit)) else item):
         options = " ".join(f"--lot {quote(part.strip())}" for part in item.split(","))
-        raise typer.BadParameter(f"{item!r} looks like several lots: write {options}")
+        raise typer.BadParameter(
+            f"{item!r} looks like several lots (items to auction): write {options}"
+        )
     if _CLOCK.fullmatch(item.strip()):
         time, priced = quote(f"{item.strip()}:0"), quote(f"{name.strip()}: {limit.strip()}")
         raise typer.BadParameter(
-            f"{item!r} could end with a time or a limit on the price: write {time} for the time,"
+            f"the lot (item to auction) {item!r} is ambiguous, since it could end with a time of"
+            f" day or a limit on the price: write {time} for the time,"
             f" {priced} for a limit of {limit.strip()}"
         )
     return (_check_name(name), _read_price(limit, item, 0)) if colon else (_check_name(item), 0)

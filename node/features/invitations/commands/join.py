@@ -80,7 +80,9 @@ def join(
     offer = offer or []
     if line is None:
         if listen or offer or member or no_start:
-            raise typer.BadParameter("give the line from `econode invite`", param_hint="LINE")
+            raise typer.BadParameter(
+                "give the invitation: the line that `econode invite` printed", param_hint="LINE"
+            )
         from node.features.invitations.commands.nearby import list_networks
 
         list_networks(json)
@@ -198,7 +200,7 @@ def _is_begun(home: "Home", invitation: "Invitation") -> bool:
     if home.has_history():
         raise Problem(
             "already-joined",
-            f"this home belongs to network {genesis.name} already",
+            f"this home (the node's folder) belongs to network {genesis.name} already",
             where=str(home.path),
             remedy=render_command("start", home=home.path),
             status=409,

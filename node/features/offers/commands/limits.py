@@ -45,7 +45,8 @@ def _read_key(option: str, kind: str) -> str:
     if key in rlimits.KEYS and kind in ("http", "mcp"):
         raise Problem(
             "invalid-option",
-            f"{key} cannot be enforced for a server: only its time, input and output can",
+            f"the limit {key} cannot be enforced for a server (HTTP or MCP): the node can limit"
+            " only a task's time and the sizes of its input and output",
             where="--limit",
             remedy="limit the server's process where it is started",
         )

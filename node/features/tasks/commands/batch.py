@@ -109,7 +109,9 @@ def _mark(files: Sequence[Path]) -> list[str]:
             with path.open("rb") as opened:
                 digest = hashlib.file_digest(opened, "sha256")
         except OSError as error:
-            raise Problem("no-file", f"cannot read: {error.strerror}", where=str(file)) from None
+            raise Problem(
+                "no-file", f"cannot read the input file: {error.strerror}", where=str(file)
+            ) from None
         digest.update(b"\0%b\0%d" % (bytes(path), seen[path]))
         seen[path] += 1
         marks.append(digest.hexdigest())

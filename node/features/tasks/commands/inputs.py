@@ -56,7 +56,9 @@ def read_file(file: Path, questions: int = 1) -> bytes:
     try:
         return normalise_list(file.read_bytes()) if questions > 1 else file.read_bytes()
     except OSError as error:
-        raise Problem("no-file", f"cannot read: {error.strerror}", where=str(file)) from None
+        raise Problem(
+            "no-file", f"input file: cannot read: {error.strerror}", where=str(file)
+        ) from None
 
 
 def _walk(folder: Path) -> Iterator[tuple[Path, bool]]:

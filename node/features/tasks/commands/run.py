@@ -162,7 +162,9 @@ def _read_script(path: Path) -> str | bytes:
         with path.open("rb") as file:
             code = file.read(MODULE_BYTES_MAX + 1)
     except OSError as error:
-        raise Problem("no-file", f"cannot read: {error.strerror}", where=str(path)) from None
+        raise Problem(
+            "no-file", f"cannot read the program: {error.strerror}", where=str(path)
+        ) from None
     is_module = code.startswith(MODULE_START)
     if not is_module and path.suffix in (".wasm", ".wat"):
         remedy = "compile it for WASI: clang --target=wasm32-wasi, or wat2wasm"
@@ -189,7 +191,9 @@ def _read(path: Path | str) -> bytes:
     try:
         return Path(path).read_bytes()
     except OSError as error:
-        raise Problem("no-file", f"cannot read: {error.strerror}", where=str(path)) from None
+        raise Problem(
+            "no-file", f"cannot read the file: {error.strerror}", where=str(path)
+        ) from None
 
 
 def _save(done: "ScriptResult", out: Path | None, force: bool) -> None:
