@@ -189,7 +189,8 @@ class Node:
         key: str | None = None,
         **wishes: Unpack[Wishes],
     ) -> Explained:
-        """Run one task, and let the node choose its verification, auction and committee.
+        """Run one task, and let the node choose how to auction it, how to verify its result and
+        which committee handles it.
 
         If no agent takes or can verify the first task, the node may try once more on other terms,
         within the same budget.
@@ -351,7 +352,8 @@ class Node:
         return finish(self._node.graph(graph))
 
     def get_receipt(self, graph: str) -> bytes:
-        """Get a proof of which tasks made a graph's results, and at what price (its receipt).
+        """Get the receipt of a graph of dependent tasks: a proof of which tasks produced the
+        graph's results, and at what price.
 
         Args:
             graph: The graph's id, or a unique prefix of the id.

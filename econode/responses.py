@@ -327,8 +327,10 @@ class TaskScore(TypedDict):
 
 
 class Task(TypedDict):
-    """A task, as recorded in the committee's log. Fields are None until the event has happened. A
-    page of tasks may also omit input, deadline, verifiers and reason."""
+    """The state of one task, as recorded in the committee's log.
+
+    A field is None until the event that sets it has happened. A page of tasks may also omit
+    `input`, `deadline_ms`, `verifiers` and `reason`."""
 
     id: str
     state: Literal[
