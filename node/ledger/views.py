@@ -41,7 +41,7 @@ WATCH_BYTES_MAX = 4 * 1024 * 1024
 
 
 class PeerLogs(Protocol):
-    """The part of `node.replication.peer_logs.Logs` that the data service uses."""
+    """The part of `node.replication.peer_logs.Logs` that the views use."""
 
     @property
     def directory(self) -> Directory: ...
