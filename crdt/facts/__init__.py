@@ -65,6 +65,7 @@ from crdt.facts.tasks import KeyWithheld as KeyWithheld
 from crdt.facts.tasks import OfferedCapability as OfferedCapability
 from crdt.facts.tasks import OutputHeld as OutputHeld
 from crdt.facts.tasks import Outvoted as Outvoted
+from crdt.facts.tasks import PackRoot
 from crdt.facts.tasks import PoolOpened as PoolOpened
 from crdt.facts.tasks import PoolSplit as PoolSplit
 from crdt.facts.tasks import Progressed as Progressed
@@ -242,10 +243,14 @@ class Unsold(RoundFact, frozen=True, tag="unsold"):
 
 class WorkCommitted(RoundFact, frozen=True, tag="work_committed"):
     """Records that a node which ran a task committed to its result by a hash, without revealing
-    it."""
+    it.
+
+    `run_us`: how long the run took, by the node's own unverified word.
+    """
 
     party: Key
     commitment: Digest
+    run_us: Amount | msgspec.UnsetType = msgspec.UNSET
 
 
 class WorkFailed(RoundFact, frozen=True, tag="work_failed"):
@@ -288,11 +293,15 @@ class WorkRevealed(RoundFact, frozen=True, tag="work_revealed"):
 
 class Accepted(RoundFact, frozen=True, tag="accepted"):
     """Records that enough different nodes produced the same output for a task, which makes it the
-    task's result."""
+    task's result.
+
+    `pack`: the root of the items' results, if the task had many inputs.
+    """
 
     output: Digest
     output_bytes: Amount
     holders: tuple[Key, ...]
+    pack: PackRoot | msgspec.UnsetType = msgspec.UNSET
 
 
 class Undecided(RoundFact, frozen=True, tag="undecided"):

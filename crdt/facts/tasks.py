@@ -14,6 +14,7 @@ from crdt.moves import Fact
 from crdt.subjects import ROUND_MAX as ROUND_MAX
 from crdt.subjects import Round as Round
 from crdt.subjects import RoundFact
+from econode.pack_format import PACK_ITEMS_MAX
 from identity.schema import Amount, Digest, Key, Name, TimeMs
 
 PANEL_MAX = 15
@@ -25,6 +26,8 @@ Ppm = Annotated[int, msgspec.Meta(ge=0, le=PPM)]
 Score = Annotated[int, msgspec.Meta(ge=0, le=SCORE_MAX)]
 Slots = Annotated[int, msgspec.Meta(ge=1, le=SLOTS_MAX)]
 """How many runs of one capability an agent holds at once, checks included."""
+Items = Annotated[int, msgspec.Meta(ge=2, le=PACK_ITEMS_MAX)]
+"""How many inputs a pack holds."""
 Verification = Literal["exact", "judged", "accepted", "votes"]
 """exact: others compute it again and must get the same bytes. judged: a paid panel scores the
 output. accepted: the requester says what it is worth, and pays in full if it does not answer.
@@ -57,6 +60,8 @@ class TaskTerms(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only
     - `votes`: who votes on what (`votes`); left out otherwise, too.
     - `check_fee`: credits for each verifier or judge, from version 5 of the rules on; left out, the
       network's share of the budget.
+    - `items`: the input is a pack of so many inputs, from version 5 on; left out otherwise. Budget
+      and check fee are those of the whole pack.
     """
 
     verification: Verification = "exact"
@@ -72,13 +77,23 @@ class TaskTerms(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only
     sealed: Literal[True] | msgspec.UnsetType = msgspec.UNSET
     votes: VoteTerms | msgspec.UnsetType = msgspec.UNSET
     check_fee: Amount | msgspec.UnsetType = msgspec.UNSET
+    items: Items | msgspec.UnsetType = msgspec.UNSET
+
+
+class PackRoot(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """Sums up the result of a pack, which is a task with many inputs (items): the Merkle root over
+    the items' results, and how many items were left out because the machine gave no result."""
+
+    root: Digest
+    left_out: Annotated[int, msgspec.Meta(ge=0, le=PACK_ITEMS_MAX)]
 
 
 class OfferedCapability(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """One kind of task that an agent offers to run (a capability): its id, its readable name, and
     how its results are checked.
 
-    If results are voted on, `answers` gives their form.
+    If results are voted on, `answers` gives their form. `packs`: the agent runs packs, which are
+    tasks with many inputs; from version 5 of the rules on.
     """
 
     id: Digest
@@ -86,6 +101,7 @@ class OfferedCapability(msgspec.Struct, frozen=True, forbid_unknown_fields=True)
     version: Name
     verification: Verification = "exact"
     answers: AnswerForm | msgspec.UnsetType = msgspec.UNSET
+    packs: Literal[True] | msgspec.UnsetType = msgspec.UNSET
 
 
 class PoolOpened(Fact, frozen=True, tag="pool_opened"):

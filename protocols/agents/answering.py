@@ -2,11 +2,14 @@
 
 from collections.abc import Container
 
+from msgspec import UNSET
+from msgspec.structs import replace
+
 from crdt.facts import OfferedCapability
 from protocols.committee import Committee
 from protocols.economy.model import Duty
 from protocols.economy.operations.votes import SealedAnswers
-from protocols.economy.semantics import VOTES_SINCE
+from protocols.economy.semantics import VOTES_SINCE, WORK_SINCE
 from protocols.economy.state import EconomyState
 from protocols.votes.sealing import compute_vote_commitment, hide
 
@@ -14,7 +17,9 @@ from protocols.votes.sealing import compute_vote_commitment, hide
 def select_offerable(
     state: EconomyState, capabilities: tuple[OfferedCapability, ...]
 ) -> tuple[OfferedCapability, ...]:
-    """Those that the committee's version of the rules knows how to check."""
+    """The capabilities as far as the committee's version of the rules knows them."""
+    if state.committee.semantics < WORK_SINCE:
+        capabilities = tuple(replace(each, packs=UNSET) for each in capabilities)
     if state.committee.semantics >= VOTES_SINCE:
         return capabilities
     return tuple(each for each in capabilities if each.verification != "votes")

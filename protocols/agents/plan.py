@@ -13,6 +13,7 @@ from typing import TypeVar
 from msgspec import UNSET
 
 from crdt.facts import AnyPhase, OfferedCapability
+from crdt.facts.tasks import PackRoot
 from identity.schema import U63_MAX
 from protocols.agents import inventories
 from protocols.agents.answering import seal_answers, select_offerable
@@ -22,6 +23,7 @@ from protocols.agents.strategies import Costs, SeededChance, Strategy, get_price
 from protocols.agents.workload import Load, assess
 from protocols.auction.commit_reveal import (
     compute_bid_commitment,
+    compute_pack_digest,
     compute_rejection_digest,
     compute_score_commitment,
     compute_work_commitment,
@@ -64,10 +66,13 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class Output:
-    """A result that the agent holds: SHA-256 and size of its bytes."""
+    """A result that the agent holds: SHA-256 and size of its bytes, and the root of a pack's items.
+    `run_us` is how long the run took, 0 if that is not known."""
 
     digest: bytes
     size_bytes: int
+    pack: PackRoot | None = None
+    run_us: int = field(default=0, compare=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -199,7 +204,8 @@ class Planner:
             return None
         strategy = self.strategies.get(duty.capability, self.strategy)
         rng = SeededChance(self.derive_salt(duty.task, duty.round, "rng"))
-        return get_price(strategy.decide(view_duty(duty, cost), rng))
+        price = get_price(strategy.decide(view_duty(duty, cost), rng))
+        return None if price is None else min(price * duty.items, U63_MAX)
 
     def is_check_paid(self, duty: Duty) -> bool:
         """Whether the task's check fee covers what this agent asks for a run. The agent refuses to
@@ -274,7 +280,9 @@ class Planner:
             return WorkCommitment(duty.task, duty.round, None, outcome.reason)
         if isinstance(outcome, Rejection) and not duty.under_v5:
             return WorkCommitment(duty.task, duty.round, None, "crashed")
-        return WorkCommitment(duty.task, duty.round, self._compute_work_seal(duty, outcome), None)
+        run_us = outcome.run_us if isinstance(outcome, Output) and duty.under_v5 else 0
+        seal = self._compute_work_seal(duty, outcome)
+        return WorkCommitment(duty.task, duty.round, seal, None, run_us or UNSET)
 
     def _open_work(self, duty: Duty, outcomes: Outcomes) -> WorkOpening | None:
         """Open a result that needs no receipts: one that others ran, too, or a rejection."""
@@ -298,8 +306,10 @@ class Planner:
         if self._compute_work_seal(duty, outcome) != duty.commitment:
             return None
         salt = self.derive_salt(duty.task, duty.round, "work")
-        code = outcome.code if isinstance(outcome, Rejection) else UNSET
-        return WorkOpening(duty.task, duty.round, outcome.digest, outcome.size_bytes, salt, code)
+        opened = (duty.task, duty.round, outcome.digest, outcome.size_bytes, salt)
+        if isinstance(outcome, Rejection):
+            return WorkOpening(*opened, outcome.code)
+        return WorkOpening(*opened, pack=outcome.pack or UNSET)
 
     def _seal_score(self, duty: Duty, findings: Findings) -> WorkCommitment | None:
         score = findings.scores.get((duty.task, duty.round))
@@ -362,14 +372,16 @@ class Planner:
 
     def _compute_work_seal(self, duty: Duty, output: Output | Rejection) -> bytes:
         salt = self.derive_salt(duty.task, duty.round, "work")
-        committee = self.committee
+        committee, digest = self.committee, output.digest
+        if isinstance(output, Output) and output.pack:
+            digest = compute_pack_digest(digest, output.pack.root, output.pack.left_out)
         return compute_work_commitment(
             committee.network,
             committee.id,
             duty.task,
             duty.round,
             self.me,
-            output.digest,
+            digest,
             output.size_bytes,
             salt,
         )

@@ -18,6 +18,7 @@ from typing import Protocol
 
 from crdt.facts.auctions import AuctionKind, BundleBid, Direction, Pricing
 from econode.fuel import INCLUDED_S
+from econode.pack_format import compute_item_bytes
 from identity.schema import U63_MAX
 from protocols.economy.model import Duty
 from protocols.genesis import PPM
@@ -162,17 +163,18 @@ def compute_ask(cost: Cost, input_bytes: int, lease_ms: int = 0) -> int:
 
 
 def view_duty(duty: Duty, cost: Cost) -> View:
-    """A task's round as an agent with this cost sees it."""
+    """A task's round as an agent with this cost sees it. Of a pack it sees one mean item."""
     is_charged = cost.sells_fuel or not duty.is_lease_chosen
-    spent = compute_cost(cost, duty.input_bytes, duty.lease_ms if is_charged else 0)
+    size = duty.input_bytes if duty.items == 1 else compute_item_bytes(duty.input_bytes, duty.items)
+    spent = compute_cost(cost, size, duty.lease_ms if is_charged else 0)
     return View(
         kind="vickrey",
         direction="reverse",
         auction=duty.task,
-        worth=(Worth(ONE_LOT, spent, duty.budget),),
+        worth=(Worth(ONE_LOT, spent, duty.budget // duty.items),),
         margin_ppm=cost.margin_ppm,
         capability=duty.capability,
-        input_bytes=duty.input_bytes,
+        input_bytes=size,
     )
 
 

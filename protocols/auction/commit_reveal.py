@@ -59,6 +59,11 @@ def compute_rejection_digest(code: str) -> bytes:
     return hashlib.sha256(cbor.encode(["econode/rejection", code])).digest()
 
 
+def compute_pack_digest(output: bytes, root: bytes, left_out: int) -> bytes:
+    """The digest that is sealed instead of `output` when the task is a pack."""
+    return hashlib.sha256(cbor.encode(["econode/pack", output, root, left_out])).digest()
+
+
 def compute_report_commitment(
     network: bytes,
     committee: bytes,

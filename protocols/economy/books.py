@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Sequence
 
 import msgspec
 
-from crdt.facts import Bucket, Fact, Move, Phase, Verification
+from crdt.facts import Bucket, Fact, Move, Phase, TaskTerms, Verification
 from crdt.reputation import ReputationView
 from crdt.stake import StakeView
 from protocols.committee import Committee
@@ -229,7 +229,15 @@ class Books(Stages):
     def list_workers(self, task: Task) -> list[bytes]:
         """Agents that may execute a task, ascending: eligible, with the bond that it needs."""
         eligible = self.list_eligible(task.capability, task.requester, task.terms.verification)
-        return [key for key in eligible if self.get_standing_bond(key) >= task.bond_min]
+        able = self.select_able(eligible, task.capability, task.terms)
+        return [key for key in able if self.get_standing_bond(key) >= task.bond_min]
+
+    def select_able(self, keys: list[bytes], capability: bytes, terms: TaskTerms) -> list[bytes]:
+        """Those of these agents that can run a task with such terms: a pack needs their word."""
+        if not terms.items:
+            return keys
+        offers = ((key, self.agents[key].capabilities) for key in keys)
+        return [key for key, all_ in offers if any(c.packs for c in all_ if c.id == capability)]
 
     def is_offered_otherwise(self, capability: bytes, verification: Verification) -> bool:
         """True when somebody offers the capability, but with another verification."""
@@ -417,6 +425,7 @@ def _make_duty(books: Books, task: Task, kind: DutyKind, me: bytes) -> Duty:
         check_fee=compute_check_fee(rules, terms, task.budget) if may_refuse else None,
         is_check=me in task.verifiers,
         under_v5=task.under_v5,
+        items=task.items,
     )
 
 

@@ -8,6 +8,7 @@ from typing import Literal
 import msgspec
 
 from crdt.facts import OfferedCapability, Phase, TaskTerms, Verification
+from crdt.facts.tasks import PackRoot
 from identity import cbor
 from identity.errors import EconodeError
 from protocols.economy.operations.operation import Operation
@@ -176,6 +177,7 @@ class Work:
     score: int | None = None
     rejection: str | None = None
     """The code with which the input was rejected; `output` is then the digest of that code."""
+    pack: PackRoot | None = None
 
 
 @dataclass(slots=True)
@@ -285,6 +287,11 @@ class Task:
         return self.semantics >= WORK_SINCE
 
     @property
+    def items(self) -> int:
+        """How many inputs the task has: more than one if it is a pack."""
+        return self.terms.items or 1
+
+    @property
     def has_open_lease(self) -> bool:
         """Whether a run may last until the deadline."""
         return self.under_v5 and not self.terms.lease_ms
@@ -391,6 +398,8 @@ class Duty:
     is_check: bool = False
     """work: the agent is a verifier."""
     under_v5: bool = False
+    items: int = 1
+    """More than one: the input is a pack."""
 
 
 def compute_share(amount: int, ppm: int) -> int:

@@ -15,6 +15,7 @@ from protocols.economy.operations.cells import NameWriter, Prepay, WriteCell
 from protocols.economy.operations.members import TakePlace, VoteMember
 from protocols.economy.operations.operation import (
     CommitBids,
+    CommitWork,
     Offer,
     OpenTasks,
     Operation,
@@ -65,7 +66,8 @@ VERSIONS = (
         5,
         "leases last until the deadline, tasks wait for agents with room, a lone bidder gets its "
         "bid, checks have a fee of their own, bad input is paid for, and a first wrong result "
-        "costs a fine instead of the bond. Writers of cells can no longer end actors. "
+        "costs a fine instead of the bond. One task may hold many inputs. "
+        "Writers of cells can no longer end actors. "
         "This version is a draft: later releases may change it "
         "and may not open its ledgers",
     ),
@@ -144,6 +146,14 @@ def _find_work_field(body: msgspec.Struct) -> str | None:
             return "slots"
         case RevealWork(works) if any(work.rejection for work in works):
             return "rejection"
+        case OpenTasks(tasks) if any(task.terms.items for task in tasks):
+            return "items"
+        case Offer(capabilities) if any(each.packs for each in capabilities):
+            return "packs"
+        case CommitWork(seals) if any(seal.run_us is not msgspec.UNSET for seal in seals):
+            return "run_us"
+        case RevealWork(works) if any(work.pack for work in works):
+            return "pack"
     return None
 
 

@@ -9,6 +9,7 @@ from typing import Any
 import msgspec
 
 from crdt.facts import Bucket, OfferedCapability, TaskTerms, Verification
+from crdt.facts.tasks import PackRoot
 from crdt.reputation import ReputationView
 from identity import cbor, schema
 from identity.errors import InvalidCbor, InvalidSchema
@@ -123,6 +124,7 @@ class PacingRecord(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_
     checks_ms: int
     beats: tuple[tuple[bytes, int], ...]
     rejections: tuple[tuple[bytes, str], ...]
+    packs: tuple[tuple[bytes, PackRoot], ...]
 
 
 class EpochRecord(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
@@ -306,6 +308,8 @@ def _load_pacing(record: StateRecord, books: Books) -> None:
             task.bids[key].is_busy = True
         for key, code in each.rejections:
             task.works[key].rejection = code
+        for key, pack in each.packs:
+            task.works[key].pack = pack
     for key, capability, count in record.slots:
         books.agents[key].slots[capability] = count
     for key, refused_ms in record.refusals:
@@ -412,6 +416,7 @@ def _dump_pacing(task: Task) -> PacingRecord:
         checks_ms=task.checks_ms,
         beats=tuple(sorted(task.beats.items())),
         rejections=tuple(sorted((k, w.rejection) for k, w in task.works.items() if w.rejection)),
+        packs=tuple((k, w.pack) for k, w in sorted(task.works.items()) if w.pack),
     )
 
 

@@ -8,6 +8,10 @@ EXPLAINED = {
         "too few other agents offer the capability: one executor and the judges are needed",
         "ask for fewer judges (--panel 2 where three others offer it), or have more nodes offer it",
     ),
+    "terms_not_for_packs": (
+        "a pack (a task with many inputs) cannot be encrypted, judged, voted on or audited",
+        "submit each input as a task of its own",
+    ),
     "too_few_voters": (
         "fewer other agents offer the capability than the number of votes requested",
         "request fewer votes (--votes 3), or have more nodes offer it",

@@ -11,6 +11,7 @@ from typing import Annotated
 import msgspec
 
 from crdt.facts import AnyPhase, OfferedCapability, Round, Semantics, Slots, TaskTerms
+from crdt.facts.tasks import PackRoot
 from identity import schema
 from identity.schema import Amount, CommitteeId, Digest, Key, Name, Positive, Salt
 from protocols.economy.operations.auctions import (
@@ -158,12 +159,13 @@ class RevealBids(Body, frozen=True, tag="reveal_bids"):
 
 class WorkCommitment(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """A sealed result digest, or a judge's sealed score. If the capability gave no result, it is
-    None and `failure` says why."""
+    None and `failure` says why. `run_us`: how long the run took, by which buyers size packs."""
 
     task: Digest
     round: Round
     commitment: Digest | None
     failure: Name | None
+    run_us: Amount | msgspec.UnsetType = msgspec.UNSET
 
 
 class CommitWork(Body, frozen=True, tag="commit_work"):
@@ -174,7 +176,8 @@ class WorkOpening(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """A revealed result's digest. Signing it says: I hold these bytes.
 
     With `rejection` the capability rejected the input with that code, and there are no bytes:
-    `output` is `compute_rejection_digest(rejection)` and `output_bytes` is 0.
+    `output` is `compute_rejection_digest(rejection)` and `output_bytes` is 0. The result of a pack
+    comes with `pack`.
     """
 
     task: Digest
@@ -183,6 +186,7 @@ class WorkOpening(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     output_bytes: BlobBytes
     salt: Salt
     rejection: Name | msgspec.UnsetType = msgspec.UNSET
+    pack: PackRoot | msgspec.UnsetType = msgspec.UNSET
 
 
 class RevealWork(Body, frozen=True, tag="reveal_work"):

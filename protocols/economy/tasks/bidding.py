@@ -50,6 +50,7 @@ from protocols.economy.task_terms import (
 from protocols.economy.tasks import prices, room
 from protocols.economy.tasks.deposits import adjust_deposit, fine_unopened
 from protocols.economy.tasks.endings import end_task, open_pool
+from protocols.economy.tasks.packs import check_pack_terms
 from protocols.economy.tasks.retries import end_round, list_askable
 from protocols.economy.tasks.slashing import pause
 
@@ -115,6 +116,8 @@ def _check_spec(books: Books, requester: bytes, spec: TaskSpec) -> Verification:
     eligible = books.list_eligible(spec.capability, requester, terms.verification)
     if not eligible and books.is_offered_otherwise(spec.capability, terms.verification):
         raise Refused("offered_otherwise")
+    check_pack_terms(terms)
+    eligible = books.select_able(eligible, spec.capability, terms)
     verification = terms.verification
     if verification == "exact":
         members = sum(books.committee.is_member(key) for key in eligible)
@@ -449,7 +452,7 @@ def _start_lease(
             moves=moves,
         )
     )
-    prices.note_award(books, task.capability, task.price)
+    prices.note_award(books, task.capability, max(task.price // task.items, min(task.price, 1)))
 
 
 def begin_lease(books: Books, task: Task, executor: bytes, lease_ms: int) -> None:

@@ -100,11 +100,11 @@ class _Standing:
     def __init__(self, books: Books) -> None:
         self.in_force: Counter[bytes] = Counter()
         self.budgets: dict[bytes, int] = {}
-        """The largest budget among the tasks."""
+        """The largest budget for one item among the tasks."""
         for task in books.tasks.values():
             self.in_force[task.capability] += task.executor is not None
             budget = self.budgets.get(task.capability, 0)
-            self.budgets[task.capability] = max(budget, task.budget)
+            self.budgets[task.capability] = max(budget, task.budget // task.items)
 
 
 def _begin_interval(books: Books, market: Market, interval: int, standing: _Standing) -> None:

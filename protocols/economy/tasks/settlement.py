@@ -9,12 +9,15 @@ neither lateness nor a reported failure burns anything.
 
 from dataclasses import dataclass, replace
 
+from msgspec import UNSET
+
 from crdt.facts import COMMON, Accepted, Grade, InputRejected, Move, Settled, Undecided
+from crdt.facts.tasks import PackRoot
 from crdt.reputation import compute_allowance
 from protocols.economy.books import Books, compute_moves
 from protocols.economy.model import Task, compute_share, get_result
 from protocols.economy.task_terms import compute_bonus, compute_check_fee
-from protocols.economy.tasks import strikes
+from protocols.economy.tasks import packs, strikes
 from protocols.economy.tasks.bidding import retry_task
 from protocols.economy.tasks.endings import end_task
 from protocols.economy.tasks.sealed import is_unreadable
@@ -125,7 +128,7 @@ def settle(books: Books, task: Task, result: Result, holders: tuple[bytes, ...])
     punish whoever opened another, end."""
     code = next((code for key in holders if (code := task.works[key].rejection)), None)
     if code is None:
-        _accept(books, task, result, holders)
+        _accept(books, task, result, holders, task.works[holders[0]].pack)
     else:
         _reject(books, task, code, holders, checked=True)
     wrong = [
@@ -134,7 +137,8 @@ def settle(books: Books, task: Task, result: Result, holders: tuple[bytes, ...])
         if work.output is not None and (work.output, work.output_bytes) != result
     ]
     # A machine with higher limits may do what others reject: that is unpaid, but no offence.
-    guilty = wrong if code is None else []
+    is_binding = code is None and packs.is_whole(task, holders[0])
+    guilty = [party for party in wrong if is_binding and packs.is_whole(task, party)]
     liars = [party for party in guilty if strikes.is_slashed(books, task, party)]
     executor = task.executor
     assert executor is not None
@@ -171,14 +175,18 @@ def settle_undisputed(
     """The executor's output counts as `verdict` says; `judges` are paid. End."""
     result, executor = get_result(task), task.executor
     assert result is not None
-    _accept(books, task, result, task.holders)
+    assert executor is not None
+    _accept(books, task, result, task.holders, task.works[executor].pack)
     _pay(books, task, verdict)
     winner = executor if verdict.grade == "excellent" else None
     _end_settled(books, task, result[0], list(judges), winner)
 
 
-def _accept(books: Books, task: Task, result: Result, holders: tuple[bytes, ...]) -> None:
+def _accept(
+    books: Books, task: Task, result: Result, holders: tuple[bytes, ...], pack: PackRoot | None
+) -> None:
     output, output_bytes = result
+    packs.reduce_price(task, pack)
     books.emit(
         Accepted(
             task=task.id,
@@ -186,6 +194,7 @@ def _accept(books: Books, task: Task, result: Result, holders: tuple[bytes, ...]
             output=output,
             output_bytes=output_bytes,
             holders=holders,
+            pack=pack or UNSET,
         )
     )
 

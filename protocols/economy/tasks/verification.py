@@ -6,8 +6,10 @@ members are the result: one of them is honest.
 """
 
 from crdt.facts import Phase, VerifiersDrawn, WorkClosed, WorkCommitted, WorkFailed, WorkRevealed
+from crdt.facts.tasks import PackRoot
 from protocols.auction.commit_reveal import (
     compute_draw,
+    compute_pack_digest,
     compute_rejection_digest,
     compute_work_commitment,
 )
@@ -25,6 +27,7 @@ from protocols.economy.task_terms import compute_check_ms
 from protocols.economy.tasks.bidding import count_holders, find_round, retry_task
 from protocols.economy.tasks.checks import begin_checks, has_refused, hurry, is_alive, note_refusal
 from protocols.economy.tasks.outputs import begin_delivery
+from protocols.economy.tasks.packs import check_opening
 from protocols.economy.tasks.retries import note_failure
 from protocols.economy.tasks.room import count_waves
 from protocols.economy.tasks.sealed import (
@@ -56,7 +59,13 @@ def commit_work(books: Books, signer: bytes, item: WorkCommitment) -> None:
     task.works[signer] = Work(item.commitment)
     if item.commitment is not None:
         books.emit(
-            WorkCommitted(task=task.id, round=task.round, party=signer, commitment=item.commitment)
+            WorkCommitted(
+                task=task.id,
+                round=task.round,
+                party=signer,
+                commitment=item.commitment,
+                run_us=item.run_us,
+            )
         )
     else:
         assert item.failure is not None
@@ -104,6 +113,7 @@ def _reveal_work(books: Books, signer: bytes, item: WorkOpening, holders: set[by
         raise Refused("too_early")
     if signer not in task.waiting:
         raise Refused("nothing_to_reveal")
+    check_opening(task, item.pack, is_rejection=bool(item.rejection))
     if item.rejection:
         rejection = (compute_rejection_digest(item.rejection), 0)
         if not task.under_v5 or (item.output, item.output_bytes) != rejection:
@@ -112,14 +122,14 @@ def _reveal_work(books: Books, signer: bytes, item: WorkOpening, holders: set[by
         holders = holders | ({signer} if books.committee.is_member(signer) else set())
         if len(holders) <= books.committee.f:
             raise Refused("output_not_held")
-    committee = books.committee
+    committee, pack = books.committee, item.pack or None
     seal = compute_work_commitment(
         committee.network,
         committee.id,
         task.id,
         task.round,
         signer,
-        item.output,
+        compute_pack_digest(item.output, pack.root, pack.left_out) if pack else item.output,
         item.output_bytes,
         item.salt,
     )
@@ -127,7 +137,7 @@ def _reveal_work(books: Books, signer: bytes, item: WorkOpening, holders: set[by
     if seal != work.commitment:
         raise Refused("commitment_mismatch")
     work.output, work.output_bytes = item.output, item.output_bytes
-    work.rejection = item.rejection or None
+    work.rejection, work.pack = item.rejection or None, pack
     if is_delivery and not item.rejection:
         task.holders = tuple(sorted(holders))
     books.emit(
@@ -264,9 +274,10 @@ def _list_pool(books: Books, task: Task) -> list[bytes]:
     """Members that may still be drawn, in the order of the draw. Who failed this task, or is
     paused, comes last: a fee for verifying others must not make up for failing. From version 5 on,
     who refused a check lately comes next to last, and the busy come after the idle."""
+    eligible = books.list_eligible(task.capability, task.requester)
     pool = [
         key
-        for key in books.list_eligible(task.capability, task.requester)
+        for key in books.select_able(eligible, task.capability, task.terms)
         if books.committee.is_member(key) and key != task.executor and key not in task.verifiers
     ]
     subject = task.id + task.round.to_bytes(2)
@@ -285,14 +296,14 @@ def _list_pool(books: Books, task: Task) -> list[bytes]:
 def _find_agreement(books: Books, task: Task) -> tuple[Result, tuple[bytes, ...]] | None:
     """The one result that t members opened, and who did. With two such results more than f
     members lie, and no answer would be safe."""
-    votes: dict[Result, list[bytes]] = {}
+    votes: dict[tuple[Result, PackRoot | None], list[bytes]] = {}
     for party, work in sorted(task.works.items()):
         counts = books.committee.is_member(party) and not books.is_banned(party)
         if work.output is not None and counts:
-            votes.setdefault((work.output, work.output_bytes), []).append(party)
+            votes.setdefault(((work.output, work.output_bytes), work.pack), []).append(party)
     agreed = [
         (result, tuple(parties))
-        for result, parties in votes.items()
+        for (result, _), parties in votes.items()
         if len(parties) >= books.agreeing_min
     ]
     return agreed[0] if len(agreed) == 1 else None
