@@ -9,6 +9,7 @@ import msgspec
 
 from crdt import facts
 from crdt.facts import Fact
+from econode.pack_format import compute_item_bytes
 
 
 class TaskRow(msgspec.Struct, frozen=True):
@@ -19,6 +20,7 @@ class TaskRow(msgspec.Struct, frozen=True):
     `progress_ppm` is what the executor says. `scores` are those of the present round's judges, a
     key and one byte each, and `score` is the median of a panel that came to one. Where agents vote,
     they are percentages: with how many of an agent's answers others agree, and how sure all are.
+    With more than one of `items` the task is a pack, and its amounts are those of all items.
     """
 
     task: bytes
@@ -44,6 +46,12 @@ class TaskRow(msgspec.Struct, frozen=True):
     progress_ppm: int
     scores: bytes
     score: int | None
+    items: int = 1
+
+    @property
+    def item_bytes(self) -> int:
+        """The mean size of its inputs."""
+        return compute_item_bytes(self.input_bytes, self.items)
 
 
 STATES = (
@@ -186,6 +194,7 @@ def _open_row(fact: facts.TaskOpened, time_ms: int) -> TaskRow:
         progress_ppm=0,
         scores=b"",
         score=None,
+        items=fact.terms.items or 1,
     )
 
 

@@ -1,8 +1,9 @@
 """The async client, for programs on asyncio or trio. The blocking `Node` is generated from it."""
 
 import os
-from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence, Sized
 from contextlib import AbstractAsyncContextManager, aclosing
+from functools import partial
 from typing import Any, Literal, Unpack, cast
 
 from econode import asking, counter, election, graphs, responses, work
@@ -18,6 +19,7 @@ from econode.election import Leader
 from econode.graphs import GraphResult, Job
 from econode.lease import LEASE_S, Lease, hold
 from econode.once import Once, do_once
+from econode.packing import AHEAD as AHEAD
 from econode.script import ScriptResult, pack, unpack
 from econode.script_terms import choose_terms
 from econode.subject import Subject
@@ -26,8 +28,6 @@ from econode.work import FINAL_STATES, Accept, Done, Input, Result, Terms
 
 Document = dict[str, Any]
 """A JSON object from the node's API; docs/reference-api.md lists the fields."""
-AHEAD = 128
-"""Default number of tasks that `map` runs at a time."""
 LOOK_S = 0.5
 """Seconds between two polls of a task's state."""
 Topic = Literal["entries", "tasks", "auctions", "peers", "views"]
@@ -105,13 +105,15 @@ class AsyncNode:
         inputs: Iterable[Input],
         *,
         accept: Accept | None = None,
-        ahead: int = AHEAD,
+        ahead: int | None = None,
         **terms: Unpack[Terms],
     ) -> AsyncGenerator[Done, None]:
-        """Run one task per input; yield the outcomes as the tasks finish.
+        """Run a capability on each of many inputs; yield the outcomes as they come.
 
         Inputs are read only when they are needed, and tasks are opened only as fast as free credits
         allow. An input that is unreadable, too large or rejected fails without stopping the others.
+        Where inputs are many and their runs are short, many of them share one task (a pack); each
+        keeps its own result, error, price and proof.
 
         Args:
             capability: The work to be done: a name such as `"word-count"`, `NAME@VERSION`, or a
@@ -120,8 +122,9 @@ class AsyncNode:
                 file.
             accept: A function that gets a result which nobody else verifies (verification
                 `accepted`), and returns whether to pay for it. Default: pay.
-            ahead: The maximum number of tasks in progress at a time. Default: 128.
-            **terms: The budget, deadline and verification of each task; see `Terms`. Default: the
+            ahead: The maximum number of inputs in progress at a time. Default: 128 tasks, or as
+                many packs as the sellers have room for.
+            **terms: The budget, deadline and verification of each input; see `Terms`. Default: the
                 node chooses.
 
         Yields:
@@ -135,11 +138,9 @@ class AsyncNode:
                 f"`map` expected a list of inputs, got one {type(inputs).__name__}: "
                 "use `run` for a single input"
             )
-        return trace_each(
-            f"map {capability}",
-            inputs,
-            lambda read: work.work_off(self._caller, capability, read, terms, accept, ahead=ahead),
-        )
+        total = len(inputs) if isinstance(inputs, Sized) else None
+        run = partial(work.work_off, self._caller, capability, ahead=ahead, total=total)
+        return trace_each(f"map {capability}", inputs, lambda read: run(read, terms, accept))
 
     async def run_script(
         self,

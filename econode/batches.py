@@ -1,14 +1,18 @@
-"""Uploads the inputs of a batch (`Node.map`) and submits a task for each, as fast as the account's
+"""Uploads the inputs of a batch (`Node.map`) and submits tasks for them, as fast as the account's
 available credits allow."""
 
+import time
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
+from itertools import islice
+from typing import Any, Generic, NamedTuple, TypeVar
 
 from econode.blobs import put_all
 from econode.caller import Caller
 from econode.errors import Error, Refused
+from econode.pack_format import PACK_BYTES_MAX, encode_items
+from econode.packing import Room
 
 INPUT_BYTES_MAX = 64 << 20
 """The size of the largest input that a committee accepts."""
@@ -17,22 +21,36 @@ SEAL_BYTES = 76
 REQUEST_BYTES_MAX = 16 << 20
 """A request takes no further inputs once they reach this size, because the committee's members must
 download all of them before the node responds."""
+READ_S_MAX = 0.5
+"""How long inputs are read for the packs of one request: a slow source gets smaller packs."""
 AHEAD_BYTES_MAX = 256 << 20
 """No further tasks are opened while the inputs of unfinished tasks total this many bytes."""
 TASKS_PER_REQUEST = 64
 ATTEMPTS = 3
 """How often to try opening tasks when a concurrent request has just used up the credits."""
+RETRY_PARTS = 8
+"""Inputs that a pack gave no result for are submitted again in so many tasks, or each alone if one
+request holds them."""
 MUST_WAIT = "must-wait"
 T = TypeVar("T")
 
 
-@dataclass(slots=True)
-class Entry(Generic[T]):
-    """One input of a batch of tasks, with its index (`number`) and either the id of its task
-    (`task`) or the error that prevented submitting it (`fault`)."""
+class Item(NamedTuple, Generic[T]):
+    """One input of a batch of tasks: its index, the value that the caller gave, and its bytes."""
 
     number: int
     given: T
+    data: bytes
+
+
+@dataclass(slots=True)
+class Parcel(Generic[T]):
+    """The inputs of a batch that share one task: one input, or a pack of many.
+
+    It has either the id of that task (`task`) or the error that prevented submitting it (`fault`).
+    """
+
+    inputs: Sequence[Item[T]]
     size_bytes: int = 0
     digest: str = ""
     task: str = ""
@@ -40,10 +58,10 @@ class Entry(Generic[T]):
 
 
 class Feeder(Generic[T]):
-    """Reads inputs, uploads them to the node and opens a task for each.
+    """Reads inputs, uploads them to the node and opens tasks for them.
 
     `request` is the body of `POST /v1/tasks` without the tasks. Feeders with the same idempotency
-    `key` open each task only once.
+    `key` open each task only once, as long as they make no packs.
     """
 
     def __init__(
@@ -60,66 +78,102 @@ class Feeder(Generic[T]):
         self._caller, self._capability, self._read = caller, capability, read
         self._request, self._sealed, self._key = request, sealed, key
         self._coming = enumerate(inputs)
-        self._stored: deque[Entry[T]] = deque()
+        self._again: deque[Sequence[Item[T]]] = deque()
+        self._stored: deque[Parcel[T]] = deque()
         self._is_read = False
+        self.count = 0
+        """The number of inputs that were read so far."""
         self.position: int | None = None
         """The log position at which the first tasks were opened; their events come after it."""
 
     @property
     def has_more(self) -> bool:
-        return bool(self._stored) or not self._is_read
+        return bool(self._stored or self._again) or not self._is_read
 
-    async def advance(self, room: int) -> list[Entry[T]] | None:
-        """Submit tasks for up to `room` more inputs of the batch, and return the records of the
-        inputs that were submitted or failed.
+    def put_back(self, inputs: Sequence[Item[T]]) -> None:
+        """Submit inputs of a pack again, in smaller tasks and before any new input."""
+        size = 1 if len(inputs) <= TASKS_PER_REQUEST else -(-len(inputs) // RETRY_PARTS)
+        self._again += (inputs[start : start + size] for start in range(0, len(inputs), size))
 
-        Returns None if the next input must wait for credits. Raises Error for a failure that would
+    async def advance(self, room: Room) -> list[Parcel[T]] | None:
+        """Submit further tasks of the batch, and return the parcels that were submitted or failed.
+
+        Returns None if the next task must wait for credits. Raises Error for a failure that would
         affect every input.
         """
         if not self._stored:
-            faulty = await self._store(min(room, TASKS_PER_REQUEST))
+            faulty = await self._store(Room(min(room.tasks, TASKS_PER_REQUEST), room.items))
             if faulty or not self._stored:
                 return faulty
+        part = list(self._stored)[: room.tasks]
         try:
-            done = await self._open(list(self._stored)[:room])
+            done = await self._open(part)
         except Refused as refused:
-            if refused.type == MUST_WAIT:
-                return None
-            if refused.type != "too-dear":
-                raise
-            self._stored[0].fault = refused
-            return [self._stored.popleft()]
+            return self._note_refusal(refused, part)
         if self.position is None:
             self.position = done["position"]
-        for entry, task in zip(self._stored, done["tasks"], strict=False):
-            entry.task = task
+        for parcel, task in zip(self._stored, done["tasks"], strict=False):
+            parcel.task = task
         return [self._stored.popleft() for _ in done["tasks"]]
 
-    async def _store(self, count: int) -> list[Entry[T]]:
-        """Upload up to `count` more inputs to the node. Returns the inputs that are unreadable or
+    def _note_refusal(self, refused: Refused, part: list[Parcel[T]]) -> list[Parcel[T]] | None:
+        if refused.type == MUST_WAIT:
+            return None
+        # Smaller tasks may fit the credits, the bonds or the sellers. A time-out is no refusal.
+        if refused.status < 500 and any(len(parcel.inputs) > 1 for parcel in part):
+            for parcel in [self._stored.popleft() for _ in part]:
+                if len(parcel.inputs) > 1:
+                    self.put_back(parcel.inputs)
+                else:
+                    self._stored.append(parcel)
+            return []
+        if refused.type != "too-dear":
+            raise refused
+        self._stored[0].fault = refused
+        return [self._stored.popleft()]
+
+    async def _store(self, room: Room) -> list[Parcel[T]]:
+        """Upload the inputs of further tasks to the node. Returns the inputs that are unreadable or
         too large."""
-        good: list[Entry[T]] = []
-        faulty: list[Entry[T]] = []
+        good: list[Parcel[T]] = []
+        faulty: list[Parcel[T]] = []
         contents: list[bytes] = []
-        while len(good) + len(faulty) < count and sum(map(len, contents)) < REQUEST_BYTES_MAX:
-            following = next(self._coming, None)
-            if following is None:
-                self._is_read = True
+        until_s = time.monotonic() + READ_S_MAX if room.items > 1 else float("inf")
+        while len(good) + len(faulty) < room.tasks and sum(map(len, contents)) < REQUEST_BYTES_MAX:
+            if not self._again and (self._is_read or (good and time.monotonic() > until_s)):
                 break
-            entry = Entry(*following)
-            try:
-                contents.append(self._read_checked(entry.given))
-            except (OSError, TypeError, ValueError, Refused) as fault:
-                entry.fault = fault
-                faulty.append(entry)
-            else:
-                entry.size_bytes = len(contents[-1])
-                good.append(entry)
+            inputs = self._again.popleft() if self._again else self._take(room, until_s, faulty)
+            if inputs:
+                items = [each.data for each in inputs]
+                contents.append(items[0] if len(items) == 1 else encode_items(items))
+                # Only the inputs of packs are ever submitted again.
+                kept = inputs if len(inputs) > 1 else [inputs[0]._replace(data=b"")]
+                good.append(Parcel(kept, len(contents[-1])))
         digests = await put_all(self._caller, contents, self._sealed)
-        for entry, digest in zip(good, digests, strict=True):
-            entry.digest = digest
+        for parcel, digest in zip(good, digests, strict=True):
+            parcel.digest = digest
         self._stored += good
         return faulty
+
+    def _take(self, room: Room, until_s: float, faulty: list[Parcel[T]]) -> list[Item[T]]:
+        """Read the inputs of one task. One that does not fit into the pack gets the next task."""
+        inputs: list[Item[T]] = []
+        size, end = 0, self.count + room.items
+        for number, given in islice(self._coming, room.items):
+            self.count = number + 1
+            try:
+                item = Item(number, given, self._read_checked(given))
+            except (OSError, TypeError, ValueError, Refused) as fault:
+                faulty.append(Parcel([Item(number, given, b"")], fault=fault))
+                continue
+            if (size := size + len(item.data)) > PACK_BYTES_MAX and inputs:
+                self._again.append([item])
+                return inputs
+            inputs.append(item)
+            if size > PACK_BYTES_MAX or time.monotonic() > until_s:
+                return inputs
+        self._is_read = self.count < end
+        return inputs
 
     def _read_checked(self, given: T) -> bytes:
         data = self._read(given)
@@ -128,10 +182,14 @@ class Feeder(Generic[T]):
             raise Refused(413, "too-large", detail, "", "split the input into several tasks")
         return data
 
-    async def _open(self, part: list[Entry[T]], attempts: int = ATTEMPTS) -> Any:
-        tasks = [{"capability": self._capability, "input": entry.digest} for entry in part]
+    async def _open(self, part: list[Parcel[T]], attempts: int = ATTEMPTS) -> Any:
+        tasks = [
+            {"capability": self._capability, "input": parcel.digest}
+            | ({"items": len(parcel.inputs)} if len(parcel.inputs) > 1 else {})
+            for parcel in part
+        ]
         body = {**self._request, "tasks": tasks, "paced": True}
-        key = None if self._key is None else f"{self._key}.{part[0].number}"
+        key = None if self._key is None else f"{self._key}.{part[0].inputs[0].number}"
         try:
             return await self._caller.ask_json("POST", "/v1/tasks", body=body, key=key)
         except Error as error:

@@ -11,6 +11,7 @@ import inspect
 import os
 import re
 from collections.abc import Callable, Iterator
+from functools import partial
 from typing import Any
 
 DETAIL_CHARS_MAX = 1_000
@@ -118,8 +119,18 @@ def call(function: Callable[..., Any], data: bytes) -> bytes:
     Raises RunFailed for an input or a result of the wrong type, and passes the function's own
     exceptions on.
     """
+    return prepare(function)(data)
+
+
+def prepare(function: Callable[..., Any]) -> Run:
+    """Wrap the function that runs a task so that it takes and returns bytes, as `call` does. Its
+    signature is read only once."""
+    return partial(_convert, function, takes_text(function))
+
+
+def _convert(function: Callable[..., Any], is_text: bool, data: bytes) -> bytes:
     given: bytes | str = data
-    if takes_text(function):
+    if is_text:
         try:
             given = data.decode()
         except UnicodeDecodeError:

@@ -84,7 +84,7 @@ class TaskFailed(Error):
     """
 
     def __init__(self, task: str, detail: str) -> None:
-        super().__init__("task-failed", detail, where=task and f"task {task[:16]}")
+        super().__init__("task-failed", detail, where=task and f"task {task[:16]}{task[64:]}")
         self.task = task
 
 

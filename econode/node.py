@@ -11,7 +11,7 @@ from econode import responses
 from econode.actor import ActorRef
 from econode.actor_calls import CALL_S, refer_blocking
 from econode.asking import Explained, Wishes
-from econode.async_node import AHEAD, AsyncNode, Document, Topic
+from econode.async_node import AsyncNode, Document, Topic
 from econode.barrier import Barrier
 from econode.caller import Caller
 from econode.cell import Cell
@@ -78,13 +78,15 @@ class Node:
         inputs: Iterable[Input],
         *,
         accept: Accept | None = None,
-        ahead: int = AHEAD,
+        ahead: int | None = None,
         **terms: Unpack[Terms],
     ) -> Iterator[Done]:
-        """Run one task per input; yield the outcomes as the tasks finish.
+        """Run a capability on each of many inputs; yield the outcomes as they come.
 
         Inputs are read only when they are needed, and tasks are opened only as fast as free credits
         allow. An input that is unreadable, too large or rejected fails without stopping the others.
+        Where inputs are many and their runs are short, many of them share one task (a pack); each
+        keeps its own result, error, price and proof.
 
         Args:
             capability: The work to be done: a name such as `"word-count"`, `NAME@VERSION`, or a
@@ -93,8 +95,9 @@ class Node:
                 file.
             accept: A function that gets a result which nobody else verifies (verification
                 `accepted`), and returns whether to pay for it. Default: pay.
-            ahead: The maximum number of tasks in progress at a time. Default: 128.
-            **terms: The budget, deadline and verification of each task; see `Terms`. Default: the
+            ahead: The maximum number of inputs in progress at a time. Default: 128 tasks, or as
+                many packs as the sellers have room for.
+            **terms: The budget, deadline and verification of each input; see `Terms`. Default: the
                 node chooses.
 
         Yields:

@@ -14,6 +14,8 @@ INPUT_LABEL = b"econode/pack/1\n\0"
 RESULT_LABEL = b"econode/done/1\n\0"
 PACK_ITEMS_MAX = 16_384
 """The most items in one pack."""
+PACK_ITEMS_MIN, PACK_BYTES_MAX = 4, 4 << 20
+"""A buyer packs no fewer inputs, and no more bytes of input or expected output."""
 
 OUTPUT, REJECTED, LEFT_OUT = range(3)
 """An item's status. Its payload is the output, the code of the rejection, or empty. An item is left
@@ -67,7 +69,10 @@ def make_leaf(item: bytes, result: ItemResult) -> bytes:
 
 
 def compute_item_bytes(pack_bytes: int, count: int) -> int:
-    """Compute the mean size of the inputs in a pack of `pack_bytes` bytes, rounded up."""
+    """Compute the mean size of the inputs in a pack of `pack_bytes` bytes, rounded up. A task with
+    one input is no pack."""
+    if count == 1:
+        return pack_bytes
     return max(0, -(-(pack_bytes - _HEAD_BYTES) // count) - _NUMBER_BYTES)
 
 

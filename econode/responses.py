@@ -368,6 +368,8 @@ class Task(TypedDict):
     waiting_until_ms: int | None
     paid: int | None
     checked: bool | None
+    items: int | None
+    left_out: bool
 
 
 class TaskLog(TypedDict):

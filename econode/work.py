@@ -1,19 +1,23 @@
 """Submits tasks, waits for them to end, and fetches their results."""
 
-import re
 import threading
 import time
-from collections.abc import AsyncGenerator, Callable, Iterable, Sequence
+from collections.abc import AsyncGenerator, Iterable, Sequence
 from contextlib import AsyncExitStack, aclosing, suppress
-from dataclasses import dataclass
 from os import PathLike
 from pathlib import Path
 from typing import Any, Literal, TypedDict
 
-from econode.batches import AHEAD_BYTES_MAX, Entry, Feeder
+from econode.batches import AHEAD_BYTES_MAX, Feeder, Parcel
 from econode.batches import TASKS_PER_REQUEST as TASKS_PER_REQUEST
 from econode.caller import NO_STREAM, Caller
-from econode.errors import Error, InputRejected, Refused, TaskFailed
+from econode.errors import Error, Refused, TaskFailed
+from econode.outcomes import Accept as Accept
+from econode.outcomes import Done as Done
+from econode.outcomes import Input as Input
+from econode.outcomes import OpenTask
+from econode.outcomes import Result as Result
+from econode.packing import Packer, Room
 from econode.plain_text import normalise_list
 
 BUDGET = 100
@@ -25,13 +29,7 @@ STREAMS_MAX = 8
 """The most event streams that one process opens to wait for tasks; further waiters poll."""
 POLL_S_MAX = 5.0
 _streams = threading.Semaphore(STREAMS_MAX)
-REJECTED = "the input was rejected: "
 FINAL_STATES = frozenset({"settled", "failed", "cancelled"})
-
-Input = bytes | str | PathLike[str]
-"""A task's input: bytes, a string (sent as UTF-8), or the `pathlib.Path` of a file."""
-Accept = Callable[[bytes], bool]
-"""A function that gets an unverified result and returns whether to pay for it."""
 
 
 class Terms(TypedDict, total=False):
@@ -104,48 +102,6 @@ class Terms(TypedDict, total=False):
     check_fee: int
 
 
-class Result(bytes):
-    """The result of a task: a `bytes` object with extra attributes.
-
-    Attributes:
-        task: The task's id. `node.prove("result", result.task)` proves the result to others.
-        price: The price of the task, in credits.
-        executor: The PeerId of the agent that ran the task; empty if several agents voted.
-        sure_ppm: The share of the voting weight that agreed with the result, in millionths;
-            1,000,000 if there was no vote.
-        checked: Whether other agents verified the result. False for verification `"accepted"`, and
-            for an `"exact"` result that was not drawn for an audit.
-    """
-
-    task: str
-    price: int
-    executor: str
-    sure_ppm: int
-    checked: bool
-
-
-@dataclass(frozen=True, slots=True)
-class Done:
-    """The outcome of one task in a batch that `map` runs: its input, and its result or failure.
-
-    Attributes:
-        number: The input's index, counted from 0.
-        input: The input, as it was passed to `map`.
-        outcome: The task's result, or the `TaskFailed` error that explains why there is none.
-    """
-
-    number: int
-    input: Input
-    outcome: Result | TaskFailed
-
-    @property
-    def result(self) -> Result:
-        """The task's result. Raises `TaskFailed` if the task failed."""
-        if isinstance(self.outcome, TaskFailed):
-            raise self.outcome
-        return self.outcome
-
-
 def name_limits(budget: int | None, seconds: float | None) -> dict[str, int]:
     """Convert `budget` and `seconds` to the request fields `budget` and `duration_ms`, omitting
     None."""
@@ -168,13 +124,13 @@ async def submit(
     """
     feeder, tasks = _make_feeder(caller, capability, inputs, terms, key), []
     while feeder.has_more:
-        entries = await feeder.advance(TASKS_PER_REQUEST)
-        if entries is None:
+        parcels = await feeder.advance(Room(TASKS_PER_REQUEST))
+        if parcels is None:
             await caller.sleep(WAIT_S)
-        for entry in entries or ():
-            if entry.fault is not None:
-                raise entry.fault
-            tasks.append(entry.task)
+        for parcel in parcels or ():
+            if parcel.fault is not None:
+                raise parcel.fault
+            tasks.append(parcel.task)
     return tasks, feeder.position or 0
 
 
@@ -185,47 +141,63 @@ async def work_off(
     terms: Terms,
     accept: Accept | None,
     *,
-    ahead: int,
+    ahead: int | None,
     key: str | None = None,
+    total: int | None = None,
 ) -> AsyncGenerator[Done, None]:
-    """Run one task per input; yield the outcomes as the tasks finish.
+    """Run the capability on each input; yield the outcomes as the tasks finish.
 
-    At most `ahead` tasks are in progress, and only as many as the free credits cover. If an Error
-    prevents opening more tasks, it is raised after the open ones have ended.
+    At most `ahead` inputs are in progress, and only as many as the free credits cover. `total` is
+    the number of inputs, if known. If an Error prevents opening more tasks, it is raised after the
+    open ones have ended.
     """
     feeder = _make_feeder(caller, capability, inputs, terms, key)
-    under_way: dict[str, _Open] = {}
+    packer = Packer(caller, total, ahead, may_pack=key is None and not terms.get("pool"))
+    under_way: dict[str, OpenTask] = {}
     stopped: Error | None = None
     async with AsyncExitStack() as stack:
         ended = None
         while under_way or (feeder.has_more and stopped is None):
-            # Submit more only once there is enough room for a request to be worth it.
-            is_light = sum(each.size_bytes for each in under_way.values()) < AHEAD_BYTES_MAX
-            entries: list[Entry[Input]] | None = None
-            if feeder.has_more and stopped is None and len(under_way) <= ahead // 2 and is_light:
-                try:
-                    entries = await feeder.advance(max(1, ahead - len(under_way)))
-                except Error as error:
-                    stopped = error
-            for entry in entries or ():
-                if entry.fault is None:
-                    under_way[entry.task] = _track(entry)
-                else:
-                    yield Done(entry.number, entry.given, TaskFailed("", str(entry.fault)))
-            if entries is None and under_way:
+            parcels = None
+            try:
+                parcels = None if stopped else await _open_more(feeder, packer, under_way)
+            except Error as error:
+                stopped = error
+            for parcel in parcels or ():
+                if parcel.fault is not None:
+                    number, given, _ = parcel.inputs[0]
+                    yield Done(number, given, TaskFailed("", str(parcel.fault)))
+            if parcels is None and under_way:
                 if ended is None:
                     following = _follow(caller, under_way, feeder.position or 0, accept)
                     ended = await stack.enter_async_context(aclosing(following))
-                yield await anext(ended)
-            elif entries is None and stopped is None:
+                opened = await anext(ended)
+                packer.note_ended(opened.task, len(opened.inputs))
+                outcomes, unfinished = await opened.end_all(caller)
+                feeder.put_back(unfinished)
+                for done in outcomes:
+                    yield done
+            elif parcels is None and stopped is None:
                 await caller.sleep(WAIT_S)
     if stopped is not None:
         raise stopped
 
 
-def _track(entry: Entry[Input]) -> "_Open":
-    known = (entry.task, entry.number, entry.given)
-    return _Open(*known, size_bytes=entry.size_bytes, is_one_of_many=True)
+async def _open_more(
+    feeder: Feeder[Input], packer: Packer, under_way: dict[str, OpenTask]
+) -> list[Parcel[Input]] | None:
+    """Open the tasks that there is room for, and add them to `under_way`. Returns None if there is
+    no room or nothing to open."""
+    held = under_way.values()
+    if not feeder.has_more or sum(each.size_bytes for each in held) >= AHEAD_BYTES_MAX:
+        return None
+    room = await packer.find_room(len(held), sum(len(each.inputs) for each in held), feeder.count)
+    parcels = None if room is None else await feeder.advance(room)
+    for parcel in parcels or ():
+        if parcel.fault is None:
+            under_way[parcel.task] = OpenTask(parcel.task, parcel.inputs, parcel.size_bytes)
+            packer.note_opened(parcel.task)
+    return parcels
 
 
 def _make_feeder(
@@ -243,27 +215,35 @@ async def wait(caller: Caller, task: str, accept: Accept | None) -> Result:
     """Wait for the result of a task that this node submitted earlier. Raises TaskFailed."""
     start = (await caller.ask_json("GET", "/v1/status"))["position"]
     found = await caller.ask_json("GET", f"/v1/tasks/{task}")
-    opened = _Open(found["id"], 0, b"")
+    pack, is_item, _ = found["id"].partition(".")
+    if is_item and found["state"] not in FINAL_STATES:
+        if accept is not None:
+            detail = "`accept` cannot judge one input of a pack, which is paid as a whole"
+            raise Error("item-of-pack", detail, task, "give `accept` to `map`, or leave it out")
+        with suppress(TaskFailed):
+            await wait(caller, pack, None)
+        found = await caller.ask_json("GET", f"/v1/tasks/{task}")
+    opened = OpenTask(found["id"])
     opened.update(found)
     if found["state"] in FINAL_STATES:
-        return (await opened.end(caller, found["state"])).result
+        return await opened.end(caller)
     if found["state"] == "delivered":
         await opened.answer(caller, accept)
     async with aclosing(_follow(caller, {opened.task: opened}, start, accept)) as ended:
-        return (await anext(ended)).result
+        return await (await anext(ended)).end(caller)
 
 
 async def wait_behind(caller: Caller, task: str, accept: Accept | None, start: int) -> Result:
     """Wait for a task's result by following the committee's log after position `start`, where the
     task was submitted. Raises TaskFailed if the task fails."""
-    async with aclosing(_follow(caller, {task: _Open(task, 0, b"")}, start, accept)) as ended:
-        return (await anext(ended)).result
+    async with aclosing(_follow(caller, {task: OpenTask(task)}, start, accept)) as ended:
+        return await (await anext(ended)).end(caller)
 
 
 async def _follow(
-    caller: Caller, under_way: "dict[str, _Open]", start: int, accept: Accept | None
-) -> AsyncGenerator[Done, None]:
-    """Yield the outcome of each unfinished task (those in `under_way`) as it ends, until the
+    caller: Caller, under_way: dict[str, OpenTask], start: int, accept: Accept | None
+) -> AsyncGenerator[OpenTask, None]:
+    """Yield each unfinished task (those in `under_way`) as it ends, until the
     generator is closed.
 
     Uses an event stream if one is free, and otherwise polls the tasks.
@@ -271,8 +251,8 @@ async def _follow(
     if _streams.acquire(blocking=False):
         try:
             async with aclosing(_listen(caller, under_way, start, accept)) as ended:
-                async for done in ended:
-                    yield done
+                async for opened in ended:
+                    yield opened
         except Refused as refused:
             if refused.type != NO_STREAM:
                 raise
@@ -285,16 +265,16 @@ async def _follow(
             opened.update(found)
             if found["state"] in FINAL_STATES:
                 del under_way[opened.task]
-                yield await opened.end(caller, found["state"])
+                yield opened
             elif found["state"] == "delivered" and not opened.is_answered:
                 await opened.answer(caller, accept)
         await caller.sleep(min(WAIT_S + (time.monotonic() - begun) / 20, POLL_S_MAX))
 
 
 async def _listen(
-    caller: Caller, under_way: "dict[str, _Open]", start: int, accept: Accept | None
-) -> AsyncGenerator[Done, None]:
-    """Yield the outcome of each unfinished task (those in `under_way`) as it ends, by reading the
+    caller: Caller, under_way: dict[str, OpenTask], start: int, accept: Accept | None
+) -> AsyncGenerator[OpenTask, None]:
+    """Yield each unfinished task (those in `under_way`) as it ends, by reading the
     events that the committee's log records after position `start`."""
     events = caller.follow("/v1/events", {"topic": "tasks", "from": start + 1}, queues=False)
     async with aclosing(events):
@@ -315,66 +295,8 @@ async def _listen(
                     await opened.answer(caller, accept)
                 case "task_ended":
                     del under_way[opened.task]
-                    yield await opened.end(caller, fact["outcome"])
-
-
-@dataclass(slots=True)
-class _Open:
-    """The client's record of an unfinished task: its input, its executor and its price."""
-
-    task: str
-    number: int
-    input: Input
-    executor: str = ""
-    price: int = 0
-    is_rejected: bool = False
-    sure_ppm: int = 1_000_000
-    is_checked: bool = False
-    size_bytes: int = 0
-    is_one_of_many: bool = False
-    is_answered: bool = False
-
-    def update(self, found: Any) -> None:
-        """Update this record from the task's status, as returned by the node."""
-        self.executor, self.price = found["executor"] or "", found["price"] or 0
-        self.is_checked = bool(found["verifiers"] or found.get("checked"))
-        self.is_answered &= found["state"] == "delivered"
-        if found["verification"] == "votes" and found["score"] is not None:
-            self.sure_ppm = 10_000 * found["score"]
-
-    async def answer(self, caller: Caller, accept: Accept | None) -> None:
-        """Pay for an unverified result, unless the `accept` callback refuses it."""
-        if accept is not None:
-            self.is_rejected = not accept(await self._fetch(caller))
-        body = {"paid_ppm": 0 if self.is_rejected else 1_000_000}
-        await caller.ask_json("POST", f"/v1/tasks/{self.task}/answer", body=body)
-        self.is_answered = True
-
-    async def end(self, caller: Caller, outcome: str) -> Done:
-        if self.is_rejected:
-            failed = TaskFailed(self.task, "the result was not accepted, and not paid")
-            return Done(self.number, self.input, failed)
-        if outcome != "settled":
-            found = await caller.ask_json("GET", f"/v1/tasks/{self.task}")
-            return Done(self.number, self.input, _explain(self.task, found["reason"], outcome))
-        try:
-            result = Result(await self._fetch(caller))
-        except Refused as refused:
-            if not self.is_one_of_many:
-                raise
-            return Done(self.number, self.input, TaskFailed(self.task, str(refused)))
-        result.task, result.executor, result.price = self.task, self.executor, self.price
-        result.sure_ppm, result.checked = self.sure_ppm, self.is_checked
-        return Done(self.number, self.input, result)
-
-    async def _fetch(self, caller: Caller) -> bytes:
-        return (await caller.send("GET", f"/v1/tasks/{self.task}/result")).content
-
-
-def _explain(task: str, reason: str, outcome: str) -> TaskFailed:
-    if reason.startswith(REJECTED):
-        return InputRejected(task, reason, re.split("[;:,(\n]", reason[len(REJECTED) :])[0].strip())
-    return TaskFailed(task, reason or f"the task ended as {outcome}")
+                    opened.state = fact["outcome"]
+                    yield opened
 
 
 def read_input(given: Input) -> bytes:

@@ -59,13 +59,13 @@ from crdt.facts.solutions import SolutionSubmitted as SolutionSubmitted
 from crdt.facts.tasks import AgreementCancelled as AgreementCancelled
 from crdt.facts.tasks import DeliveryBegan as DeliveryBegan
 from crdt.facts.tasks import InputRejected as InputRejected
+from crdt.facts.tasks import Items, PackRoot
 from crdt.facts.tasks import Judged as Judged
 from crdt.facts.tasks import KeyGiven as KeyGiven
 from crdt.facts.tasks import KeyWithheld as KeyWithheld
 from crdt.facts.tasks import OfferedCapability as OfferedCapability
 from crdt.facts.tasks import OutputHeld as OutputHeld
 from crdt.facts.tasks import Outvoted as Outvoted
-from crdt.facts.tasks import PackRoot
 from crdt.facts.tasks import PoolOpened as PoolOpened
 from crdt.facts.tasks import PoolSplit as PoolSplit
 from crdt.facts.tasks import Progressed as Progressed
@@ -295,13 +295,14 @@ class Accepted(RoundFact, frozen=True, tag="accepted"):
     """Records that enough different nodes produced the same output for a task, which makes it the
     task's result.
 
-    `pack`: the root of the items' results, if the task had many inputs.
+    `pack`: the root of the items' results, if the task had many inputs, and `items` their number.
     """
 
     output: Digest
     output_bytes: Amount
     holders: tuple[Key, ...]
     pack: PackRoot | msgspec.UnsetType = msgspec.UNSET
+    items: Items | msgspec.UnsetType = msgspec.UNSET
 
 
 class Undecided(RoundFact, frozen=True, tag="undecided"):

@@ -22,6 +22,7 @@ from node.agents.offers import LEASE_SECONDS, Offers
 from node.agents.offers import list_capabilities as list_capabilities
 from node.agents.offers import make_cost as make_cost
 from node.agents.outputs import Outputs
+from node.agents.pack_runs import find_sealed_pack, run_pack
 from node.agents.runs import Runs
 from node.consensus.listeners import Woken
 from node.logger.lines import about
@@ -29,7 +30,7 @@ from node.monitoring.spans import TellRun
 from node.place import Place
 from node.replication.blob_store import StoreFull
 from node.replication.blobs import BlobUnavailable
-from node.work.executor import Completed
+from node.work.executor import Failed
 from protocols.agents.answering import select_offerable
 from protocols.agents.plan import (
     Failure,
@@ -200,7 +201,10 @@ class Agent(Woken):
         node = self._node
         if duty.commitment is not None:  # after a restart: a long run would not end in time again
             blobs = node.blobs.store.store.list_newest(BLOBS_SEARCHED_MAX)
-            found = await trio.to_thread.run_sync(self._planner.find_sealed, duty, blobs)
+            if duty.items > 1:
+                found = await find_sealed_pack(node.blobs.store, self._planner, duty, blobs)
+            else:
+                found = await trio.to_thread.run_sync(self._planner.find_sealed, duty, blobs)
             if found is not None:
                 return found, False
         holders = [key for key in self._place.committee.members if key != node.key.public]
@@ -209,25 +213,13 @@ class Agent(Woken):
             key, data = node.seals.open_given(duty.key, blob)
             began_s = trio.current_time()
             with self._outputs.expect():
-                run = (duty.capability, data, duty.task, duty.lease_ms)
-                outcome = await node.executor.execute(*run)
-            if not isinstance(outcome, Completed):
-                is_rejected = outcome.rejection is not None
-                reason = "rejected" if is_rejected else outcome.reason.value
-                logger.warning(
-                    "task %s: %s: %s",
-                    duty.task.hex()[:8],
-                    "the input was rejected" if is_rejected else reason,
-                    outcome.detail,
-                    extra=about("capability_failed", task=duty.task, reason=reason),
-                )
-                if outcome.rejection is not None:
-                    return Rejection(outcome.rejection), False
-                return Failure(outcome.reason.value), outcome.is_passing
+                ran = await self._run_input(duty, data, key, blob)
+            if isinstance(ran, Failed):
+                return _report_failure(duty, ran)
             wall_ms = round(1_000 * (trio.current_time() - began_s))
             ended = about("capability_ended", task=duty.task, round=duty.round, wall_ms=wall_ms)
             logger.info("", extra=ended)
-            output = outcome.output if key is None else seal_result(key, blob, outcome.output)
+            output, outcome = ran
             if len(output) > BLOB_BYTES_MAX:  # sealing adds some bytes
                 return Failure("output"), False
             await self._outputs.keep(output)
@@ -241,7 +233,20 @@ class Agent(Woken):
                 extra=about("work_failed_here", task=duty.task),
             )
             return Failure("blob"), True
-        return Output(hashlib.sha256(output).digest(), len(output)), False
+        return outcome, False
+
+    async def _run_input(
+        self, duty: Duty, data: bytes, key: bytes | None, blob: bytes
+    ) -> tuple[bytes, Output] | Failed:
+        """The bytes of the result and their digest. `key` has opened `data` from `blob`."""
+        executor = self._node.executor
+        if duty.items > 1:
+            return await run_pack(executor, duty, data)
+        outcome = await executor.execute(duty.capability, data, duty.task, duty.lease_ms)
+        if isinstance(outcome, Failed):
+            return outcome
+        output = outcome.output if key is None else seal_result(key, blob, outcome.output)
+        return output, Output(hashlib.sha256(output).digest(), len(output), None, outcome.run_us)
 
     def _submit(self) -> None:
         place = self._place
@@ -265,6 +270,22 @@ class Agent(Woken):
             if account.try_submit(body) is None:
                 return
             self._finder.mark_submitted(body)
+
+
+def _report_failure(duty: Duty, failed: Failed) -> tuple[Outcome, bool]:
+    """Log a run without a result. Returns its outcome, and whether the reason may pass."""
+    is_rejected = failed.rejection is not None
+    reason = "rejected" if is_rejected else failed.reason.value
+    logger.warning(
+        "task %s: %s: %s",
+        duty.task.hex()[:8],
+        "the input was rejected" if is_rejected else reason,
+        failed.detail,
+        extra=about("capability_failed", task=duty.task, reason=reason),
+    )
+    if failed.rejection is not None:
+        return Rejection(failed.rejection), False
+    return Failure(failed.reason.value), failed.is_passing
 
 
 def compute_agent_secret(key: PrivateKey) -> bytes:

@@ -24,6 +24,7 @@ from protocols.agents.samples import Sample
 from protocols.agents.strategies import STRATEGIES, Cost, Strategy
 from protocols.economy.model import Task
 from protocols.economy.state import EconomyState
+from protocols.economy.tasks.packs import PACKED
 
 logger = logging.getLogger("econode.agent")
 
@@ -106,7 +107,10 @@ class Offers:
         """What the agents should offer now."""
         look = self._executor.health.is_offered
         return tuple(
-            OfferedCapability(s.id, s.name, s.version, s.verification, s.form or msgspec.UNSET)
+            OfferedCapability(
+                *(s.id, s.name, s.version, s.verification, s.form or msgspec.UNSET),
+                packs=s.verification in PACKED or msgspec.UNSET,
+            )
             for s in self._specs.values()
             if self._is_sound(s.id, look)
         )

@@ -14,6 +14,7 @@ import trio
 
 from crdt.facts import Awarded, TaskOpened, WorkCommitted
 from crdt.tasks import TaskRow
+from econode.pack_format import LEFT_OUT, InvalidPack, decode_items, decode_results, encode_results
 from identity.sealing import is_sealed
 from node.agents.offers import Offers
 from node.home.config import Capability
@@ -23,7 +24,7 @@ from node.place import NodeContext, Place
 from node.replication.blob_store import StoreFull
 from node.replication.blobs import BlobUnavailable
 from node.text.differences import show_both, show_digest
-from node.work.executor import Completed, ExecutorClosed
+from node.work.executor import Completed, ExecutorClosed, Failed
 
 logger = logging.getLogger("econode.agent")
 
@@ -172,10 +173,28 @@ class Trials:
             return None
         if is_sealed(data):
             return None
+        if row.items > 1:
+            return await self._repeat_pack(case, data, others)
         outcome = await node.executor.execute(row.capability, data, row.task, case.lease_ms)
         if isinstance(outcome, Completed):
             return outcome.output
         return f"no result ({outcome.detail})" if outcome.rejection else None
+
+    async def _repeat_pack(self, case: _Case, data: bytes, holders: list[bytes]) -> bytes | None:
+        """The accepted result of a pack, with this node's results for the items where both have
+        one: what either machine leaves out contradicts nothing."""
+        node, row = self._node, case.row
+        assert row.output is not None
+        try:
+            accepted = await node.blobs.fetch(row.output, row.output_bytes, holders)
+            items, theirs = decode_items(data, row.items), decode_results(accepted, row.items)
+        except (BlobUnavailable, StoreFull, InvalidPack):
+            return None
+        done = await node.executor.execute_items(row.capability, items, row.task, case.lease_ms)
+        if isinstance(done, Failed):
+            return None
+        pairs = zip(done.results, theirs, strict=True)
+        return encode_results([b if LEFT_OUT in (a[0], b[0]) else a for a, b in pairs])
 
     async def _explain(self, case: _Case, own: bytes | str) -> str:
         row, me = case.row, self._node.key.public

@@ -33,6 +33,13 @@ Prefix = Annotated[
         description="The id, or a unique prefix of its hex digits.",
     ),
 ]
+TaskName = Annotated[
+    str,
+    Path(
+        pattern=f"^[0-9a-fA-F]{{{PREFIX_MIN},64}}(\\.[0-9]{{1,5}})?$",
+        description="The task's id, or a unique prefix of it; with `.NUMBER`, that item of a pack.",
+    ),
+]
 PeerId = Annotated[
     str,
     Query(

@@ -26,7 +26,8 @@ def verify_document(path: Path, trust: Trust, now_ms: int) -> Proven:
 def check_result(path: Path, proven: Proven) -> None:
     """Raise Problem unless the file at `path` is the result that `proven` names."""
     data = read_bounded(path, BLOB_BYTES_MAX)
-    proven_ones = {fact.get("output") for fact in proven.facts}
+    outputs = {fact.get("output") for fact in proven.facts}
+    proven_ones = {proven.item.output} if proven.item else outputs
     if hashlib.sha256(data).hexdigest() not in proven_ones:
         saved = _undo_saving(data)
         raise Problem(

@@ -67,8 +67,9 @@ def prove_about(path: Path, network: bytes, committee: bytes, about: str, id_: s
                     return encode_bundle(reader.prove_members(network))
                 case "evidence":
                     return encode_bundle(reader.prove_slash(network, bytes.fromhex(id_)))
-            kinds = KINDS.get(about, ())
-            return encode_bundle(reader.prove_subject(network, bytes.fromhex(id_), kinds))
+            subject, is_item, _ = id_.partition(".")
+            kinds = ("accepted", "task_ended") if is_item else KINDS.get(about, ())
+            return encode_bundle(reader.prove_subject(network, bytes.fromhex(subject), kinds))
         except Problem:
             raise
         except (EconodeError, TypeError) as error:

@@ -7,6 +7,7 @@ makes it again from those and compares the two, so that nothing in it can be alt
 
 import base64
 import json
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Annotated
@@ -14,13 +15,25 @@ from typing import Annotated
 import msgspec
 
 from crdt.auctions import get_subject
-from crdt.facts import AnyFact, CellEnded, CellWritten, Fact, MarketHalted, Slashed, TaskEnded
+from crdt.facts import (
+    Accepted,
+    AnyFact,
+    CellEnded,
+    CellWritten,
+    Fact,
+    MarketHalted,
+    Slashed,
+    TaskEnded,
+)
+from crdt.log import verify_path
+from econode.pack_format import OUTPUT
 from econode.subject import Subject
 from identity.errors import EconodeError, InvalidBytes, InvalidSchema
 from identity.keys import compute_peer_id, parse_peer_id
 from node.audit.verify import make_chain
 from node.schemas.answer import Answer, FactDocument
 from node.schemas.facts import describe_fact
+from node.schemas.service import HexDigest
 from node.text.files import explain_json, parse_json
 from protocols.economy.chain import Chain
 from protocols.genesis import Genesis
@@ -44,11 +57,21 @@ class ProvenAccount(Answer, frozen=True):
     banned: bool
 
 
+class ProvenItem(Answer, frozen=True, forbid_unknown_fields=True):
+    """One input of a pack (a task with many inputs): the SHA-256 of the `input` and of its
+    `output`, and the Merkle `path` from them to the root that the committee certified."""
+
+    input: HexDigest
+    output: HexDigest
+    path: Annotated[tuple[HexDigest, ...], msgspec.Meta(max_length=32)]
+
+
 class Proven(Answer, frozen=True, forbid_unknown_fields=True):
     """What is certified `about` the thing or account called `id`: `facts` of the entry at
     `position`, or the `account` in the state behind it. `signers` of the `members` of the epoch
     certified the position `certified_position`. `proof` holds the bytes (base64) that all of it
-    follows from: `econode proof verify` makes this document anew from them and the genesis."""
+    follows from: `econode proof verify` makes this document anew from them and the genesis. Where
+    `id` names one input of a pack, `item` ties it to the facts."""
 
     about: About
     id: str
@@ -61,6 +84,7 @@ class Proven(Answer, frozen=True, forbid_unknown_fields=True):
     facts: tuple[FactDocument, ...]
     account: ProvenAccount | None
     proof: Annotated[str, msgspec.Meta(max_length=DOCUMENT_BYTES_MAX)]
+    item: ProvenItem | msgspec.UnsetType = msgspec.UNSET
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,12 +95,16 @@ class Trust:
     anchor: Anchor
 
 
-def make_document(about: About, id_: str, proof: bytes, trust: Trust, now_ms: int) -> Proven:
+def make_document(
+    about: About, id_: str, proof: bytes, trust: Trust, now_ms: int, item: ProvenItem | None = None
+) -> Proven:
     """What `proof` says about `id_`. Raises StaleAnchor, or InvalidBytes when that is nothing."""
     if about in STATES or (about == "cell" and is_state(proof)):
         return _prove_state(about, id_, proof, trust, now_ms)
     proven = verify_bundle(decode_bundle(proof), trust.anchor, now_ms)
-    _check_about(about, id_, proven.facts)
+    _check_about(about, id_ if item is None else id_.partition(".")[0], proven.facts)
+    if item is not None:
+        _check_item(about, id_, item, proven.facts)
     return Proven(
         about=about,
         id=id_,
@@ -89,6 +117,7 @@ def make_document(about: About, id_: str, proof: bytes, trust: Trust, now_ms: in
         facts=tuple(map(describe_fact, proven.facts)),
         account=None,
         proof=base64.b64encode(proof).decode(),
+        item=item or msgspec.UNSET,
     )
 
 
@@ -101,7 +130,7 @@ def check_document(data: bytes, trust: Trust, now_ms: int) -> Proven:
     except (msgspec.DecodeError, ValueError, RecursionError) as error:
         reason = explain_json(data.decode(errors="replace"), str(error))
         raise InvalidSchema(f"not an answer with a proof: {reason}") from None
-    made = make_document(told.about, told.id, proof, trust, now_ms)
+    made = make_document(told.about, told.id, proof, trust, now_ms, told.item or None)
     if _sort(data) != _sort(msgspec.json.encode(made)):
         raise InvalidSchema("its content does not match its proof")
     return made
@@ -202,3 +231,19 @@ def _check_about(about: About, id_: str, facts: Sequence[AnyFact]) -> None:
         is_right &= all(isinstance(fact, MarketHalted) for fact in facts)
     if not is_right:
         raise InvalidSchema(f"its facts are not those about {about} {id_}")
+
+
+def _check_item(about: About, id_: str, item: ProvenItem, facts: Sequence[AnyFact]) -> None:
+    """Raise InvalidSchema unless the accepted result holds `item` under the number in `id_`."""
+    named = re.fullmatch(r"[0-9a-f]{64}\.(0|[1-9][0-9]{0,4})", id_)
+    leaf = OUTPUT.to_bytes() + bytes.fromhex(item.input + item.output)
+    path = [bytes.fromhex(each) for each in item.path]
+    accepted = next((fact for fact in facts if isinstance(fact, Accepted)), None)
+    if not (
+        about == "result"
+        and named
+        and accepted
+        and accepted.pack
+        and verify_path(leaf, int(named[1]), accepted.items or 1, path, accepted.pack.root)
+    ):
+        raise InvalidSchema(f"the pack's certified result does not hold this output for {id_}")

@@ -387,9 +387,7 @@ class CommitteeCheck:
         expected = _make_row(self._committee.id, row)
         key = row.__struct_fields__[0]
         found = self._connection.execute(
-            f"SELECT committee, {', '.join(row.__struct_fields__)} FROM {table} "
-            f"WHERE committee = ? AND {key} = ?",
-            expected[:2],
+            f"SELECT * FROM {table} WHERE committee = ? AND {key} = ?", expected[:2]
         ).fetchone()
         if not self._is_told(found, expected):
             self._add(table, expected[1].hex()[:16], "not what the records say")
@@ -401,7 +399,8 @@ class CommitteeCheck:
             return True
         if stored is None or told is None:
             return False
-        if len(stored) == 1 + len(TaskRow.__struct_fields__) and stored[1] not in self._older:
+        # The task of a ledger before schema 6 lacks its last column, which has a default.
+        if len(told) == 1 + len(TaskRow.__struct_fields__) and stored[1] not in self._older:
             return tasks.drop_repeated_scores(TaskRow(*stored[1:])) == TaskRow(*told[1:])
         if stored[1] not in self._older:
             return False
@@ -421,11 +420,9 @@ class CommitteeCheck:
         self, table: str, ended: tuple[str, ...], under_way: Collection[TaskRow | AuctionRow]
     ) -> None:
         """That those under way are there as they are, and no others."""
-        committee, kind = self._committee.id, TaskRow if table == "tasks" else AuctionRow
-        marks = ", ".join("?" * len(ended))
+        committee, marks = self._committee.id, ", ".join("?" * len(ended))
         rows = self._connection.execute(
-            f"SELECT committee, {', '.join(kind.__struct_fields__)} FROM {table} "
-            f"WHERE committee = ? AND state NOT IN ({marks})",
+            f"SELECT * FROM {table} WHERE committee = ? AND state NOT IN ({marks})",
             (committee, *ended),
         )
         stored = {row[1]: row for row in rows}

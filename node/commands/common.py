@@ -207,8 +207,9 @@ def _is_number(text: str) -> bool:
 
 
 def shorten(text: str | None, count: int = 12) -> str:
-    """The first digits of an id, as many as people compare."""
-    return "" if text is None else text[:count]
+    """The first digits of an id, as many as people compare; an item of a pack keeps its number."""
+    id_, dot, number = (text or "").partition(".")
+    return id_[:count] + dot + number if len(id_) == 64 else (text or "")[:count]
 
 
 if not TYPE_CHECKING:

@@ -170,6 +170,8 @@ def _render(proven: "Proven") -> list[str]:
     pairs += [("id", proven.id)] if proven.id else []
     pairs += [("position", proven.position), ("certified", proven.certified_position)]
     pairs.append(("signed by", signed))
+    if proven.item:
+        pairs += [("item's input", proven.item.input), ("item's output", proven.item.output)]
     if proven.account is not None:
         account = proven.account
         pairs += [(name, getattr(account, name)) for name in account.__struct_fields__]

@@ -98,7 +98,7 @@ _GRAPHS = (
 )
 LEDGER = Schema(
     "ledger",
-    5,
+    6,
     0x45434F4E,  # "ECON"
     {
         1: [
@@ -109,6 +109,7 @@ LEDGER = Schema(
         2: [_ANSWERS],
         3: [_EPOCH_ENDS, _FORMATIONS, *_LOG_STARTS],
         4: [_GRAPHS],
+        5: ["ALTER TABLE tasks ADD COLUMN items INTEGER NOT NULL DEFAULT 1"],
     },
 )
 

@@ -202,6 +202,7 @@ CREATE TABLE tasks (
     progress_ppm INTEGER NOT NULL,
     scores BLOB NOT NULL,
     score INTEGER,
+    items INTEGER NOT NULL DEFAULT 1,
     PRIMARY KEY (committee, task)
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX tasks_by_state ON tasks (committee, state);

@@ -9,6 +9,7 @@ from typing import Annotated, Literal, get_args
 import msgspec
 
 from econode.blobs import SEVERAL_MAX
+from econode.pack_format import PACK_ITEMS_MAX
 from identity.schema import U63_MAX, Positive
 from node.schemas.answer import Answer as Answer
 from node.schemas.answer import FactDocument
@@ -196,11 +197,13 @@ class TaskRequest(Answer, frozen=True, forbid_unknown_fields=True):
     input.
 
     `capability` is an id, `NAME@VERSION`, or a `NAME`, which selects the capability that most
-    agents offer under it.
+    agents offer under it. With `items` the input is a pack of so many inputs; the request's budget
+    and check fee then hold for each of them.
     """
 
     capability: Annotated[str, msgspec.Meta(min_length=1, max_length=CAPABILITY_CHARS_MAX)]
     input: HexDigest
+    items: Annotated[int, msgspec.Meta(ge=2, le=PACK_ITEMS_MAX)] | msgspec.UnsetType = msgspec.UNSET
 
 
 class TaskBatch(Answer, frozen=True, forbid_unknown_fields=True):
@@ -298,6 +301,10 @@ class Task(Answer, frozen=True):
     checked: bool | None = None
     """Whether anybody other than the executor has verified the result; None until there is a
     result."""
+    items: int | None = None
+    """The number of inputs if the task is a pack. `ID.NUMBER` names one of them, counted from 0."""
+    left_out: bool = False
+    """True for an input of a pack that got no result and cost nothing; submit it alone."""
 
 
 class TaskPage(Answer, frozen=True):

@@ -10,7 +10,7 @@ import trio
 from identity.errors import EconodeError
 from node.audit import prove as ledger_prove
 from node.audit.light_files import describe
-from node.audit.proven import About, Proven, Trust, make_document
+from node.audit.proven import About, Proven, ProvenItem, Trust, make_document
 from node.problem import Problem
 from node.schemas.proofs import ProofChecked
 from protocols.genesis import Genesis
@@ -54,7 +54,9 @@ class ProofService:
             ledger_prove.prove(self._path, self._network, committee, task=task, position=position)
         )
 
-    async def prove(self, committee: bytes, about: About, id_: str) -> Proven:
+    async def prove(
+        self, committee: bytes, about: About, id_: str, item: ProvenItem | None = None
+    ) -> Proven:
         """What is certified of something: a task, auction, variable, market or offence by its id
         (hex), an account by its PeerId, the members by "". Problems: not-found, not-certified,
         not-provable, epoch-not-held, too-large."""
@@ -66,15 +68,15 @@ class ProofService:
                 status=409,
             )
         await self._settle(committee)
-        return await trio.to_thread.run_sync(self._prove, about, id_)
+        return await trio.to_thread.run_sync(self._prove, about, id_, item)
 
-    def _prove(self, about: About, id_: str) -> Proven:
+    def _prove(self, about: About, id_: str, item: ProvenItem | None) -> Proven:
         """In a thread. The time is the genesis': this node followed the log itself."""
         proof = ledger_prove.prove_about(
             self._path, self._network, self._anchor.committee, about, id_
         )
         try:
-            return make_document(about, id_, proof, self._trust, self._anchor.time_ms)
+            return make_document(about, id_, proof, self._trust, self._anchor.time_ms, item)
         except EconodeError as error:
             raise Problem("not-proven", f"the proof is invalid: {error}", status=409) from None
 

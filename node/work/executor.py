@@ -15,10 +15,15 @@ import os
 import shutil
 import signal
 import ssl
-from collections.abc import Iterable, Sequence
-from dataclasses import asdict, dataclass, field
+from bisect import bisect_right
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from contextlib import suppress
+from dataclasses import asdict, dataclass, field, replace
+from functools import partial
+from itertools import accumulate
 from pathlib import Path
 from secrets import token_hex
+from typing import TypeVar
 
 import httpx
 import trio
@@ -45,6 +50,7 @@ from node.text.json_text import can_be_seen
 from node.work import worker
 from node.work.health import Health
 from node.work.idle import IdleWorkers
+from node.work.items import ItemsRun, Ran, run_items
 from node.work.limits import Limits as Limits
 from node.work.limits import read_limits as read_limits
 from node.work.pace import Pace
@@ -81,7 +87,10 @@ class Reason(enum.StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Completed:
+    """`run_us`: how long the run took, without its wait for a worker."""
+
     output: bytes
+    run_us: int = field(default=0, compare=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,7 +112,10 @@ class Failed:
 
 
 Outcome = Completed | Failed
+Timed = TypeVar("Timed", Completed, ItemsRun)
 
+_ITEM_BYTES = 32
+"""More than a request to a worker needs for each of several inputs, and for its head."""
 _PASSING_SIGNALS = (signal.SIGKILL, signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 """Come from outside, as a rule: an operator, or a machine without memory."""
 _SOUND = (
@@ -116,7 +128,6 @@ _SOUND = (
 
 @dataclass(frozen=True, slots=True)
 class _Run:
-    data: bytes
     name: bytes | None
     log: RunLog
     limits: Limits
@@ -269,23 +280,90 @@ class Executor:
                 log.failure, log.limit = outcome.detail, outcome.limit or ""
             return outcome
 
+    async def execute_items(
+        self,
+        capability_id: bytes,
+        items: Sequence[bytes],
+        name: bytes | None = None,
+        lease_ms: int = 0,
+    ) -> ItemsRun | Failed:
+        """`execute` for each of `items` in turn, on one worker. Limits hold for each item alone.
+        Failed: the capability could not be run at all."""
+        with self.logs.open(name) as log:
+            work = partial(self._execute_items, items, name, lease_ms, log)
+            outcome = await self._hold_worker(capability_id, work)
+            if isinstance(outcome, Failed):
+                log.failure, log.limit = outcome.detail, outcome.limit or ""
+            return outcome
+
     async def _execute(
         self, capability_id: bytes, data: bytes, name: bytes | None, lease_ms: int, log: RunLog
     ) -> Outcome:
-        spec, limits = self._specs.get(capability_id), self.get_limits(capability_id)
-        if spec is None:
-            return Failed(Reason.REFUSED, f"no capability {capability_id.hex()[:64]} here")
+        spec = self._specs.get(capability_id)
+        if spec is not None and (refusal := self._refuse(spec, data, lease_ms)) is not None:
+            return _make_outcome(refusal)
+
+        async def work(spec: CapabilitySpec, client: httpx.AsyncClient) -> Outcome:
+            run = self._make_run(spec, name, lease_ms, log)
+            return _make_outcome(await self._run_one(spec, run, client, data))
+
+        try:
+            return await self._hold_worker(capability_id, work)
+        finally:
+            self._folders.pop(name or b"", None)
+
+    async def _execute_items(
+        self,
+        items: Sequence[bytes],
+        name: bytes | None,
+        lease_ms: int,
+        log: RunLog,
+        spec: CapabilitySpec,
+        client: httpx.AsyncClient,
+    ) -> ItemsRun | Failed:
+        run = self._make_run(spec, None if spec.kind != "http" else name, lease_ms, log)
+
+        async def run_one(data: bytes) -> Ran:
+            refusal = self._refuse(spec, data, lease_ms)
+            return await self._run_one(spec, run, client, data) if refusal is None else refusal
+
+        is_plain = spec.kind == "python" and spec.target not in FUELLED
+        run_some = partial(self._run_several, spec, run) if is_plain else None
+        try:
+            return await run_items(items, run_one, run_some, log)
+        except RunFailed as failed:
+            return convert_failure(failed)
+
+    def _refuse(self, spec: CapabilitySpec, data: bytes, lease_ms: int) -> Ran | None:
+        """The outcome of an input that is not run."""
+        limits = self.get_limits(spec.id)
         if len(data) > limits.input_bytes_max:
             what = f"its input is too large: {len(data)} bytes"
-            return _convert(_hit("refused", what, "input_bytes_max", limits))
-        if isinstance(spec.target, str) and (unpaid := refuse_unpaid(spec.target, data, lease_ms)):
-            return Completed(unpaid)
+            return _hit("refused", what, "input_bytes_max", limits)
+        if isinstance(spec.target, str):
+            return refuse_unpaid(spec.target, data, lease_ms) or None
+        return None
+
+    def _make_run(
+        self, spec: CapabilitySpec, name: bytes | None, lease_ms: int, log: RunLog
+    ) -> _Run:
+        limits = self.get_limits(spec.id)
+        return _Run(name, log, limits, limits.wall_s + compute_sold_s(spec.target, lease_ms))
+
+    async def _hold_worker(
+        self,
+        capability_id: bytes,
+        work: Callable[[CapabilitySpec, httpx.AsyncClient], Awaitable[Timed | Failed]],
+    ) -> Timed | Failed:
+        """Do `work` once a worker is free, and time it."""
+        spec = self._specs.get(capability_id)
+        if spec is None:
+            return Failed(Reason.REFUSED, f"no capability {capability_id.hex()[:64]} here")
         slots = self._lent_slots.get(capability_id, self._slots)
         if slots.statistics().tasks_waiting >= WAITING_MAX:
             return Failed(Reason.REFUSED, f"{WAITING_MAX} calls are waiting already")
         if self._client is None:
             raise ExecutorClosed("the executor is not running")
-        wall_s = limits.wall_s + compute_sold_s(spec.target, lease_ms)
         scope = trio.CancelScope()
         self._calls.add(scope)
         try:
@@ -293,43 +371,69 @@ class Executor:
                 async with slots:
                     await open_files.wait_for_room()
                     paced.began_s = trio.current_time()
-                    run = _Run(data, name, log, limits, wall_s)
-                    outcome = await self._execute_in_time(spec, run, self._client)
-                    if isinstance(outcome, Completed):
-                        self._pace.note_result(paced)
-                    self._note_health(spec, outcome)
-                    return outcome
+                    outcome = await work(spec, self._client)
+                    if isinstance(outcome, Failed):
+                        return outcome
+                    self._pace.note_result(paced)
+                    run_us = round(1e6 * (trio.current_time() - paced.began_s))
+                    return replace(outcome, run_us=max(1, run_us))
         finally:
-            self._folders.pop(name or b"", None)
             self._calls.remove(scope)
             if not self._calls:
                 self._last_call_ended.set()
         raise ExecutorClosed("the executor stopped during the call")
 
-    def _note_health(self, spec: CapabilitySpec, outcome: Outcome) -> None:
-        if isinstance(outcome, Completed):
+    def _note_health(self, spec: CapabilitySpec, ran: Ran) -> None:
+        if isinstance(ran, bytes):
             self.health.note(spec.id, None)
-        elif not (spec.target in FUELLED and ENDED_BY_SANDBOX in outcome.detail):
-            self.health.note(spec.id, outcome)
+        elif not (spec.target in FUELLED and ENDED_BY_SANDBOX in ran.detail):
+            self.health.note(spec.id, convert_failure(ran))
 
-    async def _execute_in_time(
-        self, spec: CapabilitySpec, run: _Run, client: httpx.AsyncClient
-    ) -> Outcome:
+    async def _run_one(
+        self, spec: CapabilitySpec, run: _Run, client: httpx.AsyncClient, data: bytes
+    ) -> Ran:
+        ran: Ran = fail_in_time(run.wall_s)
         with trio.move_on_after(run.wall_s):
             try:
                 if isinstance(spec.target, tuple):
-                    return Completed(await self._run_command(spec.target, run))
-                if spec.kind == "python":
-                    return Completed(await self._run_python(spec.target, run))
-                return Completed(await self._run_http(client, spec, run))
+                    ran = await self._run_command(spec.target, run, data)
+                elif spec.kind == "python":
+                    ran = await self._run_python(spec.target, run, data)
+                else:
+                    ran = await self._run_http(client, spec, run, data)
             except RunFailed as failed:
                 if spec.target in FUELLED:
                     failed.rejection = None  # a script's faults stand in its result
-                return _convert(failed)
+                ran = failed
             # No process could be started (files, memory, a bad program), or a name is no host's.
             except (OSError, UnicodeError) as error:
-                return Failed(Reason.UNREACHABLE, f"cannot start: {error}", True)
-        return _convert(fail_in_time(run.wall_s))
+                ran = RunFailed("unreachable", f"cannot start: {error}", True)
+        self._note_health(spec, ran)
+        return ran
+
+    async def _run_several(
+        self, spec: CapabilitySpec, run: _Run, items: Sequence[bytes]
+    ) -> list[Ran]:
+        """The outcomes of a Python function for the first of `items`, from one call of a worker.
+        Empty if that call failed as a whole: each item must then be run alone."""
+        limits, target, ran = run.limits, str(spec.target), list[Ran]()
+        sizes = accumulate(len(item) + _ITEM_BYTES for item in items)
+        room = min(worker.SEVERAL_BYTES, limits.input_bytes_max) - _ITEM_BYTES
+        items = items[: bisect_right(list(sizes), room)]
+        if not items:
+            return ran
+        with trio.move_on_after(run.wall_s), suppress(WorkerEnded, OSError):
+            process = self._idle.take(False) or await self._start()
+            replies = []
+            try:
+                replies = await process.call_several(
+                    target, items, limits.output_bytes_max, run.log.errors.write
+                )
+            finally:
+                await self._release(process, False, bool(replies) and replies[-1][0] in _SOUND)
+            ran = [_read_reply(*reply, limits) for reply in replies]
+            self._note_health(spec, ran[-1])
+        return ran
 
     async def _start(
         self, argv: Sequence[str] | None = None, is_sandbox: bool = False
@@ -350,30 +454,31 @@ class Executor:
         if name is not None:
             self._folders[name] = process.folder
 
-    async def _run_python(self, target: str, run: _Run) -> bytes:
+    async def _run_python(self, target: str, run: _Run, data: bytes) -> bytes:
         """Raises RunFailed."""
-        is_sandbox, limits = target in FUELLED, run.limits
+        is_sandbox, limits, status = target in FUELLED, run.limits, b""
         process = self._idle.take(is_sandbox) or await self._start(is_sandbox=is_sandbox)
         self._note_folder(process, run.name)
-        sound = False
         try:
             status, payload = await process.call(
-                target, run.data, limits.output_bytes_max, run.log.errors.write
+                target, data, limits.output_bytes_max, run.log.errors.write
             )
-            if status in _SOUND:
-                sound = await process.empty_folder()
         except WorkerEnded as error:
             raise _explain_end(error.ended, "", limits) from None
         finally:
-            if sound and self._client is not None:
-                self._idle.put(process, is_sandbox)
-            else:
-                await process.close()
+            await self._release(process, is_sandbox, status in _SOUND)
         if status != worker.STATUS_OUTPUT:
             raise _explain_reply(status, payload.decode(errors="replace"), limits)
         return payload
 
-    async def _run_command(self, target: tuple[str, ...], run: _Run) -> bytes:
+    async def _release(self, process: WorkerProcess, is_sandbox: bool, is_sound: bool) -> None:
+        """Keep a Python worker for the next call, or end it."""
+        if is_sound and await process.empty_folder() and self._client is not None:
+            self._idle.put(process, is_sandbox)
+        else:
+            await process.close()
+
+    async def _run_command(self, target: tuple[str, ...], run: _Run, data: bytes) -> bytes:
         """Raises RunFailed."""
         program, *arguments = target
         program = resolve_program(program, self._folder)
@@ -384,7 +489,7 @@ class Executor:
         self._note_folder(process, run.name)
         try:
             output, complaint, ended = await process.command(
-                run.data, run.limits.output_bytes_max, run.log.errors.write
+                data, run.limits.output_bytes_max, run.log.errors.write
             )
         except OutputFlood:
             raise fail_in_output(None, run.limits.output_bytes_max) from None
@@ -396,12 +501,14 @@ class Executor:
             raise RunFailed("crashed", "left a child process running")
         return output
 
-    async def _run_http(self, client: httpx.AsyncClient, spec: CapabilitySpec, run: _Run) -> bytes:
+    async def _run_http(
+        self, client: httpx.AsyncClient, spec: CapabilitySpec, run: _Run, data: bytes
+    ) -> bytes:
         """Raises RunFailed."""
         url, bytes_max = str(spec.target), run.limits.output_bytes_max
         if run.name and spec.id in self._lent_slots:
-            return await call_hosted(client, url, run.data, run.name, bytes_max, run.log)
-        return await call_service(client, url, run.data, run.name, bytes_max)
+            return await call_hosted(client, url, data, run.name, bytes_max, run.log)
+        return await call_service(client, url, data, run.name, bytes_max)
 
 
 def _choose_trust() -> ssl.SSLContext:
@@ -413,7 +520,17 @@ def _choose_trust() -> ssl.SSLContext:
         return ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 
 
-def _convert(failed: RunFailed) -> Failed:
+def _make_outcome(ran: Ran) -> Outcome:
+    return Completed(ran) if isinstance(ran, bytes) else convert_failure(ran)
+
+
+def _read_reply(status: bytes, payload: bytes, limits: Limits) -> Ran:
+    if status == worker.STATUS_OUTPUT:
+        return payload
+    return _explain_reply(status, payload.decode(errors="replace"), limits)
+
+
+def convert_failure(failed: RunFailed) -> Failed:
     reason = Reason(failed.reason) if failed.reason in set(Reason) else Reason.REFUSED
     return Failed(reason, failed.detail, failed.is_passing, failed.rejection, failed.limit)
 

@@ -23,6 +23,8 @@ A Python request is  u16 length, "module:function", u64 length, input.
 A reply is           u8 status, u32 length, output (status `o`) or a reason in UTF-8.
 The reason of status `r` begins with a line that holds the rejection's code, that of `l` with a line
 that holds the limit's key.
+A target that begins with `*` has several inputs: u32 count, and a pack of them. Its output is the
+replies to the first of them, as many as took `SEVERAL_S`, and none after a failure of the machine.
 """
 
 import contextlib
@@ -44,6 +46,7 @@ if __name__ == "__main__":  # -I leaves the project out of the path where it is 
     sys.path.append(os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)))))
 
 from econode import rlimits
+from econode.pack_format import decode_items
 from econode.runs import Control
 
 STATUS_OUTPUT = b"o"  # the call returned bytes
@@ -58,6 +61,12 @@ STATUS_STRAYS = b"s"
 REQUEST_TARGET = struct.Struct(">H")
 REQUEST_INPUT = struct.Struct(">Q")
 REPLY = struct.Struct(">cI")
+
+SEVERAL = "*"
+COUNT = struct.Struct(">I")
+SEVERAL_S = 0.1
+SEVERAL_BYTES = 1 << 20
+"""No further input of a request is begun after so long, or after so much output."""
 
 DETAIL_BYTES_MAX = 1024
 PROGRESS_NAME = "progress"
@@ -217,15 +226,19 @@ def serve(limits: dict[str, Any]) -> None:
     for descriptor in (0, 1):
         os.dup2(null, descriptor)
     folder = os.getcwd()
-    functions: dict[str, Callable[[bytes], Any]] = {}
+    functions: dict[str, Callable[[bytes], bytes]] = {}
     control = Control()
     control.report = functools.partial(_write_progress, os.path.join(folder, PROGRESS_NAME))
     while (request := _read_request(requests, limits["input_bytes_max"])) is not None:
         target, data = request
         os.chdir(folder)
         rlimits.limit_cpu(limits["cpu_s"])
+        run = functools.partial(
+            _call, functions, target.lstrip(SEVERAL), limits["output_bytes_max"]
+        )
         with control.as_current():
-            status, payload = _call(functions, target, data, limits["output_bytes_max"])
+            is_several = target.startswith(SEVERAL)
+            status, payload = _call_several(run, data, folder) if is_several else run(data)
         del data, request
         rlimits.flush_errors()
         if stray_count(STRAY_GRACE_S):
@@ -240,10 +253,25 @@ def _write_progress(path: str, progress_ppm: int) -> None:
         file.write(str(progress_ppm / 10_000))
 
 
-def _call(
-    functions: dict[str, Callable[[bytes], Any]], target: str, data: bytes, output_bytes_max: int
+def _call_several(
+    run: Callable[[bytes], tuple[bytes, bytes]], data: bytes, folder: str
 ) -> tuple[bytes, bytes]:
-    from econode.calling import attempt, call, describe, fail_in_output  # commands need none of it
+    """Files that a call leaves end the request, too: the node removes them before the next call."""
+    replies, until_s = bytearray(), time.monotonic() + SEVERAL_S
+    for item in decode_items(data[COUNT.size :], COUNT.unpack_from(data)[0]):
+        os.chdir(folder)
+        status, payload = run(item)
+        replies += REPLY.pack(status, len(payload)) + payload
+        is_over = len(replies) > SEVERAL_BYTES or time.monotonic() > until_s
+        if is_over or status not in (STATUS_OUTPUT, STATUS_REJECTED) or os.listdir(folder):
+            break
+    return STATUS_OUTPUT, bytes(replies)
+
+
+def _call(
+    functions: dict[str, Callable[[bytes], bytes]], target: str, output_bytes_max: int, data: bytes
+) -> tuple[bytes, bytes]:
+    from econode import calling  # commands need none of it
 
     try:
         if target not in functions:
@@ -251,15 +279,16 @@ def _call(
             function = getattr(importlib.import_module(module), name)
             if not callable(function):
                 raise TypeError(f"{target} is not callable")
-            functions[target] = function
+            functions[target] = calling.prepare(function)
     except MemoryError:
         return STATUS_MEMORY, b"out of memory while importing"
     except BaseException as error:  # importing runs user code, which may raise anything
-        return STATUS_UNREACHABLE, _encode(describe(error))
-    outcome = attempt(functools.partial(call, functions[target]), data)
+        return STATUS_UNREACHABLE, _encode(calling.describe(error))
+    outcome = calling.attempt(functions[target], data)
     if isinstance(outcome, bytes):
         if len(outcome) > output_bytes_max:
-            return STATUS_FLOOD, _encode(fail_in_output(len(outcome), output_bytes_max).detail)
+            flood = calling.fail_in_output(len(outcome), output_bytes_max)
+            return STATUS_FLOOD, _encode(flood.detail)
         return STATUS_OUTPUT, outcome
     if outcome.reason == "memory":
         return STATUS_MEMORY, _encode(outcome.detail)

@@ -16,6 +16,7 @@ from typing import Any, Self, cast
 
 import trio
 
+from econode.pack_format import encode_items
 from econode.rlimits import name_signal
 from identity.errors import EconodeError
 from node.scripts.prepare import CACHE_VARIABLE, find_cache
@@ -146,6 +147,25 @@ class WorkerProcess:
         if isinstance(reply, WorkerEnded):
             raise reply
         return reply
+
+    async def call_several(
+        self, target: str, items: Sequence[bytes], output_bytes_max: int, listen: Listen = _ignore
+    ) -> list[tuple[bytes, bytes]]:
+        """`call` for the first of `items`, as many as the worker runs in one turn. Raises
+        WorkerEnded, also where the turn as a whole failed."""
+        data = worker.COUNT.pack(len(items)) + encode_items(items)
+        last_max = worker.REPLY.size + max(output_bytes_max, worker.DETAIL_BYTES_MAX)
+        size_max = worker.SEVERAL_BYTES + last_max
+        status, payload = await self.call(worker.SEVERAL + target, data, size_max, listen)
+        replies: list[tuple[bytes, bytes]] = []
+        end = 0
+        while status == worker.STATUS_OUTPUT and end + worker.REPLY.size <= len(payload):
+            kind, size = worker.REPLY.unpack_from(payload, end)
+            end += worker.REPLY.size + size
+            replies.append((kind, payload[end - size : end]))
+        if end != len(payload) or not 1 <= len(replies) <= len(items):
+            raise WorkerEnded(Ended(None))
+        return replies
 
     async def _follow_errors(self, listen: Listen) -> None:
         while True:

@@ -298,7 +298,10 @@ class Planner:
     def find_sealed(self, duty: Duty, blobs: Iterable[tuple[bytes, int]]) -> Output | None:
         """Among these digests and sizes, the result that the agent sealed for the duty."""
         outputs = (Output(*blob) for blob in blobs)
-        return next((each for each in outputs if self._open(duty, each)), None)
+        return next((each for each in outputs if self.has_sealed(duty, each)), None)
+
+    def has_sealed(self, duty: Duty, output: Output) -> bool:
+        return self._compute_work_seal(duty, output) == duty.commitment
 
     def _open(self, duty: Duty, outcome: Outcome | None) -> WorkOpening | None:
         if not isinstance(outcome, Output | Rejection):

@@ -133,6 +133,15 @@ def cut_budget(state: EconomyState, payer: bytes | None, supply: Supply, wanted:
     return Quote(budget, quote.duration_ms, quote.terms, quote.asks)
 
 
+def multiply_quote(quote: Quote, items: int) -> Quote:
+    """The terms of a pack of `items` inputs, each with the terms of `quote`."""
+    fee = quote.terms.check_fee
+    fee = UNSET if fee is UNSET else min(fee * items, U63_MAX)
+    terms = replace(quote.terms, items=items, check_fee=fee)
+    asks = tuple(ask * items for ask in quote.asks)
+    return Quote(min(quote.budget * items, U63_MAX), quote.duration_ms, terms, asks)
+
+
 def choose_mechanism(state: EconomyState, supply: Supply) -> Mechanism:
     """The second price, except where the rules would pay a lone seller the whole budget."""
     is_lone = state.committee.semantics < WORK_SINCE and len(supply.sellers) == 1

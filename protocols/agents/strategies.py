@@ -165,7 +165,7 @@ def compute_ask(cost: Cost, input_bytes: int, lease_ms: int = 0) -> int:
 def view_duty(duty: Duty, cost: Cost) -> View:
     """A task's round as an agent with this cost sees it. Of a pack it sees one mean item."""
     is_charged = cost.sells_fuel or not duty.is_lease_chosen
-    size = duty.input_bytes if duty.items == 1 else compute_item_bytes(duty.input_bytes, duty.items)
+    size = compute_item_bytes(duty.input_bytes, duty.items)
     spent = compute_cost(cost, size, duty.lease_ms if is_charged else 0)
     return View(
         kind="vickrey",

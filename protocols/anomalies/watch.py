@@ -104,6 +104,7 @@ class _Task:
     executor: bytes = b""
     awarded_ms: int = 0
     outputs: dict[bytes, bytes] | None = None
+    items: int = 1
 
 
 class Watch:
@@ -126,7 +127,8 @@ class Watch:
         """Count a fact that came true at agreed time `time_ms`."""
         match fact:
             case TaskOpened():
-                put_newest(self._tasks, fact.task, _Task(fact.capability, set(), set()), OPEN_MAX)
+                opened = _Task(fact.capability, set(), set(), items=fact.terms.items or 1)
+                put_newest(self._tasks, fact.task, opened, OPEN_MAX)
             case TaskEnded():
                 self._tasks.pop(fact.task, None)
             case WorkAnswered() if not fact.silent:
@@ -180,11 +182,11 @@ class Watch:
                 self._count_bids(task, time_ms)
                 task.executor, task.awarded_ms, task.outputs = fact.winner, time_ms, {}
                 prices = self._prices.get(task.capability) or deque(maxlen=PAST_MAX)
-                prices.append((time_ms, fact.price))
+                prices.append((time_ms, fact.price // task.items))
                 put_newest(self._prices, task.capability, prices, SUBJECTS_MAX)
             case Unsold():
                 self._count_bids(task, time_ms)
-            case WorkCommitted() if fact.party == task.executor:
+            case WorkCommitted() if fact.party == task.executor and task.items == 1:
                 key = (task.capability, task.executor)
                 times = self._times.get(key) or deque(maxlen=PAST_MAX)
                 times.append((time_ms, time_ms - task.awarded_ms))

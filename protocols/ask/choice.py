@@ -196,7 +196,7 @@ def _choose_size(
     state, hints = way.state, sorted(way.agents.values())
     free = state.stake.get(request.requester, "free")
     total = min(request.budget, free)
-    spurned = max((row.budget for row in way.past if is_unwanted(row)), default=0)
+    spurned = max((row.budget // row.items for row in way.past if is_unwanted(row)), default=0)
     for first, most in _list_possible(rule, way):
         terms = _make_terms(rule, request, way, first, most)
         budget, paid = fit_budget(state, terms, total), count_paid(terms)

@@ -44,7 +44,7 @@ def deserves_another(row: TaskRow) -> bool:
 
 def count_bad(rows: Iterable[TaskRow], budget: int) -> tuple[int, int]:
     """How many ended badly, of how many. That nobody worked for less than `budget` says nothing."""
-    counted = [row for row in rows if not (is_unwanted(row) and row.budget < budget)]
+    counted = [row for row in rows if not (is_unwanted(row) and row.budget < budget * row.items)]
     return sum(map(_is_bad, counted)), len(counted)
 
 
@@ -53,7 +53,7 @@ def expect_price(rows: Sequence[TaskRow], input_bytes: int) -> int | None:
     in proportion, since agents may ask a price for each KiB."""
     size = _count_kib(input_bytes)
     awards = [
-        (_count_kib(row.input_bytes), row.price)
+        (_count_kib(row.item_bytes), row.price // row.items)
         for row in rows
         if row.price is not None and row.state == "settled"
     ]

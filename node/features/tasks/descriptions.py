@@ -43,12 +43,13 @@ def describe_task(row: TaskRow, waits: Waits) -> Task:
         waiting=waiting,
         waiting_until_ms=until_ms,
         checked=None if row.output is None else bool(row.verifiers) or row.verification == "votes",
+        items=row.items if row.items > 1 else None,
     )
 
 
 def explain_no_result(task: Task) -> Problem:
     """Why a task has no result: its reason if it failed, else its state."""
-    name = task.id[:16]
+    name = task.id[:16] + task.id[64:]
     why, shown = f"it is {task.state}", "its progress"
     if task.state in ("failed", "cancelled"):
         shown = "its details"

@@ -37,6 +37,7 @@ F = TypeVar("F", bound=Fact)
 _SILENT = "the executor gave no result in time"
 _OWN_WORDS = ("the executor's capability failed", "too few agents gave answers")
 _LIMITS = frozenset(each.name for each in fields(Limits))
+_CORRECT = "correct the input"
 _SEE_LOGS = "`econode task logs TASK` shows its standard error"
 _REMEDIES = {
     "crashed": "submit it again, or tell the agent's owner",
@@ -196,7 +197,7 @@ def _join(cause: _Cause, report: RunReport) -> str:
 
 def _advise(row: TaskRow, cause: _Cause, report: RunReport) -> str:
     if row.reason.startswith(REJECTED):
-        return "correct the input"
+        return _CORRECT
     if report.limit in _LIMITS:
         return (
             f"split the work, or ask the agent's owner to raise {report.limit} ([limits] in "
@@ -204,3 +205,10 @@ def _advise(row: TaskRow, cause: _Cause, report: RunReport) -> str:
         )
     remedy = _REMEDIES.get(cause.word, _REMEDIES["crashed"])
     return f"{remedy}; {_SEE_LOGS}" if report.end else remedy
+
+
+def tell_rejection(code: str, detail: str, agent: bytes) -> str:
+    """Why an item of a pack was rejected, in the words that a task of its own would get."""
+    cause = _Cause(agent, 0, escape(REJECTED + code), escape(code))
+    said = _join(cause, RunReport(failure=detail))
+    return f"{said} (agent {compute_peer_id(agent)}); {_CORRECT}"

@@ -7,6 +7,7 @@ from node.features.tasks.failures import Failures
 from node.features.tasks.handlers import TaskHandlers
 from node.features.tasks.key_giver import KeyGiver
 from node.features.tasks.run_reports import RunReports
+from node.features.tasks.run_times import RunTimes
 from node.features.tasks.vote_counter import Teller
 from node.replication.task_logs import TaskLogs
 from protocols.task_logs import GiveTaskLog, WantTaskLog
@@ -14,6 +15,11 @@ from protocols.task_logs import GiveTaskLog, WantTaskLog
 FEATURE = Feature(
     handlers=TaskHandlers,
     per_node=(RunReports, lambda node: node.services[RunReports].links),
-    per_committee=(KeyGiver, Teller, lambda place: Failures(place, place.services[RunReports])),
+    per_committee=(
+        KeyGiver,
+        Teller,
+        RunTimes,
+        lambda place: Failures(place, place.services[RunReports]),
+    ),
     messages={WantTaskLog: TaskLogs, GiveTaskLog: TaskLogs},
 )

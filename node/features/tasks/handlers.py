@@ -4,10 +4,13 @@ from typing import Annotated
 
 from fastapi import Query, Request, Response
 
+from econode.packing import LIKE_MAX
+from identity.schema import U63_MAX
 from node.api.bodies import answer, give_bytes, parse
-from node.api.checks import Amount, CommitteeName, HexCursor, PeerId, Prefix, Proof
+from node.api.checks import Amount, CommitteeName, HexCursor, PeerId, Prefix, Proof, TaskName
 from node.api.handlers.base import Handlers, handles
 from node.features.tasks import routes
+from node.features.tasks.items import split_id
 from node.schemas import service
 from node.schemas.task_options import TaskState
 from protocols.genesis import MAIN_COMMITTEE
@@ -38,7 +41,7 @@ class TaskHandlers(Handlers):
 
     @handles(routes.SHOW)
     async def _show(
-        self, prefix: Prefix, proof: Proof = False, committee: CommitteeName = MAIN_COMMITTEE
+        self, prefix: TaskName, proof: Proof = False, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
         """Get the state and details of one task.
 
@@ -47,12 +50,14 @@ class TaskHandlers(Handlers):
         node = self._node.at(committee)
         task = await node.task(prefix.lower())
         if proof:
-            return answer(await self._node.proofs.prove(node.get_id(), "task", task.id))
+            return answer(
+                await self._node.proofs.prove(node.get_id(), "task", split_id(task.id)[0])
+            )
         return answer(task)
 
     @handles(routes.RESULT)
     async def _result(
-        self, prefix: Prefix, proof: Proof = False, committee: CommitteeName = MAIN_COMMITTEE
+        self, prefix: TaskName, proof: Proof = False, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
         """Download the output of a task as raw bytes.
 
@@ -61,13 +66,14 @@ class TaskHandlers(Handlers):
         if proof:
             node = self._node.at(committee)
             task = await node.task(prefix.lower())
-            return answer(await self._node.proofs.prove(node.get_id(), "result", task.id))
+            item = await node.prove_item(task.id)
+            return answer(await self._node.proofs.prove(node.get_id(), "result", task.id, item))
         return give_bytes(await self._node.at(committee).result(prefix.lower()))
 
     @handles(routes.LOGS)
     async def _logs(
         self,
-        prefix: Prefix,
+        prefix: TaskName,
         agent: PeerId | None = None,
         offset: Amount = 0,
         committee: CommitteeName = MAIN_COMMITTEE,
@@ -81,7 +87,7 @@ class TaskHandlers(Handlers):
 
     @handles(routes.ANSWER)
     async def _answer(
-        self, request: Request, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE
+        self, request: Request, prefix: TaskName, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
         """Accept a task's delivered result and pay all or part of its price. The response comes
         once the payment is settled."""
@@ -90,7 +96,37 @@ class TaskHandlers(Handlers):
         return answer(await node.answer_task(prefix.lower(), wanted.paid_ppm))
 
     @handles(routes.CANCEL)
-    async def _cancel(self, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
+    async def _cancel(
+        self, prefix: TaskName, committee: CommitteeName = MAIN_COMMITTEE
+    ) -> Response:
         """Cancel a task. This is free until a node has won the task's auction, and costs a share of
         the price afterwards."""
         return answer(await self._node.at(committee).cancel_task(prefix.lower()))
+
+    @handles(routes.REJECTIONS)
+    async def _rejections(
+        self, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE
+    ) -> Response:
+        """List the inputs of a finished pack (a task with many inputs) that were rejected."""
+        return answer(await self._node.at(committee).list_rejections(prefix.lower()))
+
+    @handles(routes.PACK_SIZE)
+    async def _pack_size(
+        self,
+        like: Annotated[
+            str,
+            Query(
+                pattern=f"^[0-9a-f]{{64}}(,[0-9a-f]{{64}}){{0,{LIKE_MAX - 1}}}$",
+                description="The ids of the job's latest tasks, separated by commas.",
+            ),
+        ],
+        left: Annotated[
+            int | None,
+            Query(ge=0, le=U63_MAX, description="How many inputs the job has left, if known."),
+        ] = None,
+        committee: CommitteeName = MAIN_COMMITTEE,
+    ) -> Response:
+        """Get the number of inputs to put into a job's next task, from the run times of its
+        earlier tasks, the sellers' capacity and the account's credits."""
+        tasks = [bytes.fromhex(task) for task in like.split(",")]
+        return answer(self._node.at(committee).choose_pack_size(tasks, left))

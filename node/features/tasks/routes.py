@@ -14,3 +14,7 @@ ANSWER = Route(
     "POST", "/v1/tasks/{prefix}/answer", Task, right="trade", repeat="harmless", body=TaskAnswer
 )
 CANCEL = Route("POST", "/v1/tasks/{prefix}/cancel", Task, right="trade", repeat="harmless")
+REJECTIONS = Route(
+    "GET", "/v1/tasks/{prefix}/rejections", schemas.Rejections, right="read", problems=(409,)
+)
+PACK_SIZE = Route("GET", "/v1/packs/size", schemas.PackSize, right="read")

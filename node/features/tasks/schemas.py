@@ -1,4 +1,4 @@
-"""The local API's response with the standard error and progress of a task's run."""
+"""The local API's responses about a task's run, and about packs."""
 
 from node.schemas.answer import Answer
 from node.schemas.task_options import TaskState
@@ -26,3 +26,23 @@ class TaskLog(Answer, frozen=True):
     running: bool = False
     progress_ppm: int = 0
     failure: str = ""
+
+
+class PackSize(Answer, frozen=True):
+    """How many inputs of a job to put into its next task, and why. More than one make a pack.
+
+    `slots`: how many tasks the sellers can hold at once; 0 if the job's tasks are not packed.
+    `measuring`: none of the job's tasks has a run time yet.
+    """
+
+    items: int
+    slots: int
+    why: str
+    measuring: bool = False
+
+
+class Rejections(Answer, frozen=True):
+    """The inputs of a pack (a task with many inputs) that the capability rejected: for the number
+    of each such input, the reason."""
+
+    reasons: dict[str, str]

@@ -7,11 +7,14 @@ import trio
 from crdt import facts
 from crdt.tasks import TaskRow
 from identity.keys import compute_peer_id
+from node.audit.proven import ProvenItem
 from node.features.tasks.descriptions import describe_task, explain_no_result
 from node.features.tasks.failures import Failures
+from node.features.tasks.items import Items, check_number, split_id
 from node.features.tasks.logs import read_task_log
 from node.features.tasks.pacing import count_escrow, take_affordable
-from node.features.tasks.schemas import TaskLog
+from node.features.tasks.run_times import RunTimes
+from node.features.tasks.schemas import PackSize, Rejections, TaskLog
 from node.features.tasks.specs import list_cuts, list_notes, make_specs
 from node.features.tasks.waits import Waits
 from node.ledger.file import explain_absence
@@ -25,7 +28,7 @@ from node.schemas.refusals import explain_reason
 from node.schemas.task_options import TaskState
 from node.services import once
 from node.services.orders import order
-from protocols.economy.model import compute_task_id
+from protocols.economy.model import Task, compute_task_id
 from protocols.economy.operations.operation import (
     OpenTasks,
     TaskSpec,
@@ -45,6 +48,7 @@ class TaskService:
         self._node, self._place, self._committee = place.node, place, place.id
         self._failures = place.services[Failures]
         self._waits = Waits(place.chain, place.node.logs.directory, self._failures.recall)
+        self._items = Items(place, self._fetch_output)
         self._promised = 0
         """Credits for the tasks that are being opened."""
 
@@ -114,12 +118,33 @@ class TaskService:
         )
 
     async def task(self, prefix: str) -> service.Task:
-        """The one task whose id begins with `prefix` (PREFIX_MIN or more hex digits).
-        Problems: not-found, ambiguous."""
-        row = await self._find_task(prefix)
+        """The one task whose id begins with `prefix` (PREFIX_MIN or more hex digits), or the item
+        of it that `.NUMBER` names. Problems: not-found, ambiguous."""
+        row, number = await self._find_task(prefix), split_id(prefix)[1]
         await self._waits.recall_names(self._place, [row])
         await self._failures.explain(row)
-        return describe_task(row, self._waits)
+        task = describe_task(row, self._waits)
+        return task if number is None else await self._items.describe(row, task, number)
+
+    async def prove_item(self, name: str) -> ProvenItem | None:
+        """The path from the item with this name to its pack's root; None for a whole task."""
+        if (number := split_id(name)[1]) is None:
+            return None
+        await self.result(name)
+        return await self._items.prove(await self._find_task(name), number)
+
+    async def list_rejections(self, prefix: str) -> Rejections:
+        """Problems: not-found, ambiguous, no-result."""
+        row = await self._find_task(prefix)
+        check_number(row, 0)
+        if row.output is None:
+            raise explain_no_result(await self.task(row.task.hex()))
+        found = await self._items.list_rejections(row)
+        return Rejections(reasons={str(number): reason for number, reason in found.items()})
+
+    def choose_pack_size(self, like: Sequence[bytes], left: int | None) -> PackSize:
+        """See `RunTimes.choose_size`."""
+        return self._place.services[RunTimes].choose_size(like, left)
 
     async def task_log(self, prefix: str, agent: str | None, offset: int) -> TaskLog:
         """See `read_task_log`."""
@@ -128,9 +153,18 @@ class TaskService:
     async def result(self, prefix: str) -> bytes:
         """The output of a task, fetched from its holders if this node lacks it. Problems:
         not-found, ambiguous, no-result (not yet, or failed)."""
-        node, row = self._node, await self._find_task(prefix)
-        if row.output is None:
-            raise explain_no_result(await self.task(row.task.hex()))
+        row, number = await self._find_task(prefix), split_id(prefix)[1]
+        if number is not None:
+            output = await self._items.get_output(row, number)
+        else:
+            output = None if row.output is None else await self._fetch_output(row)
+        if output is None:
+            raise explain_no_result(await self.task(prefix))
+        return output
+
+    async def _fetch_output(self, row: TaskRow) -> bytes:
+        node = self._node
+        assert row.output is not None
         keys = [row.holders[i : i + 32] for i in range(0, len(row.holders), 32)]
         holders = [key for key in keys if key != node.key.public]
         reason = "none delivered it in time"
@@ -151,32 +185,42 @@ class TaskService:
             status=503,
         )
 
-    def _check_own_task(self, row: TaskRow) -> None:
+    async def _find_own_task(self, prefix: str) -> tuple[TaskRow, Task]:
         """Raises Problem where the committee would refuse any answer to the task, at the cost of a
         fee."""
-        task = self._place.chain.state.get_task(row.task)
+        row = await self._find_task(prefix)
+        if split_id(prefix)[1] is not None:
+            raise Problem(
+                "item-of-pack",
+                f"{prefix} is one input of a pack, which is accepted or cancelled only as a whole",
+                remedy=f"name the pack, with all its {row.items} inputs: {row.task.hex()[:16]}",
+                status=409,
+            )
+        task = self._place.chain.state.books.tasks.get(row.task)
         if task is None:
             raise explain_reason("unknown_task", f"the task has ended: it is {row.state}")
         if task.requester != self._node.key.public:
             raise explain_reason("not_requester")
+        return row, task
 
     async def answer_task(self, prefix: str, paid_ppm: int) -> service.Task:
         """Say what a delivered result is worth, and return the task. Raises Problem."""
-        row = await self._find_task(prefix)
-        self._check_own_task(row)
+        row, task = await self._find_own_task(prefix)
+        if paid_ppm and row.items > 1 and row.output and task.executor in task.works:
+            await self._items.check_delivery(row, task.works[task.executor].pack)
         await order(self._place, AcceptWork(row.task, row.round, paid_ppm))
         return await self.task(row.task.hex())
 
     async def cancel_task(self, prefix: str) -> service.Task:
         """Take a task back, and return it. Raises Problem."""
-        row = await self._find_task(prefix)
-        self._check_own_task(row)
+        row, _ = await self._find_own_task(prefix)
         await order(self._place, CancelTask(row.task))
         return await self.task(row.task.hex())
 
     async def _find_task(self, prefix: str) -> TaskRow:
         """As of the position that `status` tells, or later: who asks for that first, then for the
         task, and then follows the log from there, misses nothing."""
+        prefix = split_id(prefix)[0]
         await self._node.ledger.flush()
         rows = await self._node.ledger.find_tasks(self._committee, prefix)
         if not rows:

@@ -7,6 +7,7 @@ import msgspec
 
 from crdt.facts import TaskTerms, Verification
 from crdt.facts.votes import SEATS_MIN, VoteTerms
+from econode.pack_format import InvalidPack, compute_item_bytes, decode_items
 from identity.keys import compute_peer_id
 from identity.sealing import LABEL, is_sealed
 from node.agents.supply import gather_supply, quote_task
@@ -18,10 +19,11 @@ from node.schemas.refusals import explain_reason
 from node.schemas.service import TaskBatch, TaskRequest
 from node.schemas.task_options import TaskOptions
 from node.services.orders import require_rules
-from protocols.agents.quotes import Supply, Wanted
+from protocols.agents.quotes import Supply, Wanted, multiply_quote
 from protocols.agents.task_plan import list_bidders
 from protocols.economy.operations.operation import TaskSpec
 from protocols.economy.semantics import SEALED_SINCE, WORK_SINCE
+from protocols.economy.tasks.packs import is_packable
 
 
 async def make_specs(place: Place, wanted: TaskBatch | FundingRequest) -> list[TaskSpec]:
@@ -58,9 +60,29 @@ async def _make_spec(
     if await is_sealed_here(place, digest):
         require_rules(place, SEALED_SINCE, "inputs can be encrypted")
         terms = msgspec.structs.replace(terms, sealed=True)
-    named = Wanted(size, terms, wanted.budget, wanted.duration_ms, wanted.options.mechanism)
+    item_bytes = compute_item_bytes(size, task.items or 1)
+    named = Wanted(item_bytes, terms, wanted.budget, wanted.duration_ms, wanted.options.mechanism)
     quote = quote_task(place, supply, named, is_own=isinstance(wanted, TaskBatch))
+    if task.items:
+        await _check_pack(place, digest, task.items, terms)
+        quote = multiply_quote(quote, task.items)
     return TaskSpec(chosen.id, digest, size, quote.budget, quote.duration_ms, quote.terms)
+
+
+async def _check_pack(place: Place, digest: bytes, items: int, terms: TaskTerms) -> None:
+    """Raises Problem where a pack would be refused for a fee, or rejected and paid for."""
+    require_rules(place, WORK_SINCE, "a task may hold many inputs")
+    if not is_packable(terms):
+        raise explain_reason("terms_not_for_packs")
+    try:
+        decode_items(await place.node.blobs.store.get(digest), items)
+    except InvalidPack as error:
+        raise Problem(
+            "invalid-pack",
+            f"the input is not a pack of {items} inputs: {error}",
+            where=digest.hex(),
+            remedy="make it with econode.pack_format.encode_items, or leave out `items`",
+        ) from None
 
 
 def read_terms(place: Place, chosen: Chosen, options: TaskOptions) -> TaskTerms:
@@ -115,7 +137,7 @@ def _read_invited(options: TaskOptions, able: list[bytes]) -> tuple[bytes, ...]:
 
 def list_cuts(wanted: TaskBatch, specs: Sequence[TaskSpec]) -> tuple[str, ...]:
     """A note for the requester if the node lowered the budget that it named."""
-    most = max(spec.budget for spec in specs)
+    most = max(spec.budget // (spec.terms.items or 1) for spec in specs)
     if wanted.budget is None or most >= wanted.budget:
         return ()
     note = (

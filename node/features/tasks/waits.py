@@ -98,9 +98,8 @@ class Waits:
     def list_asks(self, row: TaskRow) -> list[int]:
         """The prices that agents ask now for the task's input, ascending."""
         state, way = self._chain.state, cast(Verification, row.verification)
-        return read_supply(state, self._directory, row.requester, row.capability, way).list_asks(
-            row.input_bytes
-        )
+        supply = read_supply(state, self._directory, row.requester, row.capability, way)
+        return [ask * row.items for ask in supply.list_asks(row.item_bytes)]
 
     def _read(self) -> None:
         position = self._chain.get_position()

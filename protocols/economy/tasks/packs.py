@@ -10,12 +10,20 @@ from crdt.facts.tasks import PackRoot, TaskTerms
 from protocols.economy.model import Refused, Task
 from protocols.genesis import PPM
 
+PACKED = ("exact", "accepted")
+"""The ways in which the result of a pack can be checked."""
+
 
 def check_pack_terms(terms: TaskTerms) -> None:
     """Raises Refused for terms that a pack cannot have."""
-    is_plain = terms.verification in ("exact", "accepted") and terms.audit_ppm == PPM
-    if terms.items and (not is_plain or terms.or_judged or terms.sealed):
+    if terms.items and not is_packable(terms):
         raise Refused("terms_not_for_packs")
+
+
+def is_packable(terms: TaskTerms) -> bool:
+    """Whether a task with these terms may be a pack."""
+    is_plain = terms.verification in PACKED and terms.audit_ppm == PPM
+    return is_plain and not terms.or_judged and not terms.sealed
 
 
 def check_opening(task: Task, pack: PackRoot | UnsetType, *, is_rejection: bool) -> None:

@@ -50,4 +50,5 @@ def make_task_row(task: Task) -> TaskRow:
             if work.score is not None
         ),
         score=None,
+        items=task.items,
     )

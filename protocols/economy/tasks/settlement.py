@@ -195,6 +195,7 @@ def _accept(
             output_bytes=output_bytes,
             holders=holders,
             pack=pack or UNSET,
+            items=task.terms.items,
         )
     )
 

@@ -1,0 +1,187 @@
+"""Turns tasks that have ended into results and errors, one for each of their inputs."""
+
+import re
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from os import PathLike
+from typing import Any
+
+from econode.batches import Item
+from econode.caller import Caller
+from econode.errors import InputRejected, Refused, TaskFailed
+from econode.pack_format import (
+    LEFT_OUT,
+    OUTPUT,
+    InvalidPack,
+    ItemResult,
+    decode_results,
+    share_price,
+)
+
+REJECTED = "the input was rejected: "
+_NOT_ACCEPTED = "the result was not accepted, and not paid"
+_PPM = 1_000_000
+
+Input = bytes | str | PathLike[str]
+"""A task's input: bytes, a string (sent as UTF-8), or the `pathlib.Path` of a file."""
+Accept = Callable[[bytes], bool]
+"""A function that gets an unverified result and returns whether to pay for it."""
+
+
+class Result(bytes):
+    """The result of a task: a `bytes` object with extra attributes.
+
+    Attributes:
+        task: The task's id. `node.prove("result", result.task)` proves the result to others. If
+            `map` put many inputs into one task, it is that task's id, a dot and the input's number.
+        price: The price of this result, in credits.
+        executor: The PeerId of the agent that ran the task; empty if several agents voted.
+        sure_ppm: The share of the voting weight that agreed with the result, in millionths;
+            1,000,000 if there was no vote.
+        checked: Whether other agents verified the result. False for verification `"accepted"`, and
+            for an `"exact"` result that was not drawn for an audit.
+    """
+
+    task: str
+    price: int
+    executor: str
+    sure_ppm: int
+    checked: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Done:
+    """The outcome of one input of a batch that `map` runs: the input, and its result or failure.
+
+    Attributes:
+        number: The input's index, counted from 0.
+        input: The input, as it was passed to `map`.
+        outcome: The task's result, or the `TaskFailed` error that explains why there is none.
+    """
+
+    number: int
+    input: Input
+    outcome: Result | TaskFailed
+
+    @property
+    def result(self) -> Result:
+        """The task's result. Raises `TaskFailed` if the task failed."""
+        if isinstance(self.outcome, TaskFailed):
+            raise self.outcome
+        return self.outcome
+
+
+@dataclass(slots=True)
+class OpenTask:
+    """The client's record of a task that it waits for: its inputs, executor, price and state."""
+
+    task: str
+    inputs: Sequence[Item[Input]] = ()
+    size_bytes: int = 0
+    state: str = ""
+    executor: str = ""
+    price: int = 0
+    sure_ppm: int = _PPM
+    is_checked: bool = False
+    is_answered: bool = False
+    refused: set[int] = field(default_factory=set)
+    """The numbers, within the task, of the results that `accept` refused."""
+    is_invalid: bool = False
+    """The executor delivered something that is not the result of this pack."""
+
+    def update(self, found: Any) -> None:
+        """Update this record from the task's status, as returned by the node."""
+        self.state = found["state"]
+        self.executor, self.price = found["executor"] or "", found["price"] or 0
+        self.is_checked = bool(found["verifiers"] or found.get("checked"))
+        self.is_answered &= found["state"] == "delivered"
+        if found["verification"] == "votes" and found["score"] is not None:
+            self.sure_ppm = 10_000 * found["score"]
+
+    async def answer(self, caller: Caller, accept: Accept | None) -> None:
+        """Pay for an unverified result, except for what the `accept` callback refuses."""
+        try:
+            outputs = {} if accept is None else await self._fetch_outputs(caller)
+            self.refused = {n for n, each in outputs.items() if accept and not accept(each)}
+            await self._pay(caller, _PPM - _PPM * len(self.refused) // max(1, len(outputs)))
+        except (InvalidPack, Refused) as error:
+            if isinstance(error, Refused) and error.type != "invalid-pack":
+                raise
+            self.is_invalid = True
+            await self._pay(caller, 0)
+        self.is_answered = True
+
+    async def end(self, caller: Caller) -> Result:
+        """Fetch the result of a task that has ended. Raises TaskFailed if it has none."""
+        if self.refused or self.is_invalid:
+            raise TaskFailed(self.task, _NOT_ACCEPTED)
+        if self.state != "settled":
+            found = await caller.ask_json("GET", f"/v1/tasks/{self.task}")
+            raise _explain(self.task, found["reason"], self.state)
+        return self._make_result(await self._fetch(caller), self.task, self.price)
+
+    async def end_all(self, caller: Caller) -> tuple[list[Done], list[Item[Input]]]:
+        """Fetch the outcomes of a batch's task that has ended. Also returns the inputs of a pack
+        that have no outcome and were not paid for."""
+        if len(self.inputs) > 1 and (self.state == "failed" or self.is_invalid):
+            return [], list(self.inputs)
+        outcome: Result | TaskFailed
+        try:
+            if len(self.inputs) > 1 and self.state == "settled":
+                return await self._unpack(caller)
+            outcome = await self.end(caller)
+        except TaskFailed as failed:
+            outcome = failed
+        except (InvalidPack, Refused) as error:
+            outcome = TaskFailed(self.task, str(error))
+        return [Done(number, given, outcome) for number, given, _ in self.inputs], []
+
+    async def _unpack(self, caller: Caller) -> tuple[list[Done], list[Item[Input]]]:
+        results, reasons = await self._fetch_items(caller), {}
+        if any(status not in (OUTPUT, LEFT_OUT) for status, _ in results):
+            path = f"/v1/tasks/{self.task}/rejections"
+            reasons = (await caller.ask_json("GET", path))["reasons"]
+        outcomes, left_out = [], []
+        for at, (item, (status, payload)) in enumerate(zip(self.inputs, results, strict=True)):
+            name = f"{self.task}.{at}"
+            outcome: Result | TaskFailed
+            if status == LEFT_OUT:
+                left_out.append(item)
+                continue
+            if status != OUTPUT:
+                outcome = _explain(name, reasons[str(at)], "failed")
+            elif at in self.refused:
+                outcome = TaskFailed(name, _NOT_ACCEPTED)
+            else:
+                outcome = self._make_result(
+                    payload, name, share_price(self.price, len(results), at)
+                )
+            outcomes.append(Done(item.number, item.given, outcome))
+        return outcomes, left_out
+
+    def _make_result(self, output: bytes, task: str, price: int) -> Result:
+        result = Result(output)
+        result.task, result.executor, result.price = task, self.executor, price
+        result.sure_ppm, result.checked = self.sure_ppm, self.is_checked
+        return result
+
+    async def _pay(self, caller: Caller, paid_ppm: int) -> None:
+        await caller.ask_json("POST", f"/v1/tasks/{self.task}/answer", body={"paid_ppm": paid_ppm})
+
+    async def _fetch_outputs(self, caller: Caller) -> dict[int, bytes]:
+        if len(self.inputs) < 2:
+            return {0: await self._fetch(caller)}
+        results = enumerate(await self._fetch_items(caller))
+        return {at: payload for at, (status, payload) in results if status == OUTPUT}
+
+    async def _fetch_items(self, caller: Caller) -> list[ItemResult]:
+        return decode_results(await self._fetch(caller), len(self.inputs))
+
+    async def _fetch(self, caller: Caller) -> bytes:
+        return (await caller.send("GET", f"/v1/tasks/{self.task}/result")).content
+
+
+def _explain(task: str, reason: str, outcome: str) -> TaskFailed:
+    if reason.startswith(REJECTED):
+        return InputRejected(task, reason, re.split("[;:,(\n]", reason[len(REJECTED) :])[0].strip())
+    return TaskFailed(task, reason or f"the task ended as {outcome}")

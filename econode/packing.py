@@ -1,0 +1,102 @@
+"""Decides how many inputs of a batch (`Node.map`) to submit now, and how many of them share a task.
+
+A task with many inputs is a pack. The node sizes packs by the run times of the batch's own earlier
+tasks, so every batch begins with tasks of one input.
+"""
+
+import time
+from collections import deque
+from dataclasses import dataclass
+
+from econode.caller import Caller
+from econode.errors import Refused
+from econode.pack_format import PACK_ITEMS_MIN
+
+AHEAD = 128
+"""Default number of single tasks that `map` runs at a time. Shorter lists are not packed."""
+FIRST_TASKS = 16
+"""The tasks that a long batch opens first, to learn their run time."""
+LIKE_MAX = 16
+"""The most tasks that a request for the size of a pack may name."""
+MEASURE_S_MAX, LOOK_S = 2.0, 0.05
+"""How long a batch waits for a first run time before it goes on without packs, and how often it
+asks for one."""
+GROWTH = 8
+"""A batch of unknown length has at most so many times its finished inputs in progress: whoever
+stops reading the results pays for those."""
+SIZE_PATH = "/v1/packs/size"
+
+
+@dataclass(frozen=True, slots=True)
+class Room:
+    """Says that a batch may now open up to `tasks` tasks, with up to `items` inputs each."""
+
+    tasks: int
+    items: int = 1
+
+
+class Packer:
+    """Paces one batch of tasks. `total` is the number of its inputs, if known; `ahead` is the most
+    inputs that the caller wants in progress, if it named a number."""
+
+    def __init__(self, caller: Caller, total: int | None, ahead: int | None, *, may_pack: bool):
+        self._caller, self._total, self._ahead = caller, total, ahead
+        self._may_pack = may_pack and (total is None or total > AHEAD)
+        self._like: deque[str] = deque(maxlen=LIKE_MAX)
+        self._ended = self._slots = 0
+        self._items = 1
+        self._has_waited = False
+
+    def note_opened(self, task: str) -> None:
+        """Record that the batch opened a task."""
+        if not self._ended and len(self._like) < LIKE_MAX:
+            self._like.append(task)
+
+    def note_ended(self, task: str, items: int) -> None:
+        """Record that a task with so many inputs has ended."""
+        self._ended += items
+        if task not in self._like:
+            self._like.append(task)
+
+    async def find_room(self, tasks: int, items: int, read: int) -> Room | None:
+        """Compute what to open, given the `tasks` in progress, their inputs (`items`), and the
+        inputs that were `read` so far. Returns None while a request would not be worth it."""
+        if tasks and not self._fit(tasks, items):
+            return None
+        if self._may_pack and not self._like:
+            first = AHEAD if self._total is None else FIRST_TASKS
+            return Room(max(1, min(first, self._ahead or first)))
+        if self._may_pack:
+            await self._ask(None if self._total is None else max(0, self._total - read))
+        return self._fit(tasks, items) or (None if tasks else Room(1))
+
+    def _fit(self, tasks: int, items: int) -> Room | None:
+        size, most = self._items, self._ahead
+        if most is None and self._total is None:
+            most = max(AHEAD, GROWTH * self._ended)
+        if most is not None and self._slots:
+            size = min(size, most // self._slots)
+        if size < PACK_ITEMS_MIN:
+            ahead = AHEAD if self._ahead is None else self._ahead
+            busy = tasks if self._ahead is None else items
+            return Room(max(1, ahead - busy)) if busy <= ahead // 2 else None
+        count = self._slots - tasks
+        count = count if most is None else min(count, (most - items) // size)
+        return Room(count, size) if count >= max(1, self._slots // 4) else None
+
+    async def _ask(self, left: int | None) -> None:
+        until_s = time.monotonic() + (0 if self._has_waited else MEASURE_S_MAX)
+        self._has_waited = True
+        params = {"like": ",".join(self._like), "left": left}
+        while True:
+            try:
+                size = await self._caller.ask_json("GET", SIZE_PATH, params)
+            except Refused as refused:
+                if refused.status != 404:
+                    raise
+                self._may_pack = False  # a node of a release without packs
+                return
+            self._items, self._slots = size["items"], size["slots"]
+            if not size["measuring"] or time.monotonic() >= until_s:
+                return
+            await self._caller.sleep(LOOK_S)

@@ -1,0 +1,60 @@
+"""An agent's run of a pack: from the task's input to the result that it seals."""
+
+from collections.abc import Iterable
+from contextlib import suppress
+from dataclasses import replace
+
+import trio
+
+from econode.pack_format import (
+    LEFT_OUT,
+    OUTPUT,
+    RESULT_LABEL,
+    InvalidPack,
+    decode_items,
+    decode_results,
+)
+from node.replication.async_blob_store import AsyncBlobStore
+from node.replication.blob_store import BlobAbsent
+from node.work.executor import Executor, Failed, Reason, convert_failure
+from protocols.agents.packs import finish_pack
+from protocols.agents.plan import Output, Planner
+from protocols.economy.model import Duty
+
+NOT_A_PACK = "InvalidPack"
+"""The code with which an input is rejected that is not the pack that its task announces."""
+
+
+async def run_pack(executor: Executor, duty: Duty, data: bytes) -> tuple[bytes, Output] | Failed:
+    """The bytes of the pack's result with their digest and root, unless no item has a result."""
+    try:
+        items = decode_items(data, duty.items)
+    except InvalidPack as error:
+        return Failed(Reason.REFUSED, str(error), rejection=NOT_A_PACK)
+    done = await executor.execute_items(duty.capability, items, duty.task, duty.lease_ms)
+    if isinstance(done, Failed):
+        return done
+    results = done.results
+    if duty.check_fee is None:  # nobody checks a rejection, so nobody pays for one
+        results = [each if each[0] == OUTPUT else (LEFT_OUT, b"") for each in results]
+    if all(status == LEFT_OUT for status, _ in results):
+        too_large = Failed(Reason.OUTPUT, "the first item's result does not fit into a pack")
+        return too_large if done.failure is None else convert_failure(done.failure)
+    blob, output = await trio.to_thread.run_sync(finish_pack, items, results)
+    return blob, replace(output, run_us=done.run_us)
+
+
+async def find_sealed_pack(
+    store: AsyncBlobStore, planner: Planner, duty: Duty, blobs: Iterable[tuple[bytes, int]]
+) -> Output | None:
+    """Among these digests and sizes, the pack's result that the agent sealed before a restart."""
+    head = RESULT_LABEL + duty.items.to_bytes(4)
+    for digest, size in blobs:
+        with suppress(BlobAbsent, InvalidPack):
+            if size > len(head) and await store.read(digest, 0, len(head)) == head:
+                items = decode_items(await store.get(duty.input), duty.items)
+                results = decode_results(await store.get(digest), duty.items)
+                _, output = await trio.to_thread.run_sync(finish_pack, items, results)
+                if planner.has_sealed(duty, output):
+                    return output
+    return None

@@ -1,0 +1,198 @@
+"""Shows one item of a pack as a task of its own, under the id `TASK.NUMBER`."""
+
+import hashlib
+import re
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+
+import trio
+from msgspec.structs import replace
+
+from crdt.facts.tasks import PackRoot
+from crdt.log import compute_path
+from crdt.tasks import TaskRow
+from econode.pack_format import (
+    LEFT_OUT,
+    OUTPUT,
+    REJECTED,
+    InvalidPack,
+    ItemResult,
+    decode_items,
+    decode_results,
+    share_price,
+)
+from node.audit.proven import ProvenItem
+from node.features.tasks.failures import tell_rejection
+from node.features.tasks.logs import read_task_log
+from node.place import Place
+from node.problem import Problem
+from node.replication.blob_store import BlobAbsent, StoreFull
+from node.replication.blobs import BlobUnavailable
+from node.schemas.service import Task
+from protocols.agents.packs import finish_pack, list_leaves
+from protocols.bounded import put_newest
+
+CACHED_BYTES_MAX, CACHED_MAX = 64 << 20, 64
+"""The packs that are kept decoded, because their items are asked for one after the other."""
+LOG_PIECES_MAX = 8
+"""Requests for an executor's standard error; it keeps half as much."""
+FETCH_SECONDS_MAX = 60.0
+_FAILED_LINE = re.compile(r"^item (\d{1,9}): (.*)$", re.MULTILINE)
+
+
+@dataclass(slots=True)
+class _Pack:
+    """A pack with a result. `details`: the executor's words on failed items, once it was asked."""
+
+    items: list[bytes]
+    results: list[ItemResult]
+    size_bytes: int
+    details: dict[int, str] | None = field(default=None)
+
+
+def split_id(name: str) -> tuple[str, int | None]:
+    """The task's id, or its beginning, and the number of the item if `name` is an item's."""
+    prefix, dot, number = name.partition(".")
+    return prefix, int(number) if dot else None
+
+
+class Items:
+    """The items of packs in one committee. `fetch_output` gets the result of a task. Each method
+    may raise Problem."""
+
+    def __init__(self, place: Place, fetch_output: Callable[[TaskRow], Awaitable[bytes]]) -> None:
+        self._place, self._fetch_output = place, fetch_output
+        self._packs: dict[tuple[bytes, bytes], _Pack] = {}
+
+    async def describe(self, row: TaskRow, whole: Task, number: int) -> Task:
+        """The item with this number, of the pack that `whole` describes."""
+        check_number(row, number)
+        item = replace(
+            whole,
+            id=f"{whole.id}.{number}",
+            items=None,
+            budget=share_price(row.budget, row.items, number),
+            price=None if row.price is None else share_price(row.price, row.items, number),
+            input=None,
+            input_bytes=None,
+        )
+        if row.output is None:
+            return replace(item, left_out=row.state == "failed")
+        pack = await self._load(row)
+        data, (status, payload) = pack.items[number], pack.results[number]
+        item = replace(item, input=hashlib.sha256(data).hexdigest(), input_bytes=len(data))
+        if status == OUTPUT:
+            return replace(
+                item, output=hashlib.sha256(payload).hexdigest(), output_bytes=len(payload)
+            )
+        item = replace(item, state="failed", output=None, output_bytes=None)
+        if status == REJECTED:
+            return replace(item, reason=await self._explain(row, pack, number))
+        reason = "the agent gave no result for this input of the pack; submit the input alone"
+        return replace(item, price=0, left_out=True, reason=reason)
+
+    async def get_output(self, row: TaskRow, number: int) -> bytes | None:
+        """The item's output; None if it has none."""
+        check_number(row, number)
+        if row.output is None:
+            return None
+        status, payload = (await self._load(row)).results[number]
+        return payload if status == OUTPUT else None
+
+    async def list_rejections(self, row: TaskRow) -> dict[int, str]:
+        """By number, why items of a pack with a result were rejected."""
+        pack = await self._load(row)
+        numbers = (n for n, (status, _) in enumerate(pack.results) if status == REJECTED)
+        return {number: await self._explain(row, pack, number) for number in numbers}
+
+    async def prove(self, row: TaskRow, number: int) -> ProvenItem:
+        """The leaf of an item in a pack with a result, and its path to the root."""
+        pack = await self._load(row)
+        leaves = await trio.to_thread.run_sync(list_leaves, pack.items, pack.results)
+        path = await trio.to_thread.run_sync(compute_path, leaves, number)
+        leaf = leaves[number]
+        return ProvenItem(
+            input=leaf[1:33].hex(),
+            output=leaf[33:].hex(),
+            path=tuple(each.hex() for each in path),
+        )
+
+    async def check_delivery(self, row: TaskRow, told: PackRoot | None) -> None:
+        """Raise Problem unless the delivered bytes are the pack's result that the executor has
+        opened as `told`: the price follows its count of items that are left out."""
+        pack = await self._load(row)
+        _, found = await trio.to_thread.run_sync(finish_pack, pack.items, pack.results)
+        if found.pack != told or any(each[0] not in (OUTPUT, LEFT_OUT) for each in pack.results):
+            raise _explain_invalid(row, "its items differ from what the executor signed")
+
+    async def _load(self, row: TaskRow) -> _Pack:
+        assert row.output is not None
+        if (key := (row.task, row.output)) in self._packs:
+            return self._packs[key]
+        output, data = await self._fetch_output(row), await self._fetch_input(row)
+        try:
+            parts = decode_items(data, row.items), decode_results(output, row.items)
+        except InvalidPack as error:
+            raise _explain_invalid(row, str(error)) from None
+        pack = _Pack(*parts, len(data) + len(output))
+        held = sum(each.size_bytes for each in self._packs.values())
+        if held + pack.size_bytes > CACHED_BYTES_MAX:
+            self._packs.clear()
+        put_newest(self._packs, key, pack, CACHED_MAX)
+        return pack
+
+    async def _fetch_input(self, row: TaskRow) -> bytes:
+        node, reason = self._place.node, "no member delivered it in time"
+        holders = [key for key in self._place.committee.members if key != node.key.public]
+        with trio.move_on_after(FETCH_SECONDS_MAX):
+            try:
+                return await node.blobs.fetch(row.input, row.input_bytes, holders)
+            except (BlobUnavailable, BlobAbsent, StoreFull) as error:
+                reason = str(error)
+        raise Problem(
+            "result-unavailable",
+            f"the inputs of the item's pack cannot be fetched: {reason}",
+            remedy="see `econode peers`: are the members connected?",
+            status=503,
+        )
+
+    async def _explain(self, row: TaskRow, pack: _Pack, number: int) -> str:
+        if pack.details is None:
+            lines = _FAILED_LINE.findall(await self._read_log(row))
+            pack.details = {int(found): detail for found, detail in lines}
+        code = pack.results[number][1][:64].decode(errors="replace")
+        return tell_rejection(code, pack.details.get(number, ""), row.winner or b"")
+
+    async def _read_log(self, row: TaskRow) -> str:
+        """The executor's standard error; empty where it cannot be had."""
+        text, agent, offset = "", None, 0
+        for _ in range(LOG_PIECES_MAX):
+            try:
+                piece = await read_task_log(self._place, row, agent, offset)
+            except Problem:
+                break
+            text, agent, offset = text + piece.text, piece.agent, piece.offset
+            if not piece.more:
+                break
+        return text
+
+
+def check_number(row: TaskRow, number: int) -> None:
+    """Raise Problem unless the task is a pack with an item of this number."""
+    if row.items == 1 or number >= row.items:
+        has = "one input" if row.items == 1 else f"the items 0 to {row.items - 1}"
+        raise Problem(
+            "not-found",
+            f"task {row.task.hex()[:16]} has no item {number}: it has {has}",
+            remedy="leave out the dot and the number to name the whole task",
+            status=404,
+        )
+
+
+def _explain_invalid(row: TaskRow, why: str) -> Problem:
+    return Problem(
+        "invalid-pack",
+        f"the agent delivered no valid result for the pack {row.task.hex()[:16]}: {why}",
+        remedy="reject it (`econode task reject TASK`), and submit its inputs again",
+        status=409,
+    )

@@ -1,0 +1,53 @@
+"""Remembers how long this node's latest tasks ran, so that their jobs can size packs."""
+
+from collections.abc import Sequence
+
+from crdt.facts import Accepted, Awarded, TaskOpened, WorkCommitted
+from node.consensus.listeners import Woken
+from node.features.tasks.schemas import PackSize
+from node.grants.purse import ASKER
+from node.place import Place
+from protocols.agents.pack_sizes import Measured, choose_pack_size
+from protocols.bounded import put_newest
+from protocols.step import Executed
+
+KEPT_MAX = 4_096
+"""Tasks whose run times are kept, in memory."""
+
+
+class RunTimes(Woken):
+    """The run times that executors report for this node's tasks in one committee."""
+
+    def __init__(self, place: Place) -> None:
+        super().__init__()
+        self._place, self._me = place, place.node.key.public
+        self._tasks: dict[bytes, Measured] = {}
+        self._executors: dict[bytes, bytes] = {}
+
+    def on_executed(self, executed: Executed) -> None:
+        for fact in executed.find(TaskOpened, Awarded, WorkCommitted, Accepted):
+            match fact:
+                case TaskOpened() if fact.requester == self._me:
+                    measured = Measured(fact, fact.deadline_ms - executed.time_ms)
+                    put_newest(self._tasks, fact.task, measured, KEPT_MAX)
+                case Awarded() if fact.task in self._tasks:
+                    put_newest(self._executors, fact.task, fact.winner, KEPT_MAX)
+                case WorkCommitted() if self._executors.get(fact.task) == fact.party:
+                    if measured_before := self._tasks.get(fact.task):
+                        measured_before.run_us = fact.run_us or 0
+                case Accepted() if fact.task in self._tasks:
+                    self._tasks[fact.task].output_bytes = fact.output_bytes
+
+    def choose_size(self, like: Sequence[bytes], left: int | None) -> PackSize:
+        """The size of the next pack of a job whose earlier tasks are `like`."""
+        earlier = [self._tasks[task] for task in like if task in self._tasks]
+        if not earlier:
+            return PackSize(items=1, slots=0, why="this node remembers none of the job's tasks")
+        state, asker = self._place.chain.state, ASKER.get()
+        credits = state.stake.get(self._me, "free") + state.stake.get(self._me, "escrow")
+        if asker is not None and asker.grant is not None and asker.grant.limit is not None:
+            credits = min(credits, max(0, asker.grant.limit - asker.grant.spent))
+        size = choose_pack_size(state, earlier, left, credits)
+        return PackSize(
+            items=size.items, slots=size.slots, why=size.why, measuring=size.is_measuring
+        )

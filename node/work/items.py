@@ -1,0 +1,63 @@
+"""Runs the items of a pack one after the other, so that one bad item spoils no other."""
+
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, field
+
+from econode.calling import RunFailed
+from econode.pack_format import LEFT_OUT, OUTPUT, REJECTED, ItemResult, count_result_overhead
+from node.work.run_logs import RunLog
+from protocols.economy.operations.operation import BLOB_BYTES_MAX
+
+FIRST_ITEMS = 16
+"""Items that a worker gets at once before anything is known of their run time."""
+_DETAIL_CHARS_MAX = 300
+_PPM = 1_000_000
+
+Ran = bytes | RunFailed
+RunOne = Callable[[bytes], Awaitable[Ran]]
+RunSome = Callable[[Sequence[bytes]], Awaitable[list[Ran]]]
+"""Runs the first of these items in one call. Returns nothing if it cannot tell which one failed."""
+
+
+@dataclass(slots=True)
+class ItemsRun:
+    """The results of a pack's items, the first failure among them, and how long they all took."""
+
+    results: list[ItemResult] = field(default_factory=list)
+    failure: RunFailed | None = None
+    run_us: int = 0
+
+
+async def run_items(
+    items: Sequence[bytes], run_one: RunOne, run_some: RunSome | None, log: RunLog
+) -> ItemsRun:
+    """Run all items. Items whose outputs no longer fit into one blob are left out. Raises RunFailed
+    if the capability cannot be reached, since that is no item's fault."""
+    done, room = ItemsRun(), BLOB_BYTES_MAX - count_result_overhead(len(items))
+    at_once, alone = FIRST_ITEMS, 0
+    while (start := len(done.results)) < len(items):
+        if run_some is None or alone:
+            ran = [await run_one(items[start])]
+            alone = max(0, alone - 1) if isinstance(ran[0], bytes) or ran[0].rejection else 0
+        else:
+            ran = await run_some(items[start : start + at_once])
+            alone, at_once = (0, 2 * len(ran)) if ran else (at_once, FIRST_ITEMS)
+        for number, each in enumerate(ran, start):
+            result = (OUTPUT, each) if isinstance(each, bytes) else _note(done, number, each, log)
+            room -= len(result[1])
+            if room < 0:
+                done.results += [(LEFT_OUT, b"")] * (len(items) - number)
+                return done
+            done.results.append(result)
+        log.progress_ppm = _PPM * len(done.results) // len(items)
+    return done
+
+
+def _note(done: ItemsRun, number: int, failed: RunFailed, log: RunLog) -> ItemResult:
+    """The buyer reads why an item failed in the log: those words differ between machines."""
+    if failed.reason == "unreachable":
+        raise failed
+    done.failure = done.failure or failed
+    detail = " ".join(failed.detail[:_DETAIL_CHARS_MAX].split())
+    log.errors.write(f"\nitem {number}: {detail}\n".encode(errors="replace"))
+    return (REJECTED, failed.rejection.encode()) if failed.rejection else (LEFT_OUT, b"")

@@ -1,0 +1,95 @@
+"""How many inputs of a job to put into its next pack, by what the job's earlier tasks took.
+
+A pack should run long enough that its auction costs little beside it, and be small enough that
+every worker has one, that the buyer's credits cover several, and that a wrong guess is cheap.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from crdt.facts import TaskOpened, TaskTerms
+from econode.pack_format import PACK_BYTES_MAX, PACK_ITEMS_MAX, PACK_ITEMS_MIN, compute_item_bytes
+from protocols.economy.semantics import WORK_SINCE
+from protocols.economy.state import EconomyState
+from protocols.economy.task_terms import compute_escrow
+from protocols.economy.tasks.packs import is_packable
+
+RUN_US, RUN_US_MIN = 2_000_000, 250_000
+"""The run time of a pack, and the least to which it falls near the end of a job."""
+GROWTH = 16
+"""A pack has at most so many times the items whose run time is known."""
+DEADLINE_PARTS = 8
+"""A pack runs for at most this part of the time until its deadline."""
+
+
+@dataclass(slots=True)
+class Measured:
+    """An earlier task of the job, the time until its deadline, and what its executor reported."""
+
+    opened: TaskOpened
+    duration_ms: int
+    run_us: int = 0
+    output_bytes: int = 0
+
+    @property
+    def items(self) -> int:
+        return self.opened.terms.items or 1
+
+
+@dataclass(frozen=True, slots=True)
+class PackSize:
+    """Inputs for the next task, 1 for no pack; how many tasks the sellers hold at once; and why."""
+
+    items: int
+    slots: int
+    why: str
+    is_measuring: bool = False
+
+
+def choose_pack_size(
+    state: EconomyState, earlier: Sequence[Measured], left: int | None, credits: int
+) -> PackSize:
+    """`earlier` are tasks of one job, at least one. `left` inputs are still to be submitted, if
+    that is known. The job may reserve `credits`."""
+    books, last = state.books, earlier[-1]
+    opened, terms = last.opened, last.opened.terms
+    if state.committee.semantics < WORK_SINCE:
+        return PackSize(1, 0, f"packs need version {WORK_SINCE} of the rules")
+    if not is_packable(terms) or terms.lease_ms or terms.grace_ms:
+        return PackSize(1, 0, "tasks with these options are not packed")
+    eligible = books.list_eligible(opened.capability, opened.requester, terms.verification)
+    able = books.select_able(eligible, opened.capability, TaskTerms(items=PACK_ITEMS_MIN))
+    able = [key for key in able if not books.agents[key].paused]
+    checkers = sum(map(state.committee.is_member, able))
+    if not able or (terms.verification == "exact" and checkers < books.agreeing_min):
+        return PackSize(1, 0, "too few agents run packs")
+    most = state.parameters.awards_active_max
+    slots = sum(min(books.agents[key].slots.get(opened.capability, 1), most) for key in able)
+    timed = [each for each in earlier if each.run_us]
+    if not timed:
+        return PackSize(1, slots, "no run time is known yet", is_measuring=True)
+    escrow = compute_escrow(state.parameters, state.committee.n, opened.budget, terms)
+    bounds = _list_bounds(timed, left, slots)
+    bounds["the free credits"] = credits * last.items // max(1, escrow) // min(slots, 2 * len(able))
+    why = min(bounds, key=bounds.__getitem__)
+    items = bounds[why] if bounds[why] >= PACK_ITEMS_MIN else 1
+    return PackSize(items, slots, f"limited by {why}")
+
+
+def _list_bounds(timed: Sequence[Measured], left: int | None, slots: int) -> dict[str, int]:
+    count = sum(each.items for each in timed)
+    item_us = max(1, sum(each.run_us for each in timed) // count)
+    item_bytes = max(
+        compute_item_bytes(max(each.opened.input_bytes, each.output_bytes), each.items)
+        for each in timed
+    )
+    bounds = {
+        "the run time": RUN_US // item_us,
+        "the few runs that were measured": GROWTH * count,
+        "the size of inputs and outputs": PACK_BYTES_MAX // max(1, item_bytes),
+        "the deadline": 1_000 * timed[-1].duration_ms // DEADLINE_PARTS // item_us,
+        "the largest pack": PACK_ITEMS_MAX,
+    }
+    if left is not None:
+        bounds["the inputs that are left"] = max(-(-left // slots), RUN_US_MIN // item_us)
+    return bounds
