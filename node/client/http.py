@@ -231,8 +231,9 @@ def fill_path(route: Route[Any], params: dict[str, Any]) -> str:
 
 
 def quote(prefix: str) -> str:
-    """An id's prefix as a path segment; anything else is refused before it is sent."""
-    if not re.fullmatch("[0-9a-fA-F]{4,64}", prefix):
+    """An id's prefix as a path segment, perhaps with the number of a pack's item; anything else is
+    refused before it is sent."""
+    if not re.fullmatch(r"[0-9a-fA-F]{4,64}(\.[0-9]{1,5})?", prefix):
         raise Problem(
             "invalid-request",
             f"expected an id or a prefix of at least four digits, got {prefix!r}",

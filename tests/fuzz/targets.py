@@ -18,6 +18,7 @@ from devnet.vectors import check
 from devnet.vectors.check import CHECKS
 from devnet.vectors.consensus_traces import PLACE as TRACED
 from devnet.vectors.places import CLIENT, FIRST, NETWORK
+from econode import pack_format
 from identity import keys, schema, sealing
 from identity.envelope import parse
 from identity.errors import InvalidBytes, InvalidKey, InvalidSchema, InvalidSeal
@@ -154,6 +155,17 @@ def make_run_reports() -> list[bytes]:
     return [schema.encode(report)]
 
 
+def read_pack(data: bytes) -> int:
+    """A pack or its result, of as many items as it says."""
+    is_result, count = data.startswith(pack_format.RESULT_LABEL), int.from_bytes(data[16:20])
+    return len((pack_format.decode_results if is_result else pack_format.decode_items)(data, count))
+
+
+def make_packs() -> list[bytes]:
+    results = [(0, b"output"), (1, b"KeyError"), (2, b"")]
+    return [pack_format.encode_items([b"one", b""]), pack_format.encode_results(results)]
+
+
 def read_account(data: bytes) -> None:
     keys.check_public_key(keys.parse_peer_id(data.decode(errors="replace")))
 
@@ -191,6 +203,7 @@ TARGETS: dict[str, Target] = {
     "presence": Target(read_presence, (InvalidBytes,), lambda: [seeds.make_presence()]),
     "founder": Target(make_genesis, (InvalidGenesis,), lambda: [seeds.make_founder()]),
     # Frames, and the cores that hear them.
+    "pack": Target(read_pack, (pack_format.InvalidPack,), make_packs),
     "frames": Target(split, (FrameViolation,), lambda: seeds.list_vectors("frames")),
     "hop": judge("hop-votes", "hop-*"),
     "consensus": hear(cores.hear_consensus, seeds.list_heard, TRACED.network),

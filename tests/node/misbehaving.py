@@ -116,3 +116,15 @@ def forks_a_tree(data):
 def kills_its_supervisor(data):
     os.kill(os.getppid(), 9)
     hangs(data)
+
+
+def lists_and_litters(data: bytes) -> bytes:
+    found = os.listdir()
+    with open("litter", "w"):
+        return repr(found).encode()
+
+
+def by_name(data: bytes) -> bytes:
+    """The first word names the function that gets the rest."""
+    name, _, rest = data.partition(b" ")
+    return globals()[name.decode()](rest)

@@ -2,7 +2,8 @@
 can resume.
 
 The same command, given after an interruption, collects those tasks and submits only the other
-files. The note in the home has one line for each task: the mark of its input, and its id.
+files. The note in the home has one line for each task: the mark of its input, and its id. A batch
+that packs its files also notes where it cut them.
 """
 
 import contextlib
@@ -12,7 +13,7 @@ import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from node.commands.common import hint
 from node.features.tasks.commands.outcomes import DONE
@@ -23,7 +24,16 @@ if TYPE_CHECKING:
 FOLDER = "batches"
 KEPT_S_MAX = 30 * 24 * 3_600
 """After so long without a new task the same command is a new batch."""
-_LINE = re.compile(r"^([0-9a-f]{64}) ([0-9a-f]{64})$", re.MULTILINE)
+_LINE = re.compile(r"^([0-9a-f]{64}) (?:(\d{1,5})@)?([0-9a-f]{64})$", re.MULTILINE)
+"""The number of an item comes before its pack's id, so that a torn line is never valid."""
+_CUT = re.compile(r"^cut (\d{1,9}) (\d{1,9}) (pack|each)$", re.MULTILINE)
+
+
+class Cut(NamedTuple):
+    """The files of one request end before the number `end`; `is_pack`: they share one task."""
+
+    end: int
+    is_pack: bool
 
 
 class Batch:
@@ -42,6 +52,8 @@ class Batch:
         self.ended: dict[str, bool] = {}
         """Tasks of an earlier command that had ended when this one began, and whether each has a
         result."""
+        self.cuts: dict[int, Cut] = {}
+        """By the number of the first file."""
         self._marks = _mark(files) if note is not None else []
 
     def recall(self, client: "NodeClient") -> None:
@@ -49,7 +61,10 @@ class Batch:
         from node.problem import Problem
 
         text = "" if self._note is None else self._note.read_text("ascii", "replace")
-        noted = dict(_LINE.findall(text))
+        noted = {mark: f"{id_}.{at}" if at else id_ for mark, at, id_ in _LINE.findall(text)}
+        for begin, end, kind in _CUT.findall(text):
+            if int(begin) < int(end):
+                self.cuts[int(begin)] = Cut(min(int(end), len(self.files)), kind == "pack")
         for number, mark in enumerate(self._marks):
             if mark not in noted:
                 continue
@@ -69,11 +84,26 @@ class Batch:
         """Note the tasks that were opened for the first of these files."""
         new = {n: task for n, task in zip(numbers, ids, strict=False) if n not in self.ids}
         self.ids |= new
-        if self._note is None or not new or not self.is_kept:
+        if self._note is not None:
+            self._write("".join(f"\n{self._marks[n]} {_spell(task)}\n" for n, task in new.items()))
+
+    def forget(self, numbers: Sequence[int], ended: Sequence[str]) -> None:
+        """The tasks `ended` have ended, and the files with these numbers need new ones."""
+        self.ended = dict.fromkeys(ended, False)
+        for number in numbers:
+            del self.ids[number]
+
+    def note_cut(self, begin: int, cut: Cut) -> None:
+        """Note which files the next request holds."""
+        self.cuts[begin] = cut
+        self._write(f"\ncut {begin} {cut.end} {'pack' if cut.is_pack else 'each'}\n")
+
+    def _write(self, lines: str) -> None:
+        if self._note is None or not lines or not self.is_kept:
             return
         try:
             with self._note.open("a") as file:
-                file.write("".join(f"\n{self._marks[n]} {task}\n" for n, task in new.items()))
+                file.write(lines)
                 file.flush()
                 os.fsync(file.fileno())
         except OSError as error:
@@ -96,6 +126,11 @@ def open_batch(home: Path, command: object, files: Sequence[Path]) -> Iterator[B
             note.is_answered = True
         finally:
             note.is_answered |= note.asked_at is None and not batch.ids
+
+
+def _spell(task: str) -> str:
+    id_, _, number = task.partition(".")
+    return f"{number}@{id_}" if number else id_
 
 
 def _mark(files: Sequence[Path]) -> list[str]:

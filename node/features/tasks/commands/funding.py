@@ -91,7 +91,7 @@ def find(client: "NodeClient", prefix: str) -> "Funding | None":
     from node.problem import Problem
 
     try:
-        return client.funding(prefix)
+        return client.funding(prefix.partition(".")[0])
     except Problem as problem:
         if problem.type != "not-found":
             raise

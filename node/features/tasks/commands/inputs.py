@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from node.features.crossings.schemas import Funding
     from node.features.tasks.commands.verdicts import Terms
     from node.problem import Problem
-    from node.schemas.service import TaskRequest
+    from node.schemas.service import Task, TaskRequest
 
 FILES_MAX = 10_000
 WAIT_S = 0.5
@@ -139,6 +139,7 @@ class Sent:
     fundings: "list[Funding]" = field(default_factory=list)
     stopped: "Problem | KeyboardInterrupt | None" = None
     has_waited: bool = False
+    ended: "list[Task]" = field(default_factory=list)
 
 
 def take_part(files: Sequence[Path], start: int) -> list[Path]:
@@ -180,8 +181,10 @@ def open_paced(
             sent.has_waited = True
             time.sleep(WAIT_S)
         else:
-            sent.ids += done.tasks
-            sent.count += len(done.tasks)
+            for task, request in zip(done.tasks, requests, strict=False):
+                ids = [f"{task}.{at}" for at in range(request.items)] if request.items else [task]
+                sent.ids += ids
+                sent.count += len(ids)
             requests = requests[len(done.tasks) :]
         on_turn()
 

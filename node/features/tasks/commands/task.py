@@ -1,7 +1,8 @@
 """econode task plan, submit, list, show, result: submit tasks and fetch their results."""
 
 from collections import deque
-from contextlib import ExitStack, nullcontext
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, NamedTuple
 
@@ -39,12 +40,12 @@ from node.features.tasks.commands.inputs import (
     find_files,
     open_paced,
     read_file,
-    take_part,
     tell_part,
 )
 from node.features.tasks.commands.inputs import FILES_MAX as FILES_MAX
 from node.features.tasks.commands.logs import logs
 from node.features.tasks.commands.outcomes import DONE, Saved, plan_saving, show_ended
+from node.features.tasks.commands.parts import TOO_MUCH, Cutter, store_part
 from node.features.tasks.commands.prices import check_before_paying, tell_unwanted
 from node.features.tasks.commands.verdicts import (
     PPM,
@@ -191,17 +192,30 @@ def _run(
         if not wait and saved is None:
             _leave(client, sent, files, json)
             return
-        is_well = _follow(client, sent, batch, start, saved, json)
+        _follow(client, sent, batch, start, saved, json)
+        while left_out := [n for n, task in enumerate(sent.ended) if task.left_out]:
+            hint(f"submitting {len(left_out)} files again, each alone: no result in a pack", json)
+            batch.forget(left_out, sent.ids)
+            start = client.status().position + 1
+            sent = _order(client, terms, batch, skip, saved, json, may_pack=False)
+            _follow(client, sent, batch, start, saved, json)
+        is_well = _show(client, sent, batch, saved, json)
     if not is_well:
         raise typer.Exit(1)
 
 
 def _order(
-    client: "NodeClient", terms: Terms, batch: Batch, skip: int, saved: Saved | None, json: bool
+    client: "NodeClient",
+    terms: Terms,
+    batch: Batch,
+    skip: int,
+    saved: Saved | None,
+    json: bool,
+    may_pack: bool = True,
 ) -> Sent:
     """Submit the files that have no task yet."""
     files = [file for number, file in enumerate(batch.files) if number not in batch.ids]
-    if batch.ids:
+    if batch.ids and may_pack:
         found = f"{len(batch.ids)} of {len(batch.files)} tasks"
         hint(
             f"resuming {found} of an interrupted run of this command; they are not paid again",
@@ -209,7 +223,7 @@ def _order(
         )
     if files and terms.funded_by is None:
         check_before_paying(client, terms, len(files), json)
-    sent = _submit(client, batch, terms, saved)
+    sent = _submit(client, batch, terms, saved, Cutter(client, batch, terms, may_pack))
     if sent.stopped is not None:
         tell_part(sent, files, skip, json, batch.is_kept)
     sent.ids = [task for _, task in sorted(batch.ids.items())]
@@ -229,23 +243,40 @@ def _leave(client: "NodeClient", sent: Sent, files: list[Path], json: bool) -> N
 
 def _follow(
     client: "NodeClient", sent: Sent, batch: Batch, start: int, saved: Saved | None, json: bool
-) -> bool:
-    """Save results as they come, and show how the tasks ended. Whether all went well."""
-    numbers = {task: number for number, task in batch.ids.items()}
+) -> None:
+    """Save results as they come, until all tasks have ended; `sent.ended` then has them."""
+    files: dict[str, list[int]] = {}
+    for number, task in batch.ids.items():
+        files.setdefault(task[:64], []).append(number)
 
     def save(task: str) -> None:
         if saved is not None:
-            saved.save_one(client, numbers[task], task)  # `show_ended` tries again, and tells
+            for number in files[task]:  # `show_ended` tries again, and tells
+                saved.save_one(client, number, batch.ids[number])
 
-    try:
+    with _tell_interrupted(sent, batch, json):
         if sent.fundings:
             sent.ids = _list_tasks(follow(client, sent.fundings, json, to_end=True))
         else:
-            for task in filter(batch.ended.get, batch.ended):
+            for task in {task[:64] for task, has_result in batch.ended.items() if has_result}:
                 save(task)
-            _wait(client, set(sent.ids) - batch.ended.keys(), start, save)
-        tasks = [client.task(task) for task in sent.ids]
-        is_well = show_ended(client, tasks, batch.files, saved, json)
+            _wait(client, {task[:64] for task in sent.ids if task not in batch.ended}, start, save)
+        sent.ended = [client.task(task) for task in sent.ids]
+
+
+def _show(client: "NodeClient", sent: Sent, batch: Batch, saved: Saved | None, json: bool) -> bool:
+    """Show how the tasks ended. Whether all went well."""
+    with _tell_interrupted(sent, batch, json):
+        is_well = show_ended(client, sent.ended, batch.files, saved, json)
+    if not is_well:
+        tell_unwanted(client, sent.ended, json)
+    return is_well
+
+
+@contextmanager
+def _tell_interrupted(sent: Sent, batch: Batch, json: bool) -> Iterator[None]:
+    try:
+        yield
     except KeyboardInterrupt:
         if sent.ids:
             _show_sent(list(zip(sent.ids, batch.files, strict=True)), json)
@@ -253,9 +284,6 @@ def _follow(
         if batch.is_kept:
             hint(AGAIN, json)
         raise
-    if not is_well:
-        tell_unwanted(client, tasks, json)
-    return is_well
 
 
 def _show_sent(pairs: list[tuple[str, Path]], json: bool) -> None:
@@ -264,11 +292,13 @@ def _show_sent(pairs: list[tuple[str, Path]], json: bool) -> None:
     show({"tasks": document}, json, lambda: render_table(("task", "input"), rows))
 
 
-def _submit(client: "NodeClient", batch: Batch, terms: Terms, saved: Saved | None) -> Sent:
+def _submit(
+    client: "NodeClient", batch: Batch, terms: Terms, saved: Saved | None, cutter: Cutter
+) -> Sent:
     """Open the missing tasks, as many at once as an operation takes. Raises what ends the first
     one."""
     from node.problem import Problem
-    from node.schemas.service import TASKS_PER_REQUEST_MAX, TaskRequest
+    from node.schemas.service import TASKS_PER_REQUEST_MAX
 
     files = batch.files
     if terms.options.pool and len(files) > TASKS_PER_REQUEST_MAX:
@@ -297,14 +327,13 @@ def _submit(client: "NodeClient", batch: Batch, terms: Terms, saved: Saved | Non
 
         while end < len(files):
             # Parts are cut from all files, so a request that had no answer is repeated as it was.
-            begin = end
-            end = len(files) if terms.options.pool else end + len(take_part(files, end))
-            part = [files[number] for number in range(begin, end) if number not in batch.ids]
-            if not part:
-                continue
+            begin, is_pack = end, False
             try:
-                digests = client.put_blobs(map(read, part), terms.sealed)
-                requests = [TaskRequest(capability=terms.capability, input=x) for x in digests]
+                end, is_pack = cutter.cut(begin)
+                part = [files[number] for number in range(begin, end) if number not in batch.ids]
+                if not part:
+                    continue
+                requests = store_part(client, terms, map(read, part), is_pack and len(part) > 1)
                 _, budget, duration_ms, options, payer, _ = terms
                 if payer in (None, client.committee):
                     open_paced(client, requests, terms, sent, note)
@@ -315,6 +344,9 @@ def _submit(client: "NodeClient", batch: Batch, terms: Terms, saved: Saved | Non
                     sent.count += len(part)
             except (Problem, KeyboardInterrupt) as error:
                 batch.add(missing, sent.ids)
+                if is_pack and isinstance(error, Problem) and error.type in TOO_MUCH:
+                    cutter.give_up(end := begin)
+                    continue
                 if not sent.count:
                     if isinstance(error, KeyboardInterrupt):
                         tell_unsure()
