@@ -10,13 +10,14 @@ import difflib
 import hmac
 import importlib
 import inspect
+import json
 import secrets
 import socket
 import sys
 import threading
 import time
 from base64 import b64encode
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -30,6 +31,7 @@ from econode.calling import call as call
 from econode.calling import describe as describe
 from econode.calling import fail_in_output, fail_in_time
 from econode.calling import takes_text as takes_text
+from econode.pack_format import decode_items, encode_items
 from econode.runs import Control
 
 INPUT_BYTES_MAX = 64 << 20
@@ -53,6 +55,11 @@ LOG_HEADER = "Econode-Log"
 """Header with an offset in a run's standard error; in a response, the bytes written so far."""
 PROGRESS_HEADER = "Econode-Progress"
 """Response header of LOG_PATH with the run's progress, in millionths."""
+ITEMS_HEADER = "Econode-Items"
+"""Request header with the number of inputs in the body, which is then a pack. In a response it is
+the number of inputs that were run, and tells the node that this server takes packs."""
+ITEMS_SECONDS, ITEMS_BYTES = 0.25, 1 << 20
+"""A request for several inputs begins no further one after so long, or after so much output."""
 LOGS_MAX = 512
 """The number of runs whose standard error is kept for the node to fetch."""
 LATE_SECONDS = 0.5
@@ -68,7 +75,7 @@ class Ended:
     """A report on one finished call of the function that this process serves to the node.
 
     `task` is empty if the request was to judge a result. `failure` is empty on success. `rejection`
-    and `limit` are copied from RunFailed.
+    and `limit` are copied from RunFailed. `items` is the number of inputs that the report sums up.
     """
 
     task: str
@@ -78,6 +85,7 @@ class Ended:
     failure: str
     rejection: str | None = None
     limit: str | None = None
+    items: int = 1
 
 
 def load(target: str, folder: Path) -> Callable[..., Any]:
@@ -203,7 +211,40 @@ class Host:
 
         The outcome is also reported to the `tell` callback.
         """
-        control, asked = control or Control(task), time.monotonic()
+        outcome, ended = self._run(run, data, task, control or Control(task))
+        self._tell(ended)
+        return outcome
+
+    def answer_several(self, run: Run, items: Sequence[bytes], control: Control) -> list[bytes]:
+        """Run the first inputs of a task that has many, and return a reply for each: `o` and the
+        result, or `f` and the arguments of its `RunFailed` as JSON.
+
+        `tell` gets each failure, and one report for all results.
+        """
+        replies, good = [], []
+        until, size = time.monotonic() + ITEMS_SECONDS, 0
+        for data in items:
+            outcome, ended = self._run(run, data, control.task, control)
+            if isinstance(outcome, bytes):
+                good.append((ended.input_bytes, ended.output_bytes, ended.seconds))
+                replies.append(b"o" + outcome)
+            else:
+                self._tell(ended)
+                why = (outcome.is_passing, outcome.rejection, outcome.limit)
+                told = [outcome.reason, outcome.detail[:DETAIL_CHARS_MAX], *why]
+                replies.append(b"f" + json.dumps(told).encode())
+            size += len(replies[-1])
+            if size > ITEMS_BYTES or time.monotonic() > until or control.is_cancelled:
+                break
+        if good:
+            read, written, seconds = map(sum, zip(*good, strict=True))
+            self._tell(Ended(control.task, read, written, seconds, "", items=len(good)))
+        return replies
+
+    def _run(
+        self, run: Run, data: bytes, task: str, control: Control
+    ) -> tuple[bytes | RunFailed, Ended]:
+        asked = time.monotonic()
         with self._places, control.as_current():
             began = time.monotonic()
             outcome = b"" if control.is_cancelled else attempt(run, data)
@@ -215,11 +256,9 @@ class Host:
         elif isinstance(outcome, bytes) and len(outcome) > self._output_bytes_max:
             outcome = fail_in_output(len(outcome), self._output_bytes_max)
         if isinstance(outcome, bytes):
-            self._tell(Ended(task, len(data), len(outcome), ended - began, ""))
-        else:
-            why = (str(outcome), outcome.rejection, outcome.limit)
-            self._tell(Ended(task, len(data), 0, ended - began, *why))
-        return outcome
+            return outcome, Ended(task, len(data), len(outcome), ended - began, "")
+        why = (str(outcome), outcome.rejection, outcome.limit)
+        return outcome, Ended(task, len(data), 0, ended - began, *why)
 
 
 _REFUSED = {FAILURE_HEADER: "refused"}
@@ -276,12 +315,21 @@ class _Handler(BaseHTTPRequestHandler):
         if len(data) < length:
             return  # the node ended in the middle
         host = self.server.host
-        control = host.open_control(self.headers.get(TASK_HEADER, ""))
+        try:
+            count = self.headers.get(ITEMS_HEADER)
+            items = None if count is None else decode_items(data, int(count))
+        except ValueError as error:
+            self._reply(400, f"expected a pack of inputs: {error}\n".encode(), _REFUSED)
+            return
+        control, replies = host.open_control(self.headers.get(TASK_HEADER, "")), []
         with self._cancelling(control):
-            outcome = host.answer(run, data, control.task, control)
+            if items is None:
+                outcome = host.answer(run, data, control.task, control)
+            else:
+                outcome = encode_items(replies := host.answer_several(run, items, control))
         if not control.errors.end or control.is_cancelled:
             host.forget(control)
-        written = {LOG_HEADER: str(control.errors.end)}
+        written = {LOG_HEADER: str(control.errors.end), ITEMS_HEADER: str(len(replies) or 1)}
         if isinstance(outcome, bytes):
             self._reply(200, outcome, written)
             return

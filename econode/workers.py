@@ -20,13 +20,12 @@ from queue import LifoQueue
 from typing import Any
 
 from econode import rlimits
-from econode.calling import classify_exit, fail_in_time, name_limit
+from econode.calling import classify_exit, fail_in_time, name_limit, prepare
 from econode.runs import Control, get_control
 from econode.serving import (
     CannotServe,
     RunFailed,
     attempt,
-    call,
     load,
     name_capability,
     read_specification,
@@ -249,6 +248,7 @@ def _work(
     connection.send(
         Described(name_capability(function), read_specification(function), takes_text(function))
     )
+    run = prepare(function)
     while True:
         try:
             data = connection.recv_bytes()
@@ -257,7 +257,7 @@ def _work(
         if "cpu_s" in limits:
             rlimits.limit_cpu(limits["cpu_s"])
         with control.as_current():
-            outcome = attempt(partial(call, function), data)
+            outcome = attempt(run, data)
         rlimits.flush_errors()
         connection.send(outcome)
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
 
@@ -499,8 +499,16 @@ def peers(
     rounds: Annotated[int, typer.Option(min=1, max=100, help="Runs of each side.")] = 5,
     directory: DirectoryOption = None,
     json: JsonOption = False,
+    only: Annotated[
+        Literal["transfers", "tasks"] | None, typer.Option(help="Compare only this. [both]")
+    ] = None,
+    ray: Annotated[
+        Path | None, typer.Option(metavar="PYTHON", exists=True, help="A Python that has Ray.")
+    ] = None,
 ) -> None:
-    """Compare transfers with PySyncObj, which tolerates only crashes, in alternating runs.
+    """Compare transfers with PySyncObj, and tasks with Ray and Dask, in alternating runs.
+
+    The number of tasks grows with --seconds. Ray runs in a network namespace of its own.
 
     \b
     Example:
@@ -508,7 +516,8 @@ def peers(
     """
     from devnet.bench.peers import measure_peers
 
-    _show(measure_peers(nodes, seconds, rounds, directory, _tell(json)), json)
+    parts = [only] if only else ["transfers", "tasks"]
+    _show(measure_peers(nodes, seconds, rounds, directory, _tell(json), parts, ray), json)
 
 
 def _tell(as_json: bool) -> Callable[[str], None]:

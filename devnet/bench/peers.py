@@ -1,8 +1,8 @@
-"""The loads of `consensus` on Econode and on PySyncObj, in turn."""
+"""The loads of `consensus` on Econode and on PySyncObj, in turn; and tasks beside Ray and Dask."""
 
 import importlib.metadata
 import tempfile
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from functools import partial
 from pathlib import Path
 
@@ -11,29 +11,48 @@ import trio
 from devnet.bench import consensus
 from devnet.bench.compare import add_ratios, take_turns
 from devnet.bench.group import open_group
-from devnet.bench.report import Recorder, Report
+from devnet.bench.report import Recorder, Report, Setting
+from devnet.bench.work.compare import add_work, choose_systems
 from node.problem import Problem
 
 PHASES = {name: consensus.PHASES[name] for name in ("single", "outstanding_64", "saturated")}
+FULL_SECONDS = 4
 
 
 def measure_peers(
-    nodes: int, seconds: float, rounds: int, directory: Path | None, progress: Callable[[str], None]
+    nodes: int,
+    seconds: float,
+    rounds: int,
+    directory: Path | None,
+    progress: Callable[[str], None],
+    parts: Collection[str] = ("transfers",),
+    ray: Path | None = None,
 ) -> Report:
-    """`seconds` are those of one phase. Only one side runs at a time. Raises Problem."""
+    """`seconds` are those of one phase of the part "transfers"; the part "tasks" is at full size
+    for `FULL_SECONDS`. `ray`: a Python that has Ray. One side runs at a time. Raises Problem."""
+    settings: dict[str, Setting] = {"nodes": nodes, "seconds": seconds}
+    if "transfers" in parts:
+        settings["other"] = _describe_raft()
+    systems, told = choose_systems(ray) if "tasks" in parts else ({}, {})
+    recorder = Recorder("peers", settings | told)
+    if "transfers" in parts:
+        sides: dict[str, Callable[[], Report]] = {
+            "Econode": lambda: trio.run(_measure_own, nodes, seconds, directory),
+            "PySyncObj": partial(_measure_raft, nodes, seconds, directory),
+        }
+        add_ratios(recorder, *take_turns(sides, rounds, progress))
+    if "tasks" in parts:
+        add_work(recorder, systems, nodes, seconds / FULL_SECONDS, rounds, directory, progress)
+    return recorder.finish()
+
+
+def _describe_raft() -> str:
     try:
         version = importlib.metadata.version("pysyncobj")
     except importlib.metadata.PackageNotFoundError:
         remedy = "`make setup-dev` in a clone, or `pip install pysyncobj`"
         raise Problem("bench-peers", "PySyncObj is not installed", remedy=remedy) from None
-    other = f"PySyncObj {version}: crash faults only; it signs, encrypts and syncs nothing"
-    recorder = Recorder("peers", {"nodes": nodes, "seconds": seconds, "other": other})
-    sides: dict[str, Callable[[], Report]] = {
-        "Econode": lambda: trio.run(_measure_own, nodes, seconds, directory),
-        "PySyncObj": partial(_measure_raft, nodes, seconds, directory),
-    }
-    add_ratios(recorder, *take_turns(sides, rounds, progress))
-    return recorder.finish()
+    return f"PySyncObj {version}: crash faults only; it signs, encrypts and syncs nothing"
 
 
 async def _measure_own(nodes: int, seconds: float, directory: Path | None) -> Report:

@@ -39,6 +39,7 @@ from econode.calling import (
     name_limit,
 )
 from econode.errors import Error
+from econode.serving import ITEMS_HEADER
 from identity.errors import EconodeError
 from node.home.capability import CapabilitySpec, InvalidCapability
 from node.machine import open_files
@@ -55,7 +56,7 @@ from node.work.limits import Limits as Limits
 from node.work.limits import read_limits as read_limits
 from node.work.pace import Pace
 from node.work.run_logs import RunLog, RunLogs
-from node.work.services import call_hosted, call_service
+from node.work.services import call_hosted, call_hosted_several, call_service
 from node.work.worker_process import Ended, OutputFlood, WorkerEnded, WorkerProcess, remove_tree
 from protocols.agents.workload import Load
 
@@ -132,6 +133,8 @@ class _Run:
     log: RunLog
     limits: Limits
     wall_s: float
+    told: httpx.Headers = field(default_factory=httpx.Headers)
+    """The headers of a hosted program's responses."""
 
 
 class Executor:
@@ -327,8 +330,12 @@ class Executor:
             refusal = self._refuse(spec, data, lease_ms)
             return await self._run_one(spec, run, client, data) if refusal is None else refusal
 
-        is_plain = spec.kind == "python" and spec.target not in FUELLED
-        run_some = partial(self._run_several, spec, run) if is_plain else None
+        async def run_some(some: Sequence[bytes]) -> list[Ran]:
+            is_python = spec.kind == "python" and spec.target not in FUELLED
+            if is_python or ITEMS_HEADER in run.told:
+                return await self._run_several(spec, run, client, some)
+            return [await run_one(some[0])]
+
         try:
             return await run_items(items, run_one, run_some, log)
         except RunFailed as failed:
@@ -412,9 +419,9 @@ class Executor:
         return ran
 
     async def _run_several(
-        self, spec: CapabilitySpec, run: _Run, items: Sequence[bytes]
+        self, spec: CapabilitySpec, run: _Run, client: httpx.AsyncClient, items: Sequence[bytes]
     ) -> list[Ran]:
-        """The outcomes of a Python function for the first of `items`, from one call of a worker.
+        """The outcomes for the first of `items`, from one call of a worker or a hosted program.
         Empty if that call failed as a whole: each item must then be run alone."""
         limits, target, ran = run.limits, str(spec.target), list[Ran]()
         sizes = accumulate(len(item) + _ITEM_BYTES for item in items)
@@ -423,17 +430,27 @@ class Executor:
         if not items:
             return ran
         with trio.move_on_after(run.wall_s), suppress(WorkerEnded, OSError):
-            process = self._idle.take(False) or await self._start()
-            replies = []
-            try:
-                replies = await process.call_several(
-                    target, items, limits.output_bytes_max, run.log.errors.write
-                )
-            finally:
-                await self._release(process, False, bool(replies) and replies[-1][0] in _SOUND)
-            ran = [_read_reply(*reply, limits) for reply in replies]
+            if spec.kind == "python":
+                ran = await self._run_python_several(target, run, items)
+            else:
+                given = (items, run.name or b"", limits.output_bytes_max, run.log)
+                ran = await call_hosted_several(client, target, *given)
+        if ran:
             self._note_health(spec, ran[-1])
         return ran
+
+    async def _run_python_several(
+        self, target: str, run: _Run, items: Sequence[bytes]
+    ) -> list[Ran]:
+        """Raises WorkerEnded."""
+        process, replies = self._idle.take(False) or await self._start(), []
+        try:
+            replies = await process.call_several(
+                target, items, run.limits.output_bytes_max, run.log.errors.write
+            )
+        finally:
+            await self._release(process, False, bool(replies) and replies[-1][0] in _SOUND)
+        return [_read_reply(*reply, run.limits) for reply in replies]
 
     async def _start(
         self, argv: Sequence[str] | None = None, is_sandbox: bool = False
@@ -507,7 +524,7 @@ class Executor:
         """Raises RunFailed."""
         url, bytes_max = str(spec.target), run.limits.output_bytes_max
         if run.name and spec.id in self._lent_slots:
-            return await call_hosted(client, url, data, run.name, bytes_max, run.log)
+            return await call_hosted(client, url, data, run.name, bytes_max, run.log, run.told)
         return await call_service(client, url, data, run.name, bytes_max)
 
 

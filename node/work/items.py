@@ -8,8 +8,8 @@ from econode.pack_format import LEFT_OUT, OUTPUT, REJECTED, ItemResult, count_re
 from node.work.run_logs import RunLog
 from protocols.economy.operations.operation import BLOB_BYTES_MAX
 
-FIRST_ITEMS = 16
-"""Items that a worker gets at once before anything is known of their run time."""
+FIRST_ITEMS, GROWTH = 64, 4
+"""A worker gets so many items at once, and later so many times what it ran in its last turn."""
 _DETAIL_CHARS_MAX = 300
 _PPM = 1_000_000
 
@@ -29,19 +29,19 @@ class ItemsRun:
 
 
 async def run_items(
-    items: Sequence[bytes], run_one: RunOne, run_some: RunSome | None, log: RunLog
+    items: Sequence[bytes], run_one: RunOne, run_some: RunSome, log: RunLog
 ) -> ItemsRun:
     """Run all items. Items whose outputs no longer fit into one blob are left out. Raises RunFailed
     if the capability cannot be reached, since that is no item's fault."""
     done, room = ItemsRun(), BLOB_BYTES_MAX - count_result_overhead(len(items))
     at_once, alone = FIRST_ITEMS, 0
     while (start := len(done.results)) < len(items):
-        if run_some is None or alone:
+        if alone:
             ran = [await run_one(items[start])]
             alone = max(0, alone - 1) if isinstance(ran[0], bytes) or ran[0].rejection else 0
         else:
             ran = await run_some(items[start : start + at_once])
-            alone, at_once = (0, 2 * len(ran)) if ran else (at_once, FIRST_ITEMS)
+            alone, at_once = 0 if ran else at_once, max(FIRST_ITEMS, GROWTH * len(ran))
         for number, each in enumerate(ran, start):
             result = (OUTPUT, each) if isinstance(each, bytes) else _note(done, number, each, log)
             room -= len(result[1])

@@ -1,10 +1,12 @@
 """Calls a capability that is an HTTP service: the owner's own, or a program that `econode serve` or
 `econode.capability` hosts."""
 
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import fields
 
 import httpx
+import msgspec
 import trio
 
 from econode.calling import (
@@ -14,9 +16,12 @@ from econode.calling import (
     fail_in_output,
     make_code,
 )
+from econode.pack_format import decode_items, encode_items
 from econode.runs import TAIL_BYTES_MAX
 from econode.serving import (
     FAILURE_HEADER,
+    ITEMS_BYTES,
+    ITEMS_HEADER,
     LIMIT_HEADER,
     LOG_HEADER,
     LOG_PATH,
@@ -35,6 +40,8 @@ LOG_SECONDS_MAX = 2.0
 
 _PASSING_STATUSES = (429, 502, 503, 504)
 _LIMITS = frozenset(each.name for each in fields(Limits))
+_REPLY_BYTES = 32
+_Failure = tuple[str, str, bool, str | None, str | None]
 _PLAIN = {"accept-encoding": "identity"}
 
 
@@ -72,15 +79,22 @@ def _read_number(headers: httpx.Headers, name: str) -> int:
 
 
 async def call_hosted(
-    client: httpx.AsyncClient, url: str, data: bytes, name: bytes, bytes_max: int, log: RunLog
+    client: httpx.AsyncClient,
+    url: str,
+    data: bytes,
+    name: bytes,
+    bytes_max: int,
+    log: RunLog,
+    told: httpx.Headers,
+    items: int = 0,
 ) -> bytes:
     """`call_service` for a program that is lent to the node, whose standard error goes to `log`."""
-    follower, told = _Follower(client, url, name, log), httpx.Headers()
+    follower = _Follower(client, url, name, log)
     outcome: bytes | Exception
     async with trio.open_nursery() as nursery:
         nursery.start_soon(follower.follow)
         try:
-            outcome = await call_service(client, url, data, name, bytes_max, told)
+            outcome = await call_service(client, url, data, name, bytes_max, told, items)
         except (RunFailed, OSError) as failed:  # out of a nursery they would come as a group
             outcome = failed
         nursery.cancel_scope.cancel()
@@ -91,6 +105,34 @@ async def call_hosted(
     return outcome
 
 
+async def call_hosted_several(
+    client: httpx.AsyncClient,
+    url: str,
+    items: Sequence[bytes],
+    name: bytes,
+    bytes_max: int,
+    log: RunLog,
+) -> list[bytes | RunFailed]:
+    """`call_hosted` for the first of `items`, as many as the program runs in one turn. Empty if the
+    turn as a whole failed."""
+    told, size_max = httpx.Headers(), ITEMS_BYTES + bytes_max + _REPLY_BYTES * (len(items) + 1)
+    try:
+        call = (client, url, encode_items(items), name, size_max, log, told, len(items))
+        replies = decode_items(await call_hosted(*call), _read_number(told, ITEMS_HEADER))
+        return [_read_reply(reply, bytes_max) for reply in replies[: len(items)]]
+    except (RunFailed, ValueError):
+        return []
+
+
+def _read_reply(reply: bytes, bytes_max: int) -> bytes | RunFailed:
+    """Raises ValueError."""
+    if reply[:1] == b"o":
+        return reply[1:] if len(reply) <= bytes_max + 1 else fail_in_output(None, bytes_max)
+    reason, detail, is_passing, code, limit = msgspec.json.decode(reply[1:], type=_Failure)
+    rejection = make_code(code) if code else None
+    return RunFailed(reason, detail, is_passing, rejection, limit if limit in _LIMITS else None)
+
+
 async def call_service(
     client: httpx.AsyncClient,
     url: str,
@@ -98,11 +140,13 @@ async def call_service(
     name: bytes | None,
     output_bytes_max: int,
     told: httpx.Headers | None = None,
+    items: int = 0,
 ) -> bytes:
-    """The body of the service's answer to a POST of `data`; `told` gets its headers. Raises
-    RunFailed."""
+    """The body of the service's answer to a POST of `data`; `told` gets its headers. With `items`,
+    `data` is a pack of so many inputs. Raises RunFailed."""
     headers = _PLAIN | {"content-type": "application/octet-stream"}
     headers |= {TASK_HEADER: name.hex()} if name else {}
+    headers |= {ITEMS_HEADER: str(items)} if items else {}
     try:
         async with client.stream("POST", url, content=data, headers=headers) as response:
             if told is not None:

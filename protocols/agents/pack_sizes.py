@@ -73,12 +73,12 @@ def choose_pack_size(
     bounds["the free credits"] = credits * last.items // max(1, escrow) // min(slots, 2 * len(able))
     why = min(bounds, key=bounds.__getitem__)
     items = bounds[why] if bounds[why] >= PACK_ITEMS_MIN else 1
-    return PackSize(items, slots, f"limited by {why}")
+    return PackSize(items, slots, f"limited by {why}", 4 * len(timed) < 3 * len(earlier))
 
 
 def _list_bounds(timed: Sequence[Measured], left: int | None, slots: int) -> dict[str, int]:
     count = sum(each.items for each in timed)
-    item_us = max(1, sum(each.run_us for each in timed) // count)
+    item_us = max(1, _estimate_us(timed))
     item_bytes = max(
         compute_item_bytes(max(each.opened.input_bytes, each.output_bytes), each.items)
         for each in timed
@@ -93,3 +93,12 @@ def _list_bounds(timed: Sequence[Measured], left: int | None, slots: int) -> dic
     if left is not None:
         bounds["the inputs that are left"] = max(-(-left // slots), RUN_US_MIN // item_us)
     return bounds
+
+
+def _estimate_us(timed: Sequence[Measured]) -> int:
+    """The run time of one item. A single run may include the start of its worker, so packs tell
+    more, and else the median."""
+    packs = [each for each in timed if each.items > 1]
+    if packs:
+        return sum(each.run_us for each in packs) // sum(each.items for each in packs)
+    return sorted(each.run_us for each in timed)[len(timed) // 2]

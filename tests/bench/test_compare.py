@@ -47,3 +47,12 @@ def test_both_peers_carry_each_load(tmp_path):
         assert min(ours, theirs) > 0
         assert found.get(f"{phase}_throughput_ratio") == pytest.approx(ours / theirs, rel=0.01)
     assert not list(tmp_path.iterdir())
+
+
+def test_tasks_run_beside_dask_and_ray_is_skipped_unless_named(tmp_path):
+    found = peers.measure_peers(4, 0.1, 1, tmp_path, print, ["tasks"])
+    assert (found.settings["ray"], found.settings["dask"]) == ("skipped: no --ray", "measured")
+    ratio = found.get("empty_items") / found.get("empty_tasks_dask")
+    assert found.get("empty_items_over_tasks_of_dask") == pytest.approx(ratio, rel=0.01)
+    assert 0 < found.get("work_share_all_checked") <= 51  # each item runs twice
+    assert 0 < found.get("work_share_dask") <= 101

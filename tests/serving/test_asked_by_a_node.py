@@ -6,6 +6,7 @@ from contextlib import closing
 import pytest
 import trio
 
+from econode.pack_format import LEFT_OUT, OUTPUT, REJECTED
 from econode.serving import Host, RunFailed
 from node.home.capability import CapabilitySpec
 from node.work.executor import Completed, Executor, Failed, Limits, Reason
@@ -65,3 +66,20 @@ async def test_it_gets_as_many_inputs_at_once_as_it_takes(executor):
             for _ in range(3):
                 nursery.start_soon(ask)
     assert found == [Completed(b"x")] * 3
+
+
+async def test_a_pack_takes_few_requests_and_each_item_keeps_its_outcome(executor):
+    def run(data):
+        if data == b"500":
+            raise MemoryError
+        return data.upper() if data != b"7" else data / 2
+
+    told = []
+    with closing(Host(run, tell=told.append)) as host:
+        items = [b"%d" % number for number in range(1_000)]
+        done = await executor.execute_items(lend(executor, host).id, items, b"\xab")
+    expected = [(OUTPUT, item) for item in items]
+    expected[7], expected[500] = (REJECTED, b"TypeError"), (LEFT_OUT, b"")
+    assert done.results == expected
+    assert sum(each.items for each in told) == 1_000 > 10 * len(told)
+    assert b"item 7: TypeError" in executor.logs.get(b"\xab").errors.read(0)[1]

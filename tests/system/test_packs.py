@@ -9,6 +9,7 @@ from econode.pack_format import encode_items
 from node.home.config import Capability
 from tests.system.conftest import count_offers
 from tests.system.network import Network, wait_until
+from tests.system.network import econode as command
 
 WORK = """\
 import os
@@ -88,7 +89,7 @@ def test_each_item_keeps_its_result_error_price_and_proof(market, buyer):
     assert econode.check_proof(proof, genesis)["item"]["output"] == shown["output"]
     forged = json.loads(proof)
     forged["id"] = outcomes[702].result.task
-    with pytest.raises(ValueError, match="does not hold this output|not those about"):
+    with pytest.raises(ValueError, match=r"does not hold this output|not those about"):
         econode.check_proof(json.dumps(forged).encode(), genesis)
     forged = json.loads(proof)
     forged["item"]["output"] = buyer.task(outcomes[702].result.task)["output"]
@@ -161,7 +162,9 @@ def test_a_folder_of_small_files_is_packed(market, tmp_path):
     for number, data in enumerate(inputs):
         (tmp_path / "in" / f"{number:03}").write_bytes(data)
     words = ("--capability", "twice", "--dir", tmp_path / "in", "--out", tmp_path / "out")
-    done = market.nodes[0].econode("task", "submit", *words, "--json")
+    done = command(
+        "task", "submit", *words, "--json", "--home", market.nodes[0].home.path, s_max=300
+    )
     assert (done.code, list(done.document)) == (1, ["tasks"]), done.out
     tasks = done.document["tasks"]
     assert [n for n, task in enumerate(tasks) if task["state"] != "settled"] == [100, 200]

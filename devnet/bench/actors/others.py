@@ -16,6 +16,7 @@ import time
 from collections.abc import Callable
 from http.client import HTTPConnection
 from http.server import BaseHTTPRequestHandler, HTTPServer
+from typing import Any
 
 RAY_ACTORS, RAY_CALLS = 4, 256
 """Each actor of Ray is a process; so many calls are under way among them."""
@@ -89,11 +90,17 @@ def _require_loopback_alone() -> None:
                 fcntl.ioctl(probe, _SET, _REQUEST.pack(b"lo", flags | _UP))
 
 
-def _measure_ray(seconds: float) -> dict[str, list[float]]:
+def start_ray() -> Any:
+    """The module `ray`, with a cluster on this machine alone."""
     _require_loopback_alone()
     os.environ |= {"RAY_USAGE_STATS_ENABLED": "0", "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER": "0"}
     ray = importlib.import_module("ray")
     ray.init("local", include_dashboard=False, log_to_driver=False, _node_ip_address="127.0.0.1")
+    return ray
+
+
+def _measure_ray(seconds: float) -> dict[str, list[float]]:
+    ray = start_ray()
     counters = [ray.remote(_Counter).remote() for _ in range(RAY_ACTORS)]
 
     def call_many() -> None:

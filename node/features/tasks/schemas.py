@@ -32,7 +32,7 @@ class PackSize(Answer, frozen=True):
     """How many inputs of a job to put into its next task, and why. More than one make a pack.
 
     `slots`: how many tasks the sellers can hold at once; 0 if the job's tasks are not packed.
-    `measuring`: none of the job's tasks has a run time yet.
+    `measuring`: many of the job's tasks have no run time yet.
     """
 
     items: int

@@ -184,7 +184,7 @@ class _Session:
             self._show(ended)
 
     def _show(self, ended: Ended) -> None:
-        how = _describe(ended)
+        how = _describe(ended) + (f" for {ended.items} inputs" if ended.items > 1 else "")
         if (
             self._lease.offer is not None
             and self._lease.offer.on_trial
@@ -192,7 +192,7 @@ class _Session:
         ):
             how += ", repeated to compare"
         else:
-            self._done += not ended.failure
+            self._done += 0 if ended.failure else ended.items
             self._failed += bool(ended.failure)
         what = shorten(ended.task) or "judged"
         line = (

@@ -1,0 +1,1 @@
+"""The same tasks on Econode, Ray and Dask."""

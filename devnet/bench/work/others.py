@@ -1,0 +1,120 @@
+"""Tasks without Econode: `python others.py ray|dask SCALE` prints their figures.
+
+It imports nothing of Econode, so it runs in whichever environment has Ray or Dask. Econode's side
+of the benchmark takes its work and its measurements from here, too.
+"""
+
+import contextlib
+import importlib
+import json
+import os
+import runpy
+import sys
+import time
+from collections.abc import Callable, Sequence
+from functools import partial
+from pathlib import Path
+from statistics import median
+
+EMPTY_ITEMS, EMPTY_TASKS, PACK_ITEMS = 100_000, 5_000, 2_000
+"""Empty items in packs; those that get a task each; and the size of the other systems' packs."""
+BUSY_ITEMS, BUSY_S = 4_000, 0.01
+LONE_TASKS = 30
+
+Work = Callable[[bytes], bytes]
+Map = Callable[[Work, Sequence[bytes]], object]
+
+
+def empty(data: bytes) -> bytes:
+    return data
+
+
+def busy(data: bytes) -> bytes:
+    """Computes for `BUSY_S` of this thread's CPU time."""
+    end = time.thread_time() + BUSY_S
+    while time.thread_time() < end:
+        sum(range(1_000))
+    return data
+
+
+def make_inputs(count: float) -> list[bytes]:
+    """Inputs that no system has seen before."""
+    stamp = time.time_ns()
+    return [b"%d %d" % (stamp, number) for number in range(max(1, int(count)))]
+
+
+def read_cpu_s() -> float:
+    """The CPU time of this process and of all below it, so far (proc(5), /proc/PID/stat)."""
+    children: dict[int, list[int]] = {}
+    ticks: dict[int, int] = {}
+    for path in Path("/proc").glob("[0-9]*/stat"):
+        with contextlib.suppress(OSError):  # it has ended
+            pid, fields = int(path.parent.name), path.read_text().rpartition(")")[2].split()
+            children.setdefault(int(fields[1]), []).append(pid)
+            ticks[pid] = sum(map(int, fields[11:15]))
+    found = [os.getpid()]
+    for pid in found:
+        found += children.get(pid, ())
+    return sum(ticks[pid] for pid in found) / os.sysconf("SC_CLK_TCK")
+
+
+def measure_rate(run: Map, count: float) -> float:
+    """Empty items a second."""
+    inputs, began = make_inputs(count), time.perf_counter()
+    run(empty, inputs)
+    return len(inputs) / (time.perf_counter() - began)
+
+
+def measure_share(run: Map, count: float) -> float:
+    """The percentage of all CPU time that one run of each busy item is."""
+    inputs, before_s = make_inputs(count), read_cpu_s()
+    run(busy, inputs)
+    return 100 * BUSY_S * len(inputs) / (read_cpu_s() - before_s)
+
+
+def measure_lone(run: Map, count: float) -> tuple[float, float]:
+    """The median time of one empty task alone, and the mean of all CPU time, in ms."""
+    taken, before_s = [], read_cpu_s()
+    for data in make_inputs(count):
+        began = time.perf_counter()
+        run(empty, [data])
+        taken.append(time.perf_counter() - began)
+    return 1_000 * median(taken), 1_000 * (read_cpu_s() - before_s) / len(taken)
+
+
+def _run_pack(work: Work, items: Sequence[bytes]) -> list[bytes]:
+    return [work(item) for item in items]
+
+
+def _measure(run: Map, scale: float) -> dict[str, float]:
+    def run_packed(work: Work, inputs: Sequence[bytes]) -> object:
+        packs = [inputs[at : at + PACK_ITEMS] for at in range(0, len(inputs), PACK_ITEMS)]
+        return run(partial(_run_pack, work), packs)  # type: ignore[arg-type]
+
+    run(busy, make_inputs(16))  # starts the workers
+    lone_ms, lone_cpu_ms = measure_lone(run, LONE_TASKS)
+    return {
+        "empty_tasks": measure_rate(run, scale * EMPTY_TASKS),
+        "empty_items": measure_rate(run_packed, scale * EMPTY_ITEMS),
+        "work_share": measure_share(run, scale * BUSY_ITEMS),
+        "lone_task": lone_ms,
+        "lone_task_cpu": lone_cpu_ms,
+    }
+
+
+def _measure_ray(scale: float) -> dict[str, float]:
+    ray = runpy.run_path(str(Path(__file__).parents[1] / "actors" / "others.py"))["start_ray"]()
+    remote = ray.remote(lambda work, data: work(data))
+    return _measure(lambda work, inputs: ray.get([remote.remote(work, x) for x in inputs]), scale)
+
+
+def _measure_dask(scale: float) -> dict[str, float]:
+    distributed = importlib.import_module("distributed")
+    settings = {"host": "127.0.0.1", "dashboard_address": None, "threads_per_worker": 1}
+    with distributed.LocalCluster(**settings) as cluster, distributed.Client(cluster) as client:
+        return _measure(lambda work, xs: client.gather(client.map(work, xs, pure=False)), scale)
+
+
+if __name__ == "__main__":
+    chosen = _measure_ray if sys.argv[1] == "ray" else _measure_dask
+    print(json.dumps(chosen(float(sys.argv[2]))))
