@@ -44,6 +44,7 @@ nav:
       - programs.md
   - How-to guides:
       - Buy and sell work:
+          - packs.md
           - scripts.md
           - graphs.md
           - ask.md

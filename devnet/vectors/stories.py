@@ -2,9 +2,20 @@
 
 from collections.abc import Callable
 
+import msgspec
+
 from crdt.facts import Awarded, VerifiersDrawn
 from devnet.vectors.places import digest
-from devnet.vectors.village import CAPABILITY, FAIL, OFFERED, REJECT, RUNNING, SERVICE, Village
+from devnet.vectors.village import (
+    CAPABILITY,
+    FAIL,
+    OFFERED,
+    PACK,
+    REJECT,
+    RUNNING,
+    SERVICE,
+    Village,
+)
 from identity.sealing import BOX_BYTES
 from protocols.economy.operations.cells import NameWriter, Prepay, WriteCell
 from protocols.economy.operations.operation import (
@@ -232,6 +243,18 @@ def rejected_input() -> Village:
     return village
 
 
+def packs() -> Village:
+    """Version 5: a pack of the items "one", "two" and "three" goes to agents that announce packs.
+    The first gives "ONE", the second a KeyError; the third is left out, and is not paid."""
+    village = Village(semantics=5)
+    village.offer()
+    packing = Offer((msgspec.structs.replace(OFFERED, packs=True),))
+    village.act(("m1", packing), ("m2", packing))
+    village.open_task(items=3, check_fee=330)
+    village.play(_say(village, PACK))
+    return village
+
+
 def strikes() -> Village:
     """Version 5: a first wrong result costs a fine and the offer. The agent offers again, is
     outvoted again, and loses its bond."""
@@ -280,6 +303,7 @@ LATER_STORIES: dict[str, Callable[[], Village]] = {
     "sealed-input": sealed_input,
     "long-work": long_work,
     "rejected-input": rejected_input,
+    "packs": packs,
     "strikes": strikes,
     "reserved-cells": reserved_cells,
 }

@@ -1,6 +1,7 @@
 """A small committee with real keys on the program's real chain. Its batches become vectors."""
 
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -10,8 +11,10 @@ from crdt.facts import Fact, OfferedCapability
 from crdt.facts.tasks import TaskTerms, Verification
 from devnet.vectors.cases import StepCase
 from devnet.vectors.places import CLIENT, CREATED_MS, MEMBERS, Seal, digest, make_key
+from econode.pack_format import LEFT_OUT, OUTPUT, REJECTED
 from identity import keys, schema
 from identity.keys import PrivateKey
+from protocols.agents.packs import finish_pack
 from protocols.agents.plan import Failure, Findings, Outcome, Output, Planner, Rejection
 from protocols.agents.strategies import Cost, cost_plus
 from protocols.agents.workload import Load
@@ -42,6 +45,8 @@ OUTPUT_BYTES = 7
 BATCH_MS = 10
 FAIL, REJECT, RUNNING = "fail", "reject", "running"
 """What an agent may report instead of an output: a failure, a rejection, or nothing yet."""
+PACK = "pack"
+"""The result of a pack of three items: an output, a rejection, and one that is left out."""
 BATCHES_MAX = 200
 
 
@@ -162,6 +167,8 @@ class Village:
 
     def _plan(self, name: str, said: str) -> list[tuple[str, Body]]:
         others: dict[str, Outcome] = {FAIL: Failure("crashed"), REJECT: Rejection("KeyError")}
+        results = [(OUTPUT, b"ONE"), (REJECTED, b"KeyError"), (LEFT_OUT, b"")]
+        others[PACK] = replace(finish_pack([b"one", b"two", b"three"], results)[1], run_us=1_500)
         outcome = others.get(said) or Output(digest(said), OUTPUT_BYTES)
         state = self.chain.state
         outcomes = {task.task: outcome for task in state.tasks() if said != RUNNING}
