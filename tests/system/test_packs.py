@@ -174,7 +174,7 @@ def test_a_folder_of_small_files_is_packed(market, tmp_path):
     saved = {int(file.name): file.read_bytes() for file in (tmp_path / "out").iterdir()}
     assert saved == {n: 2 * data for n, data in enumerate(inputs) if n not in (100, 200)}
     node, item = market.nodes[0], tasks[150]["id"][:12] + tasks[150]["id"][64:]
-    assert node.econode("task", "result", item).out == b"150150"
+    assert node.econode("task", "result", item).out == "150150"
     assert node.econode("task", "show", item, "--json").document["id"] == tasks[150]["id"]
     assert node.econode("proof", "get", "result", item, "--out", tmp_path / "proof").code == 0
     for name, code in (("150", 0), ("151", 1)):

@@ -25,8 +25,18 @@ class Cutter:
     """Says where each part of one batch ends."""
 
     def __init__(self, client: "NodeClient", batch: Batch, terms: "Terms", may_pack: bool) -> None:
+        """Raises Problem for more files than can share a bonus pool."""
         from econode.packing import AHEAD
+        from node.problem import Problem
+        from node.schemas.service import TASKS_PER_REQUEST_MAX
 
+        if terms.options.pool and len(batch.files) > TASKS_PER_REQUEST_MAX:
+            raise Problem(
+                "too-many-files",
+                f"a bonus pool is for at most {TASKS_PER_REQUEST_MAX} tasks (the pool is the"
+                " credits set aside for a batch's bonuses)",
+                remedy="submit smaller batches, each with its own pool; nothing was submitted",
+            )
         self._client, self._batch, self._is_pooled = client, batch, bool(terms.options.pool)
         self._is_noted = may_pack and len(batch.files) > AHEAD and not self._is_pooled
         self._may_pack, self._has_waited = self._is_noted, False

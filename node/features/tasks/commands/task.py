@@ -298,16 +298,8 @@ def _submit(
     """Open the missing tasks, as many at once as an operation takes. Raises what ends the first
     one."""
     from node.problem import Problem
-    from node.schemas.service import TASKS_PER_REQUEST_MAX
 
     files = batch.files
-    if terms.options.pool and len(files) > TASKS_PER_REQUEST_MAX:
-        raise Problem(
-            "too-many-files",
-            f"a bonus pool is for at most {TASKS_PER_REQUEST_MAX} tasks (the pool is the credits"
-            " set aside for a batch's bonuses)",
-            remedy="submit smaller batches, each with its own pool; nothing was submitted",
-        )
     sent, end = Sent(), 0
     missing = [number for number in range(len(files)) if number not in batch.ids]
     unsaved = deque(range(len(files)))
