@@ -1,4 +1,5 @@
-"""The base class for writing actors, and the references for calling them (docs/actors.md)."""
+"""The base class for writing actors (named objects whose state is replicated on several nodes), and
+the references for calling them. See docs/actors.md."""
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, Protocol
@@ -78,8 +79,8 @@ class ActorRef:
 
 
 class Turn(Protocol):
-    """The interface through which an actor reaches the node that runs it, while the actor handles
-    one message."""
+    """The interface through which an actor's method asks its node to call other actors, publish
+    messages and set timers. One `Turn` covers the handling of one message."""
 
     key: str
     caller: str
@@ -122,8 +123,8 @@ class Actor:
 
     @property
     def fence(self) -> int:
-        """A fencing token: a number that increases each time a node takes over running this
-        actor."""
+        """A fencing token: a number that increases each time a node takes over running this actor.
+        External storage can use it to reject writes from a node that ran the actor earlier."""
         return self._turn.fence
 
     def actor(self, address: str) -> ActorRef:

@@ -1,4 +1,4 @@
-"""Calls actors through a node's HTTP API."""
+"""Calls the methods of actors (replicated stateful objects) through a node's HTTP API."""
 
 import uuid
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -21,9 +21,10 @@ def refer(
     key: str | None,
     finish: Callable[[Awaitable[Any]], Any] = lambda asking: asking,
 ) -> ActorRef:
-    """Make a reference for calling a remote actor through a node.
+    """Make a proxy object whose methods call a remote actor through a node's HTTP API.
 
-    Each call creates a coroutine and returns `finish(coroutine)`: by default, the coroutine itself.
+    By default each method returns a coroutine to await. If the function `finish` is given, the
+    coroutine is passed to it, and the method returns its result.
     """
 
     def deliver(

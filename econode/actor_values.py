@@ -30,7 +30,7 @@ def find_dropped(given: Any, typed: Any, *, counting: bool = False) -> str | Non
     """Find a field that was lost when a JSON value (`given`) was converted to a typed Python object
     (`typed`).
 
-    Returns the field's path, such as `[].paid`, or None. With `counting`, items that a set has
+    Returns the field's path, such as `[].paid`, or None. With `counting=True`, items that a set has
     dropped as duplicates also count as lost.
     """
     if typed is given or not isinstance(given, dict | list):

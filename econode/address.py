@@ -1,4 +1,5 @@
-"""Finds the URL and the token of a node's API, in the node's home directory or in arguments."""
+"""Finds the URL and the access token of a node's HTTP API, in the node's home directory or in
+arguments."""
 
 import json
 import os
@@ -13,7 +14,7 @@ _ANY = {"0.0.0.0": "127.0.0.1", "::": "::1"}
 
 @dataclass(frozen=True, slots=True)
 class Address:
-    """The URL and the token of a node's API.
+    """The URL of a node's HTTP API, and the access token for it.
 
     If `peer_id` is set, the node at the URL must have that PeerId: another program may have taken
     over the port.
@@ -26,8 +27,8 @@ class Address:
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """The settings for finding a node: a `url` and a `token`, or else the node's `home`
-    directory."""
+    """The settings for finding a node: its API's `url` and access `token`, or else its data
+    directory (`home`)."""
 
     home: Path
     url: str | None = None
@@ -68,7 +69,7 @@ def _read_info(home: Path) -> dict[str, Any]:
             "not-running", "no node runs in this home directory", str(home), remedy
         ) from None
     except (OSError, ValueError, KeyError, TypeError) as error:
-        detail = f"cannot read node.json: {error}"
+        detail = f"cannot read node.json, which holds the running node's address: {error}"
         raise Error("bad-home", detail, str(home), "restart the node") from None
 
 
@@ -77,4 +78,6 @@ def _read(path: Path) -> str:
         return path.read_text(encoding="utf-8").strip()
     except (OSError, UnicodeDecodeError) as error:
         remedy = "pass token=... with the content of the node's api.token"
-        raise Error("no-token", f"cannot read the token: {error}", str(path), remedy) from None
+        raise Error(
+            "no-token", f"cannot read the node's API token: {error}", str(path), remedy
+        ) from None

@@ -18,7 +18,8 @@ class Wishes(TypedDict, total=False):
         seconds: The time until the deadline, in seconds. Default: the node chooses.
         stakes: How much harm a wrong result would do; higher stakes buy stricter verification.
             Default: `"normal"`.
-        questions: The number of questions in the input, one per line, if agents vote. Default: 1.
+        questions: The number of questions in the input, one per line, if several nodes vote on the
+            answers. Default: 1.
         sealed: Whether to encrypt the input and the result, as in `Terms`. Default: False.
         committee: The committee that must run the task. Default: the connection's committee if that
             is not `"main"`; otherwise the node chooses.

@@ -1,8 +1,9 @@
 """A reusable distributed barrier: parties wait until enough have arrived, then a new round begins.
 
-A round's fencing token is the cell revision written by its first party. Each party learns the token
-on arrival, and passes once a round with that token or a higher one is complete. So a slow party
-passes even if later rounds have completed meanwhile.
+Each round has a fencing token (an increasing number): the revision of the barrier's shared value
+when the round's first party arrived. Each party learns the token on arrival, and passes once a
+round with that token or a higher one is complete. So a slow party passes even if later rounds have
+completed meanwhile.
 """
 
 import hashlib
@@ -91,7 +92,10 @@ class Barrier:
             if patience.left_s:
                 found = await self._cell.watch(found["revision"], patience)
             elif await self._leave():
-                detail = f"only {len(now.waiting)} of {now.parties} parties arrived in time"
+                detail = (
+                    f"only {len(now.waiting)} of {now.parties} parties arrived at the barrier in"
+                    " time"
+                )
                 raise self._explain("timeout", detail, "start the others, or wait longer")
             else:  # it became full meanwhile
                 found = await self._cell.read()
@@ -103,7 +107,10 @@ class Barrier:
         found = await self._cell.read()
         now = self._parse(found)
         if now.parties != self._parties:
-            detail = f"the waiting programs expect {now.parties} parties, not {self._parties}"
+            detail = (
+                f"the programs already waiting at this barrier expect {now.parties} parties, but"
+                f" this call gave {self._parties}"
+            )
             raise self._explain("cell-in-use", detail, "use the same number everywhere")
         fence = now.fence
         if self._id not in now.waiting:

@@ -10,7 +10,8 @@ SEVERAL_MAX, SEVERAL_BYTES_MAX = 64, 1 << 20
 
 
 async def put_all(caller: Caller, inputs: Iterable[bytes], sealed: bool = False) -> list[str]:
-    """Upload inputs to the node, encrypted if `sealed`. Returns their digests in the same order."""
+    """Upload the inputs of tasks to the node, encrypted if `sealed`. Returns their digests in the
+    same order."""
     params, digests = {"sealed": "true"} if sealed else None, []
     for part in _pack(inputs):
         if len(part) == 1:

@@ -49,8 +49,9 @@ class Caller:
         self._address: Address | None = None
 
     def at(self, committee: str) -> "Caller":
-        """Return a copy of this client whose requests concern `committee`, for a node that takes
-        part in several committees. Both copies share their HTTP connections."""
+        """Return a copy of this client that addresses its requests to another committee (a group of
+        nodes with its own ledger) that the same node takes part in. Both copies share their HTTP
+        connections."""
         other = copy(self)
         other.committee = committee
         return other
@@ -131,8 +132,8 @@ class Caller:
     ) -> AsyncGenerator[tuple[str, str, bytes], None]:
         """Yield the id, name and data of each server-sent event, until the connection is lost.
 
-        If the token has too many open streams, waits for a free one; with `queues=False`, raises
-        Refused instead.
+        If the API token has too many open streams, waits for a free one; with `queues=False`,
+        raises Refused instead.
         """
         headers = {} if after is None else {"last-event-id": after}
         begun = time.monotonic()

@@ -168,10 +168,11 @@ def make_code(text: str) -> str:
 
 
 def classify_exit(code: int | None, errors: str = "") -> tuple[str | None, str | None]:
-    """Classify a process's exit code as a rejected input or an exceeded limit.
+    """Decide from the exit code of a task's program whether the program rejected its input or
+    exceeded a resource limit.
 
-    `errors` is the end of the process's standard error. Returns (rejection code, limit key); both
-    are None for a signal or a fault of the machine.
+    `errors` is the end of the process's standard error. Returns (rejection code, name of the
+    limit); both are None if a signal or a fault of the machine ended the program.
     """
     if code is None or code <= 0 or code in _SHELL_CODES:
         return None, None
@@ -182,8 +183,8 @@ def classify_message(code: str, errors: str) -> tuple[str | None, str | None]:
     """Decide from a failed program's error output whether it rejected its input or exceeded a
     resource limit. Returns (rejection code, name of the limit).
 
-    The input is rejected with `code`, unless `errors` ends with a known message of the system or of
-    Python about an exceeded limit or a fault of the machine.
+    The result is a rejection with the given `code`, unless the output (`errors`) ends with a known
+    message about an exceeded limit or a fault of the machine.
     """
     line = errors.rstrip().rpartition("\n")[2].strip()
     name = line.partition(":")[0].rpartition(".")[2]

@@ -82,8 +82,8 @@ class Cell:
 
     @asynccontextmanager
     async def queue(self, patience: Patience) -> AsyncIterator[None]:
-        """Wait until the callers in this client that asked earlier for the same shared value are
-        done, or until the timeout `patience` expires.
+        """Queue behind this client's other threads or coroutines that wait for the same shared
+        value, until it is this caller's turn or the timeout `patience` expires.
 
         This way only one waiter at a time polls the node.
         """
@@ -125,8 +125,8 @@ class Cell:
         await self._caller.send("DELETE", PATH, self._given | {"expected": expected})
 
     def explain_other_use(self, found: Any, kind: str) -> Error:
-        """Make the error for a shared value that is in use for another purpose: its content
-        (`found`) is not of the expected `kind`, such as a lease."""
+        """Make the error for a name that is used for two purposes, such as a counter and a lock:
+        the shared value's content (`found`) is not of the expected `kind`."""
         shown = "bytes" if found["text"] is None else repr(found["text"][:SHOWN_CHARS_MAX])
         article = "an" if kind[0] in "aeiou" else "a"
         detail = f"expected the cell to hold {article} {kind}, got {shown}"

@@ -1,6 +1,7 @@
-"""Converts fuel (the execution steps that a script may use) to the lease time that pays for it.
+"""Computes how much running time (lease) a task must buy for its script's fuel, which is the number
+of execution steps that the script may use.
 
-Agents see a task's lease when they bid, so a task that needs more fuel asks for a longer lease.
+Nodes see a task's lease when they bid for the task, so they can charge more for more fuel.
 """
 
 from dataclasses import dataclass
@@ -13,8 +14,8 @@ LEASE_S_MAX = 100
 
 @dataclass(frozen=True, slots=True)
 class Rate:
-    """The fuel that one second of lease buys, low enough for a slow machine to use it up in
-    time."""
+    """The number of execution steps (fuel) that a script may use per second of the running time
+    (lease) that its task buys. It is low enough for a slow machine to finish in time."""
 
     per_second: int
 
@@ -27,15 +28,18 @@ class Rate:
         return self.per_second * LEASE_S_MAX
 
     def compute_lease_s(self, fuel: int | None) -> int:
-        """Return the seconds of lease needed for `fuel`, or 0 if the base price includes that
-        much."""
+        """Return the seconds of running time (lease) that a task must buy so that its script may
+        use `fuel` execution steps, or 0 if the base price includes that many."""
         if fuel is None or fuel <= self.included:
             return 0
         return min(-(-fuel // self.per_second), LEASE_S_MAX)
 
     def describe(self) -> str:
-        """Describe the rate for a capability's specification. The capability's id hashes this
-        text."""
+        """Return a text that states how many execution steps (fuel) a script gets per second.
+
+        The text is part of the published description of script tasks. That description's hash
+        identifies the kind of task, so the wording must not change.
+        """
         return (
             f"Fuel is {self.included} if left out. More, up to {self.most}, takes a second of "
             f"lease for each {self.per_second}."

@@ -82,7 +82,11 @@ def list_files(graph: Mapping[str, Any], folder: Path) -> Iterator[Named]:
     for named in found:
         if named.is_list and (other := whole.get(named.mention)):  # one content serves both
             if named.read() != other.read().replace(b"\r\n", b"\n"):  # as the node splits it
-                detail = f"{named.mention!r} is read as a list here, but unchanged at {other.where}"
+                detail = (
+                    f"the file {named.mention!r} is used by two steps that need different bytes:"
+                    " it is read as a list here (converted to UTF-8), but unchanged at"
+                    f" {other.where}"
+                )
                 remedy = "save it as UTF-8 without a byte order mark, or give one step a copy"
                 raise Error("invalid-graph", detail, named.where, remedy)
             yield named._replace(is_list=False)
@@ -96,7 +100,10 @@ def check_names(paths: Iterable[Path], where: str) -> None:
     first: dict[str, Path] = {}
     for path in paths:
         if (other := first.setdefault(path.name, path)).resolve() != path.resolve():
-            detail = f"{str(other)!r} and {str(path)!r} would both arrive as {path.name!r}"
+            detail = (
+                f"the files {str(other)!r} and {str(path)!r} would both arrive as {path.name!r} in"
+                " the script's directory"
+            )
             raise Error("same-name", detail, where, "rename one of them; nothing was submitted")
 
 
@@ -153,7 +160,9 @@ def parse(path: Path) -> dict[str, Any]:
     try:
         return make_plain(tomllib.loads(decode(path.read_bytes())))
     except OSError as error:
-        raise Error("no-file", f"cannot read the graph: {error.strerror}", str(path)) from None
+        raise Error(
+            "no-file", f"cannot read the graph of tasks: {error.strerror}", str(path)
+        ) from None
     except (NotText, tomllib.TOMLDecodeError) as error:
         raise Error("invalid-graph", f"the graph is not valid TOML: {error}", str(path)) from None
 

@@ -1,7 +1,8 @@
 """Leases: distributed locks that have one holder at a time and expire unless they are renewed.
 
-A lease is a cell with an expiry time. The cell's revision is the fencing token, which is higher
-than that of every earlier holder. A protected resource can thus reject writes from a former holder.
+A lease is stored in a cell (a shared, named value) with an expiry time. The cell's revision number
+is the holder's fencing token, which is higher than that of every earlier holder. A protected
+resource can thus reject writes from a former holder.
 """
 
 import os
@@ -88,7 +89,11 @@ class Lease:
             if until - time.monotonic() > self._seconds * SAFE_PART / 2:
                 self._until = until
                 return
-        raise LeaseLost(self.name, f"the committee is too slow for a lease of {self._seconds:g} s")
+        raise LeaseLost(
+            self.name,
+            f"the committee is too slow for a lease of {self._seconds:g} s: the lock would expire"
+            " before it could be used",
+        )
 
     async def renew(self) -> None:
         """Extend the lease. Raises LeaseLost if it has expired or another program holds it."""
@@ -100,7 +105,11 @@ class Lease:
         if self.is_held:
             self._until = until
         if not until:
-            raise LeaseLost(self.name, "the lease expired, or its cell was overwritten")
+            raise LeaseLost(
+                self.name,
+                "the lease (an expiring lock) expired, or the shared value that stores it was"
+                " overwritten",
+            )
 
     async def conclude(self) -> None:
         """Do any final work before the lease is released. Subclasses override this hook, which runs
@@ -127,7 +136,10 @@ class Lease:
         while found["revision"]:
             self._check_holder(found)
             if not patience.left_s:
-                detail = f"the lease is held by {(found['text'] or '')[:SHOWN_CHARS_MAX]!r}"
+                detail = (
+                    f"the lease is held by {(found['text'] or '')[:SHOWN_CHARS_MAX]!r}, so this"
+                    " program cannot take the lock"
+                )
                 raise Refused(409, "wrong-revision", detail, f"lease {self.name}", "wait longer")
             found = await self._cell.watch(found["revision"], patience)
 
@@ -187,7 +199,10 @@ async def _renew(lease: Lease) -> None:
         with anyio.move_on_after(lease.left_s), suppress(NotRunning, NoAnswer):
             await lease.renew()
         if not lease.is_held:
-            raise LeaseLost(lease.name, "the lease could not be renewed in time")
+            raise LeaseLost(
+                lease.name,
+                "the lease could not be renewed in time, so this program no longer holds the lock",
+            )
 
 
 @contextmanager

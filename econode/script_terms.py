@@ -23,11 +23,14 @@ def choose_terms(source: str | bytes, fuel: int | None, terms: Terms) -> tuple[s
     name = CAPABILITY if isinstance(source, str) else MODULE_CAPABILITY
     rate = RATES[name]
     if fuel is not None and not 1 <= fuel <= rate.most:
-        detail = f"expected fuel from 1 to {rate.most} for {name}, got {fuel}"
+        detail = f"expected fuel (execution steps) from 1 to {rate.most} for {name}, got {fuel}"
         raise Error("invalid-fuel", detail, "fuel", "stay in that range, or split the work")
     lease_s = rate.compute_lease_s(fuel)
     chosen = Terms(lease_ms=1_000 * lease_s) | terms
     if chosen["lease_ms"] < 1_000 * lease_s:
-        detail = f"this much fuel needs a lease of {lease_s} s, got {chosen['lease_ms']} ms"
+        detail = (
+            f"this much fuel (execution steps) needs a lease (running time) of {lease_s} s, got"
+            f" {chosen['lease_ms']} ms"
+        )
         raise Error("invalid-fuel", detail, "lease_ms", "leave the lease out")
     return name, chosen

@@ -1,5 +1,5 @@
-"""Lists the kinds of things that a node can prove, such as a task's result. Both the client and the
-node's code that checks proofs use the list."""
+"""Lists the kinds of record for which a node can issue a signed proof, such as a task's result or
+an account's balance. Both the client and the node's code that checks proofs use the list."""
 
 from typing import Literal
 

@@ -17,7 +17,8 @@ WorkOff = Callable[[Iterable[Input]], AsyncGenerator[Done, None]]
 
 @contextmanager
 def trace_call(name: str) -> Iterator[Callable[[str], None]]:
-    """Record a span around a `with` block. Yields a function that links the span to a task's id."""
+    """Record an OpenTelemetry span around a `with` block. Yields a function that links the span to
+    a task's id."""
     api: Any = sys.modules.get("opentelemetry.trace")
     if api is None:
         yield lambda task: None
@@ -32,8 +33,8 @@ def trace_call(name: str) -> Iterator[Callable[[str], None]]:
 
 
 def trace_each(name: str, inputs: Iterable[Input], work_off: WorkOff) -> AsyncGenerator[Done, None]:
-    """Run a batch of tasks by calling `work_off` on `inputs`, and record one OpenTelemetry span per
-    input, from when it is read until its task ends."""
+    """Run a batch of tasks by passing `inputs` to the function `work_off`, and record one
+    OpenTelemetry span per input, from when it is read until its task ends."""
     api: Any = sys.modules.get("opentelemetry.trace")
     return work_off(inputs) if api is None else _trace_each(api, name, inputs, work_off)
 

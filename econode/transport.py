@@ -1,7 +1,8 @@
 """Async and blocking HTTP transports with the same coroutine interface.
 
-The rest of the client is written once, with `await`. `Waiting` runs it on asyncio or trio.
-`Blocking` never suspends, so `finish` can run the same coroutines without an event loop.
+The rest of the client is written once, with `await`. The transport `Waiting` runs it on asyncio or
+trio. The transport `Blocking` never suspends, so the function `finish` can run the same coroutines
+without an event loop.
 """
 
 import os
@@ -60,7 +61,8 @@ class Transport(Protocol):
     async def ask(self, request: Request) -> Answer: ...
 
     def stream(self, request: Request) -> AsyncGenerator[bytes | Answer, None]:
-        """Yield the response body in chunks as they arrive, or one `Answer` for an error status."""
+        """Yield the response body in chunks as they arrive, or, for an HTTP error status, the whole
+        response as one `Answer`."""
 
     async def sleep(self, seconds: float) -> None: ...
 
@@ -235,5 +237,5 @@ def _explain(request: Request) -> Iterator[None]:
         raise tell_late(request) from error
     except httpx.TransportError as error:
         key = request.headers.get("idempotency-key")
-        detail = f"the response was lost: {error or type(error).__name__}"
+        detail = f"the node's response was lost: {error or type(error).__name__}"
         raise NoAnswer(detail, request.url, key) from error

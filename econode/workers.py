@@ -45,8 +45,8 @@ _SPAWN = get_context("spawn")  # a fork of a process with threads may hang
 
 @dataclass(frozen=True, slots=True)
 class Described:
-    """The name, the description and the input type with which a loaded function is offered to the
-    network."""
+    """Facts about a Python function that a worker process has loaded: its name, its description and
+    whether it takes text. They are used to offer the function to other nodes as paid work."""
 
     name: str
     specification: str
@@ -82,7 +82,8 @@ class Workers:
         self._jobs = jobs
 
     def start(self) -> Described:
-        """Start the first worker and describe its function. Raises CannotServe if loading fails."""
+        """Start the first worker process, and return the name, description and input type of the
+        function that it loaded. Raises CannotServe if loading fails."""
         self._places.get()
         worker = None
         try:

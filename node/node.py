@@ -132,7 +132,8 @@ class Node(NodeContext):
             await self.blobs.store.put(schema.encode(self.genesis), pin=True)
         except (BlobError, StoreFull) as error:
             logger.warning(
-                "newcomers cannot fetch the genesis here: %s",
+                "joining nodes cannot download the network's genesis file from this node, which"
+                " could not store it: %s",
                 error,
                 extra=about("genesis_not_stored"),
             )
@@ -245,7 +246,8 @@ def _check_size(genesis: Genesis, config: Config) -> None:
         )
     if len(genesis.members) < 4:
         logger.warning(
-            "n = %d members: f = 0, no faulty or lying member is survived (4 survive one)",
+            "this network has only %d members, so it tolerates no faulty or lying member (f = 0);"
+            " 4 members tolerate one",
             len(genesis.members),
             extra=about("no_fault_survived"),
         )

@@ -95,7 +95,8 @@ class Opener:
             return False
         if len(node.places) >= PLACES_MAX:
             logger.error(
-                "committee %s: this node has %d places already",
+                "this node cannot take part in committee %s: it is in %d committees already, which"
+                " is the limit",
                 name,
                 PLACES_MAX,
                 extra=about("too_many_committees", committee=name),

@@ -152,7 +152,8 @@ class NodeContext:
             named = {*self.config.network.peers, *(member.peer for member in self.genesis.members)}
             if len(named) > PEERS_MAX:
                 logger.warning(
-                    "%d peers of [network] peers are not called: a node keeps %d links",
+                    "%d peers of [network] peers are not dialled: a node keeps at most %d"
+                    " connections",
                     *(len(named) - PEERS_MAX, PEERS_MAX),
                     extra=about("too_many_peers"),
                 )
@@ -265,7 +266,7 @@ class Place:
                 self.seat.catch_up.transfer.resume(*target, chunks)
             except InvalidBytes as error:
                 logger.warning(
-                    "what was fetched of a state is damaged: %s",
+                    "the partly downloaded snapshot of the ledger is damaged: %s",
                     error,
                     extra=about("fetched_state_damaged", committee=self.name),
                 )

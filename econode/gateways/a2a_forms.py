@@ -1,5 +1,5 @@
-"""Converts between A2A's types and the node's: messages, ids, states, results, errors and the agent
-card.
+"""Converts between the types of A2A (a protocol for AI agents) and the node's: messages, ids,
+states, results, errors and the agent card.
 
 The conversions are stateless: an A2A task id encodes both the node's task id and the A2A context.
 """
@@ -71,12 +71,14 @@ class TaskName:
 
 
 def make_name(task: str, context: str = "") -> TaskName:
-    """Pair a task with its A2A context; without a context, derive a new one from the task's id."""
+    """Pair a task's id with the id of its A2A conversation (context). If no context is given,
+    derive a new one from the task's id."""
     return TaskName(task, context or task[:CONTEXT_CHARS])
 
 
 def read_name(id_: str) -> TaskName:
-    """Decode an A2A task id. Raises TaskNotFoundError if the id is malformed."""
+    """Split an A2A task id into the node's task id and the A2A conversation's id. Raises
+    TaskNotFoundError if the id is malformed."""
     found = _ID.fullmatch(id_)
     try:
         if found is None:
@@ -84,7 +86,7 @@ def read_name(id_: str) -> TaskName:
         task, context = found.groups()
         return TaskName(task, urlsafe_b64decode(context + "==").decode())
     except ValueError:
-        raise TaskNotFoundError(f"there is no task {id_[:100]!r}") from None
+        raise TaskNotFoundError(f"there is no A2A task with the id {id_[:100]!r}") from None
 
 
 def read_states(status: a2a.TaskState) -> list[str]:
@@ -103,9 +105,9 @@ def read_order(message: a2a.Message, usual: Order | None) -> tuple[Order, bytes]
     if given is None:
         if usual is None:
             raise InvalidParamsError(
-                f"the message names no capability: its metadata needs {EXTENSION!r} with a "
-                "capability, which is the name of a skill on this agent's card; or the agent's "
-                "operator can set a default with --capability"
+                "the A2A message names no capability (the kind of task to run): its metadata needs"
+                f" {EXTENSION!r} with a capability, which is the name of a skill on this agent's"
+                " card; or the agent's operator can set a default with --capability"
             )
         return usual, _read_input(message.parts)
     try:

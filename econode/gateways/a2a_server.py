@@ -1,7 +1,7 @@
 """An A2A 1.0 server that runs each incoming message as a paid task on the node.
 
-`econode a2a` runs it. Each request connects to the node again with the caller's own token. So the
-server survives a restart of the node, and the token's rights and spending limit apply.
+`econode a2a` runs it. Each request connects to the node again with the caller's own API token. So
+the server survives a restart of the node, and the token's rights and spending limit apply.
 """
 
 import asyncio
@@ -110,7 +110,10 @@ class Door(RequestHandler):
         async with self._ask(context) as node:
             name = await self._read_own(node, params.id, context)
             if (await _find(node, name))["state"] in FINAL_STATES:
-                raise UnsupportedOperationError("the task has ended; fetch it with GetTask")
+                raise UnsupportedOperationError(
+                    "the task has ended, so there are no updates to subscribe to; fetch it with"
+                    " GetTask"
+                )
             async with aclosing(_tell(node, name)) as events:
                 async for event in events:
                     yield event
@@ -140,8 +143,8 @@ class Door(RequestHandler):
     async def on_list_tasks(
         self, params: a2a.ListTasksRequest, context: ServerCallContext
     ) -> a2a.ListTasksResponse:
-        """List the tasks that the caller's token opened through A2A, most recently changed
-        first."""
+        """List the tasks that were submitted over A2A with the caller's API token, most recently
+        changed first."""
         size = _read_page_size(params)
         answer = a2a.ListTasksResponse(page_size=size)
         async with self._ask(context) as node:
@@ -187,7 +190,9 @@ class Door(RequestHandler):
             except Refused as refusal:
                 if refusal.status != 403:
                     raise
-                raise TaskNotFoundError(f"this token has no task {id_[:100]!r}") from None
+                raise TaskNotFoundError(
+                    f"no task {id_[:100]!r} was submitted with this API token"
+                ) from None
         return name
 
     async def _submit(
@@ -196,7 +201,7 @@ class Door(RequestHandler):
         if params.message.task_id:
             await _find(node, await self._read_own(node, params.message.task_id, context))
             raise UnsupportedOperationError(
-                "a task takes one message; send this one without taskId"
+                "an A2A task takes only one message here; send this one without taskId"
             )
         name = await _submit(node, params, self._usual)
         token = _read_token(context.state["headers"])
@@ -233,7 +238,8 @@ class Door(RequestHandler):
 
 
 class Gate:
-    """ASGI middleware that requires a valid node token for every path except the agent card."""
+    """ASGI middleware that requires a valid API token of the node for every path except the agent
+    card (the A2A server's public description)."""
 
     def __init__(self, app: ASGIApp, connect: Connect) -> None:
         self._app, self._connect = app, connect
@@ -275,11 +281,13 @@ def make_app(
     """Make the ASGI application of the A2A server.
 
     Args:
-        connect: Connects to the node with a token.
+        connect: Connects to the node with an API token.
         version: The version to show on the agent card.
         url: The public URL for the agent card, or None for the URL at which the card was requested.
-        usual: The order for messages whose metadata contains none. Default: refuse such messages.
-        book: Records which token opened each task. Default: in memory, lost when the process exits.
+        usual: The task settings for messages whose metadata contains none. Default: refuse such
+            messages.
+        book: Records which API token submitted each task. Default: in memory, lost when the process
+            exits.
     """
 
     async def show_card(request: Request) -> Response:

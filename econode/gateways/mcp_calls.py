@@ -1,5 +1,5 @@
-"""Maps repeated calls of the MCP tool `delegate` to one task, because agents retry after
-timeouts."""
+"""Maps identical calls of the MCP tool `delegate`, which runs a paid task, to a single task. An AI
+agent that retries after a timeout thus pays only once."""
 
 import hashlib
 import time

@@ -86,7 +86,7 @@ class Plan:
 @dataclass
 class Outcome:
     """A task's result: `text` if it is UTF-8, otherwise `base64`. If `checked` is false, no other
-    agent verified it. If `done` is false, there is no result yet: call fetch_result with `task`. If
+    node verified it. If `done` is false, there is no result yet: call fetch_result with `task`. If
     `repeated` is true, an earlier call opened this task and nothing more was paid."""
 
     task: str
@@ -166,9 +166,9 @@ class Tools:
         wait_seconds: Wait = WAIT_S,
         key: Annotated[str, Field(description="Pass a new key to run the same work again.")] = "",
     ) -> Outcome:
-        """Pay another agent to run a task, and get the result. If `done` is false, the task is
-        still running: call fetch_result. An identical call reuses the task and pays nothing more,
-        until ten minutes after the result was returned."""
+        """Pay another node to run a task, and get the result. If `done` is false, the task is still
+        running: call fetch_result. An identical call reuses the task and pays nothing more, until
+        ten minutes after the result was returned."""
         connection, until = self._connect(), anyio.current_time() + wait_seconds
         call = self._calls.find(connection.asker, capability, text, budget, seconds, key)
         async with connection as node:
@@ -178,7 +178,10 @@ class Tools:
                 with anyio.move_on_after(OPEN_S_MAX, shield=True) as opening:
                     is_new = await call.open(node, capability, text, budget=budget, seconds=seconds)
                 if opening.cancelled_caught:
-                    raise ToolError("the task is not open yet; call again, you pay only once")
+                    raise ToolError(
+                        "the task is not open yet: the node is still submitting it; call again"
+                        " with the same arguments, you pay only once"
+                    )
                 outcome = await self._wait(node, call.task, until, context)
                 call.is_told, outcome.repeated = True, not is_new
                 return outcome
@@ -215,8 +218,8 @@ class Tools:
             return await self._wait(node, task, anyio.current_time() + wait_seconds, context)
 
     async def cancel_task(self, task: Task) -> State:
-        """Cancel a task. This is free until an agent works on it, and then costs part of the
-        price."""
+        """Cancel a task. This is free until another node starts to work on it, and then costs part
+        of the price."""
         async with self._connect() as node:
             return _read_state(await node.cancel(task))
 

@@ -70,7 +70,7 @@ class McpTool:
             with get_control().stopped_by(called.cancel):
                 return _read_answer(called.result())
         except CancelledError:
-            raise RunFailed("crashed", "the call was cancelled") from None
+            raise RunFailed("crashed", "the call of the MCP tool was cancelled") from None
         except RequestTimeoutError:
             raise fail_in_time(self._seconds_max) from None
         except (ConnectionClosedError, SessionNotFoundError) as error:

@@ -28,7 +28,7 @@ def parse(data: bytes, kind: type[T]) -> T:
         message, _, path = str(error).partition(" - at ")
         raise Problem(
             "invalid-request",
-            message,
+            f"the request's body is invalid: {message}",
             where=path.strip("`"),
             remedy="see /openapi.json for the schema",
         ) from None

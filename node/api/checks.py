@@ -102,5 +102,5 @@ def check_prefix(prefix: str) -> str:
     """The first digits of an id, in lower case. Raises Problem."""
     prefix = prefix.lower()
     if len(prefix) < PREFIX_MIN or not is_hex(prefix):
-        raise invalid("the id", f"its {PREFIX_MIN} to 64 first hex digits")
+        raise invalid("the id", f"{PREFIX_MIN} to 64 hex digits: the whole id, or its beginning")
     return prefix

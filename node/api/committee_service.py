@@ -347,7 +347,8 @@ class CommitteeService(TaskService):
             raise Problem(
                 "not-admitted",
                 f"the members would refuse the operation: {obstacle.replace('_', ' ')}",
-                remedy="see the account with `econode stake show`; nonces count from 1, in order",
+                remedy="see the account with `econode stake show`; an account's operations are"
+                " numbered (by their nonce) from 1, in order",
                 status=409,
             )
 

@@ -96,9 +96,12 @@ class Lane:
         limits = self._limits
         places = max(1, limits.in_flight * 3 // 4) if method in CHANGES else limits.in_flight
         if self.in_flight >= places:
-            detail = f"{places} requests are in progress"
+            detail = f"the API is busy: {places} requests are in progress"
         elif not self._bucket.take(trio.current_time()):
-            detail = f"more than {limits.requests_per_s:g} requests a second"
+            detail = (
+                f"the API's rate limit is exceeded: more than {limits.requests_per_s:g} requests a"
+                " second"
+            )
         else:
             return
         remedy = "retry after the time in the Retry-After header; the limits are in [api]"
@@ -214,7 +217,10 @@ class Guard:
             )
         grant = None if _is_free(scope) else self._tokens.find(scope, headers)
         if len(scope["raw_path"]) + len(scope["query_string"]) > TARGET_BYTES_MAX:
-            detail = f"path and query may have at most {TARGET_BYTES_MAX} bytes"
+            detail = (
+                "the request's URL is too long: path and query may have at most"
+                f" {TARGET_BYTES_MAX} bytes"
+            )
             raise Problem("too-long", detail, status=414)
         limit = self._body_bytes_max(scope["method"], scope["path"])
         lengths = [value for name, value in headers if name == b"content-length"]
@@ -281,7 +287,8 @@ def _parse_host(value: bytes) -> str | None:
 def _too_large(limit: int) -> Problem:
     return Problem(
         "too-large",
-        f"the body may have at most {limit} bytes here, in a request to this route",
+        f"the request is too large: the body may have at most {limit} bytes here, in a request to"
+        " this route",
         status=413,
     )
 

@@ -224,7 +224,8 @@ class NodeService:
         if len(self._node.places) >= PLACES_MAX:
             raise Problem(
                 "too-many-committees",
-                f"this node takes part in {PLACES_MAX} committees already, which is the limit",
+                f"this node takes part in {PLACES_MAX} committees already, which is the limit, so"
+                " it cannot join another",
                 remedy="use another node, with its own key, as the member",
                 status=409,
             )

@@ -60,7 +60,7 @@ async def _answer_invalid(_: Request, error: Exception) -> Response:
     return _to_response(
         Problem(
             "invalid-request",
-            f"{field}: {first['msg']}",
+            f"invalid parameter {field}: {first['msg']}",
             where=field,
             remedy="see /openapi.json for the schema",
         )

@@ -206,7 +206,7 @@ class Api:
         if sum(each == token for each in self._streams.values()) >= STREAMS_MAX:
             raise Problem(
                 "too-many-streams",
-                f"{STREAMS_MAX} event streams are open already",
+                f"{STREAMS_MAX} event streams are open already, which is the API's limit",
                 remedy="close one",
                 status=503,
             )

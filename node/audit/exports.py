@@ -146,8 +146,8 @@ class _Source:
         if wanted not in parents:
             raise Problem(
                 "formation-not-held",
-                "this ledger has no record of how that committee was formed, so the export could"
-                " not be verified",
+                "this node's ledger has no record of how the committee to export was formed, so"
+                " the export could not be verified",
                 remedy="export everything, or from a node that holds the whole log",
             )
         line = [wanted]

@@ -161,8 +161,8 @@ class _Merger:
             raise Problem(
                 "conflicting-logs",
                 f"the file and this ledger disagree on the log of committee {committee.hex()} at"
-                f" or before position {position}, and no pair of certificates shows who is at"
-                " fault",
+                f" or before position {position}, and the members' signatures do not show which"
+                " copy is wrong",
                 remedy="ask members of that committee which of the two logs they hold",
                 status=409,
             )
@@ -171,11 +171,11 @@ class _Merger:
         await held.flush()
         raise Problem(
             "forked-committee",
-            f"committee {committee.hex()} certified two conflicting logs at position"
-            f" {claim.position}: the evidence is stored as {claim.id.hex()[:16]}, and the node no"
-            " longer takes part in that committee",
+            f"committee {committee.hex()} was caught cheating: its members certified two"
+            f" conflicting logs at position {claim.position}: the evidence is stored as"
+            f" {claim.id.hex()[:16]}, and the node no longer takes part in that committee",
             remedy="start the node and see `econode evidence show`; submit the evidence to a"
-            " committee that has a bridge to that one",
+            " committee that exchanges credits with that one",
             status=409,
         )
 

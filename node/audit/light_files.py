@@ -101,8 +101,9 @@ def explain_unproven(path: Path, remedy: str) -> Iterator[None]:
             "stale-anchor",
             str(error),
             where=str(path),
-            remedy="use a newer anchor: --anchor with a file that `econode ledger verify --light"
-            " FILE --save-anchor` wrote here or on a machine you trust",
+            remedy="use a newer anchor (a trusted list of the committee's members): --anchor with"
+            " a file that `econode ledger verify --light FILE --save-anchor` wrote here or on a"
+            " machine you trust",
         ) from None
     except EconodeError as error:
         if isinstance(error, Problem):

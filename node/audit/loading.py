@@ -95,17 +95,19 @@ class _Loader:
     async def _load(self, records: Iterator[AnyRecord], ledger: Ledger) -> None:
         for record in records:
             if self._state is not None and not isinstance(record, ChunkRecord):
-                raise InvalidSchema("a state without all its chunks")
+                raise InvalidSchema("a snapshot of the ledger's state lacks some of its chunks")
             await self._take(record, ledger)
             self.count += 1
         if self._state is not None:
-            raise InvalidSchema("a state without all its chunks")
+            raise InvalidSchema("a snapshot of the ledger's state lacks some of its chunks")
 
     async def _take(self, record: AnyRecord, ledger: Ledger) -> None:
         match record:
             case LogsHeader():
                 if record.network != self._network:
-                    raise InvalidSchema(f"logs of another network, {record.network.hex()[:16]}")
+                    raise InvalidSchema(
+                        f"the file holds logs of another network, {record.network.hex()[:16]}"
+                    )
                 self.header = record
             case BatchRecord():
                 await ledger.append_wait(self._make_batch(record))
@@ -154,16 +156,20 @@ class _Loader:
     def _check_committee(self, committee: bytes) -> None:
         assert self.header is not None
         if committee not in self.header.committees:
-            raise InvalidSchema("of a committee that the header does not name")
+            raise InvalidSchema(
+                "the record belongs to a committee that the file's header does not name"
+            )
 
     def _check_author(self, author: bytes) -> None:
         assert self.header is not None
         if self.header.peers == "none" or self.header.author not in (None, author):
-            raise InvalidSchema("of a peer that the header does not name")
+            raise InvalidSchema("the record belongs to a peer that the file's header does not name")
 
     async def _take_chunk(self, record: ChunkRecord, ledger: Ledger) -> None:
         if self._state is None:
-            raise InvalidSchema("a chunk of no state")
+            raise InvalidSchema(
+                "the record is a chunk of a snapshot, but no snapshot begins before it"
+            )
         state, chunks = self._state
         slot = (state.committee, state.position)
         await ledger.keep_state(ChunkFetched(*slot, len(chunks), record.data))

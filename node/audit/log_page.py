@@ -49,4 +49,4 @@ def _read_facts(
     try:
         return tuple(describe_fact(decode_fact(row[0])) for row in rows)
     except (EconodeError, TypeError) as error:
-        raise damaged(path, f"the records of position {position}: {error}") from None
+        raise damaged(path, f"the records of position {position} are damaged: {error}") from None

@@ -118,7 +118,7 @@ class ProofReader:
         for position, item, data in rows:
             if getattr(decode_fact(data), "offence", None) == offence:
                 return self.prove_item(network, position, item)
-        raise self._not_held("punishment of offence", offence.hex())
+        raise self._not_held("record of a punishment for the offence", offence.hex())
 
     def prove_cell(self, network: bytes, owner: bytes, name: str) -> bytes:
         """The bytes that prove the last change of a cell; or the state, if the log that is held
@@ -203,7 +203,7 @@ class ProofReader:
         if any(row[0] != found[0] for row in rows):
             raise Problem(
                 "ambiguous",
-                f"several auctions begin with {prefix}: give more digits of the id",
+                f"the ids of several auctions begin with {prefix}: give more digits of the id",
                 status=409,
             )
         return found[1], found[2]
@@ -239,7 +239,7 @@ class ProofReader:
         if len(rows) > 1:
             raise Problem(
                 "ambiguous",
-                f"several tasks begin with {prefix}: give more digits of the id",
+                f"the ids of several tasks begin with {prefix}: give more digits of the id",
                 status=409,
             )
         return rows[0][0], rows[0][1]
@@ -270,7 +270,9 @@ class ProofReader:
         if len(ends) > EPOCHS_MAX:
             raise Problem(
                 "too-many-epochs",
-                f"more than {EPOCHS_MAX} epochs lie between the genesis and position {certified}",
+                "the proof would be too long: the committee's membership changed more than"
+                f" {EPOCHS_MAX} times (epochs) between the network's start and log position"
+                f" {certified}",
                 remedy="ask the recipient to verify this ledger once: econode ledger verify",
             )
         return ends
@@ -323,8 +325,8 @@ def _no_state() -> Problem:
     return Problem(
         "not-certified",
         "no quorum has certified a snapshot of this committee's state yet",
-        remedy="a state is certified every `checkpoint_batches` batches of the genesis; until then "
-        "prove facts: econode stake show PEER --certificates",
+        remedy="a snapshot is certified periodically (`checkpoint_batches` in the genesis); until"
+        " then, prove an account's log records: econode stake show PEER --certificates",
         status=409,
     )
 
@@ -332,8 +334,8 @@ def _no_state() -> Problem:
 def _not_whole(position: int) -> Problem:
     return Problem(
         "epoch-not-held",
-        f"this node skipped the end of an epoch before position {position} of the log (it caught"
-        " up from a snapshot), so its ledger cannot prove who the committee's members are",
+        f"this node skipped a change of membership before position {position} of the log (it"
+        " caught up from a snapshot), so its ledger cannot prove who the committee's members are",
         remedy="ask a node that has the whole log; `econode ledger verify` shows which part a node"
         " has",
         status=409,
@@ -343,7 +345,8 @@ def _not_whole(position: int) -> Problem:
 def _not_certified(position: int) -> Problem:
     return Problem(
         "not-certified",
-        f"this ledger has no quorum certificate for position {position} yet",
+        "this ledger has no quorum certificate (the members' signatures) for log position"
+        f" {position} yet, so that entry cannot be proven",
         remedy="try again in a few seconds with the node running, or on another node",
         status=409,
     )

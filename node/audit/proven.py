@@ -100,10 +100,12 @@ def check_document(data: bytes, trust: Trust, now_ms: int) -> Proven:
         proof = base64.b64decode(told.proof, validate=True)
     except (msgspec.DecodeError, ValueError, RecursionError) as error:
         reason = explain_json(data.decode(errors="replace"), str(error))
-        raise InvalidSchema(f"not an answer with a proof: {reason}") from None
+        raise InvalidSchema(
+            f"the file is not a saved API response with a proof: {reason}"
+        ) from None
     made = make_document(told.about, told.id, proof, trust, now_ms)
     if _sort(data) != _sort(msgspec.json.encode(made)):
-        raise InvalidSchema("its content does not match its proof")
+        raise InvalidSchema("the document's content does not match its proof")
     return made
 
 
@@ -112,7 +114,7 @@ def _sort(data: bytes) -> str:
     try:
         return json.dumps(parse_json(data.decode()), sort_keys=True)
     except ValueError as error:
-        raise InvalidSchema(f"not an answer with a proof: {error}") from None
+        raise InvalidSchema(f"the file is not a saved API response with a proof: {error}") from None
 
 
 def _prove_state(about: About, id_: str, proof: bytes, trust: Trust, now_ms: int) -> Proven:
@@ -180,7 +182,10 @@ def _load(genesis: Genesis, state: bytes, position: int, head: bytes) -> Chain:
     except InvalidBytes:
         raise
     except EconodeError as error:
-        raise InvalidSchema(f"a state of another version: {error}") from None
+        raise InvalidSchema(
+            "the proof holds a snapshot of the ledger in a format that this program cannot read:"
+            f" {error}"
+        ) from None
     return chain
 
 
@@ -201,4 +206,4 @@ def _check_about(about: About, id_: str, facts: Sequence[AnyFact]) -> None:
     if about == "halt":
         is_right &= all(isinstance(fact, MarketHalted) for fact in facts)
     if not is_right:
-        raise InvalidSchema(f"its facts are not those about {about} {id_}")
+        raise InvalidSchema(f"the log records in the proof are not those about {about} {id_}")

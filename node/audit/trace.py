@@ -64,7 +64,7 @@ def trace(
         if rows and id_ and task != id_:
             raise Problem(
                 "ambiguous",
-                f"several tasks begin with {prefix}: give more digits of the id",
+                f"the ids of several tasks begin with {prefix}: give more digits of the id",
                 status=409,
             )
         id_ = task or id_
@@ -119,6 +119,9 @@ def _read(path: Path, committee: bytes, prefix: str) -> tuple[bytes, list[_Row]]
     tasks = {row[0] for row in rows}
     if len(tasks) > 1:
         raise Problem(
-            "ambiguous", f"several tasks begin with {prefix}", remedy="give more digits", status=409
+            "ambiguous",
+            f"the ids of several tasks begin with {prefix}",
+            remedy="give more digits",
+            status=409,
         )
     return (tasks.pop() if tasks else b""), [_Row(*row[1:]) for row in rows]

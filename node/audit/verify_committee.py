@@ -175,9 +175,15 @@ class CommitteeCheck:
             try:
                 epoch = light.read_ended(end)
                 if epoch not in known:
-                    raise InvalidSchema("of an epoch whose members are not proven")
+                    raise InvalidSchema(
+                        "a change of membership is recorded for a period (epoch) whose members are"
+                        " not proven"
+                    )
                 if light.follow_end(known[epoch], end) != known.get(epoch + 1):
-                    raise InvalidSchema("it names other members than the log")
+                    raise InvalidSchema(
+                        "the stored proof of a change of membership names other members than the"
+                        " log"
+                    )
             except InvalidBytes as error:
                 self._add("epoch_ends", f"{position}", str(error))
 
@@ -243,10 +249,13 @@ class CommitteeCheck:
             statements = _decode_list(proof)
             if position == 0:
                 if (digest, loaded, statements) != (self._committee.network, [], []):
-                    raise InvalidSchema("position 0 is not the genesis of this network")
+                    raise InvalidSchema("the log's first entry is not the genesis of this network")
                 return loaded
             if digest != compute_batch_digest(time_ms, [request.digest for request in loaded]):
-                raise InvalidSchema("its digest is not that of its operations and time")
+                raise InvalidSchema(
+                    "the stored hash of a batch of operations does not match the batch's"
+                    " operations and time"
+                )
             check_commit_proof(self._committee, position, digest, statements, self._check)
         except EconodeError as error:
             self._add("batches", f"{position}", str(error))
@@ -356,7 +365,10 @@ class CommitteeCheck:
                 found = (self._ends[position].entry.header.hash(),)
             try:
                 if found is None or len(data) > PROOF_BYTES_MAX:
-                    raise InvalidSchema("it certifies no entry of this ledger")
+                    raise InvalidSchema(
+                        "the stored certificate (the members' signatures) certifies no entry of"
+                        " this ledger"
+                    )
                 prover.check(log.Head(committee.id, position, found[0]), data)
             except EconodeError as error:
                 self._add("certificates", f"{position}", str(error))
@@ -455,7 +467,10 @@ def _list_keys(joined: bytes) -> set[bytes]:
 def _decode_list(data: bytes) -> list[bytes]:
     value = cbor.decode(data, size_max=LIST_BYTES_MAX)
     if not isinstance(value, list) or not all(isinstance(item, bytes) for item in value):
-        raise InvalidSchema("not a list of statements")
+        raise InvalidSchema(
+            "the stored operations or signatures of a batch are damaged: not a list of signed"
+            " statements"
+        )
     return value
 
 

@@ -57,7 +57,10 @@ def check_logs(connection: sqlite3.Connection, prover: Prover, report: Reporter)
         try:
             fork = check_fork(data, prover)
             if (fork.author, fork.position) != (author, position):
-                raise InvalidSchema("a fork of another author or position")
+                raise InvalidSchema(
+                    "the stored proof that a peer signed two versions of its log is filed under"
+                    " the wrong peer or position"
+                )
         except EconodeError as error:
             report.add("forks", f"{author.hex()[:16]}/{position}", str(error))
 
@@ -75,7 +78,9 @@ def check_evidence(
             except UnknownMembers as unknown:
                 claim = unknown.claim
             if claim.id != id_:
-                raise InvalidSchema("evidence of another offence")
+                raise InvalidSchema(
+                    "the stored proof of cheating is filed under the id of another offence"
+                )
         except EconodeError as error:
             report.add("evidence", id_.hex()[:16], str(error))
 
@@ -83,8 +88,10 @@ def check_evidence(
 def _check_entry(data: bytes, proof: bytes, prover: Prover) -> log.Entry:
     entry = schema.decode(data, log.Entry, size_max=LOG_ENTRY_BYTES_MAX)
     if not is_peer(entry.header.author):
-        raise InvalidSchema("a committee's entry among peers' logs")
+        raise InvalidSchema("an entry of a committee's log is stored among the peers' own logs")
     if log.compute_root(entry.items) != entry.header.root:
-        raise InvalidSchema("the items are not those under the root")
+        raise InvalidSchema(
+            "the content of a log entry does not match the hash (Merkle root) in its header"
+        )
     prover.check(get_head(entry.header), proof)
     return entry

@@ -111,8 +111,10 @@ class StateCheck:
         known = {committee.epoch: committee for committee in self._committees}
         if epoch not in known:
             raise InvalidSchema(
-                f"epoch {epoch} certified it, and how epoch {self._committees[-1].epoch} ended was "
-                "pruned by an older version: start the node, it asks the other members for that"
+                f"this snapshot was signed by the members of epoch (membership period) {epoch},"
+                f" who cannot be verified: the record of how epoch {self._committees[-1].epoch}"
+                " ended was pruned by an older version; start the node, and it fetches that record"
+                " from the other members"
             )
         checkpoint = state.check(known[epoch])
         rows = self._connection.execute(
@@ -121,5 +123,8 @@ class StateCheck:
         )
         data = state.join(dict(rows))
         if hash_chunks(cut(data)) != state.leaves or StateTree(state.leaves).root != state.root:
-            raise InvalidSchema("its leaves are not those of its chunks")
+            raise InvalidSchema(
+                "the stored hashes of a snapshot of the ledger's state do not match the snapshot's"
+                " data"
+            )
         return checkpoint, data

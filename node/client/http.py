@@ -217,10 +217,14 @@ def _explain_silence(note: Note) -> str:
     """What to do about a payment, or the like, that was sent and had no answer."""
     if note.is_kept:
         return (
-            "it may still be done. To get its answer, repeat the same command: it is not done "
-            "twice. `econode status` shows whether the committee makes progress"
+            "the node did not answer, but the request may still be done. To get its answer, repeat"
+            " the same command: it is not done twice. `econode status` shows whether the committee"
+            " makes progress"
         )
-    return "it may still be done: look for it in `econode ledger log` before you repeat the command"
+    return (
+        "the node did not answer, but the request may still be done: look for it in `econode"
+        " ledger log` before you repeat the command"
+    )
 
 
 def fill_path(route: Route[Any], params: dict[str, Any]) -> str:

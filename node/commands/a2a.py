@@ -38,9 +38,9 @@ def serve_a2a(
 ) -> None:
     """Accept tasks from AI agents over A2A.
 
-    Serves A2A 1.0 over JSON-RPC and REST until Ctrl-C. Its skills are the capabilities that agents
-    currently offer. Callers need an API token of this node; the token's rights and spending limit
-    apply. Needs the extra `a2a`: make setup-a2a.
+    Serves A2A 1.0 over JSON-RPC and REST until Ctrl-C. Each kind of task that the network's nodes
+    currently offer appears as an A2A skill. Callers need an API token of this node; the token's
+    rights and spending limit apply. Needs the optional packages of the extra `a2a`: make setup-a2a.
 
     \b
     Example:
@@ -50,7 +50,8 @@ def serve_a2a(
     if budget is not None and capability is None:
         raise Problem(
             "invalid-option",
-            "--budget needs --capability: it is the budget for that default kind of task",
+            "--budget needs --capability: together they set the task for A2A messages that name"
+            " none",
             remedy="add --capability NAME; other messages set their own budget",
         )
     found = open_home(home)

@@ -42,8 +42,9 @@ def export(
 ) -> None:
     """Export the ledger's logs and their proofs to one file.
 
-    The file contains the committees' batches, facts and certificates, and the peers' entries and
-    fork proofs. The node may be running.
+    The file contains each committee's operations, their effects and the members' signatures. It
+    also contains the peers' own logs, and any proofs that a peer signed two versions of its log.
+    The node may be running.
 
     \b
     Example:

@@ -127,9 +127,9 @@ def restore(
 ) -> None:
     """Restore a node from a backup file into a new data directory (its home).
 
-    The node then fetches newer log entries from its peers. A member only observes at first, until
-    the committee has passed anything that it may have signed after the backup. Never start the old
-    home again.
+    The node then fetches newer log entries from its peers. A restored committee member does not
+    vote at first, so that it cannot contradict votes that it cast after the backup. Never start the
+    old home again.
 
     \b
     Example:
@@ -205,9 +205,10 @@ def prune(
 ) -> None:
     """Free disk space by deleting the old entries of a committee's log.
 
-    The remaining log is verifiable from that state on; `ledger verify` shows where it starts.
-    Votes, balances, open tasks, peers' logs and evidence are kept. The node must not be running; a
-    running node prunes itself according to [ledger] retention_hours.
+    The remaining log starts at a signed snapshot of the state, and can be verified from there;
+    `ledger verify` shows where it starts. Votes, balances, open tasks, peers' logs and evidence are
+    kept. The node must not be running; a running node prunes itself according to [ledger]
+    retention_hours.
 
     \b
     Example:
@@ -218,7 +219,9 @@ def prune(
     from node.maintenance.prune_home import prune_home
 
     if (keep is None) == (before is None):
-        raise typer.BadParameter("give --keep TIME or --before POSITION")
+        raise typer.BadParameter(
+            "give --keep TIME or --before POSITION, to say how much of the log to delete"
+        )
     if blobs and keep is None:
         raise typer.BadParameter(
             "--blobs needs --keep TIME, the age above which stored inputs and results are deleted"

@@ -27,7 +27,11 @@ BOND_DEFAULT = 1_000
 FREE_DEFAULT = 1_000
 CREDITS_MAX = (1 << 63) - 1
 
-app = make_app("Form and inspect committees.")
+app = make_app("""Form and inspect committees.
+
+A committee is a group of nodes that agree on one ledger of payments, tasks and auctions. A
+network starts with one, and can form more.
+""")
 
 NameArgument = Annotated[
     str, typer.Argument(metavar="NAME", help="A committee's name or id.", parser=read_id)
@@ -65,11 +69,11 @@ def form(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Propose a new committee.
+    """Propose a new committee: a group of nodes that keeps its own ledger and runs its own tasks.
 
     The proposal is made in an existing committee, selected by --committee. The new committee starts
-    once all its members have consented, including this node if it is one. Each member's bond and
-    free credits come from its account in the existing committee.
+    once all its members have consented, including this node if it is one. Each member's security
+    deposit (bond) and starting balance come from its account in the existing committee.
 
     \b
     Example:
@@ -90,10 +94,10 @@ def consent(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Consent to join a proposed committee.
+    """Consent to join a proposed committee (a group of nodes that keeps its own ledger).
 
-    The bond and free credits are moved out of this account, so check the terms first: committee
-    show NAME.
+    The proposal sets a security deposit (bond) and a starting balance for each member. Both move
+    from this node's account to the new committee, so check the terms first: committee show NAME.
 
     \b
     Example:
@@ -109,7 +113,7 @@ def consent(
 
 @app.command("list")
 def list_committees(home: HomeOption = None, json: JsonOption = False) -> None:
-    """List the committees that this node knows of.
+    """List the committees (groups of nodes with their own ledger) that this node knows of.
 
     \b
     Example:
@@ -157,13 +161,14 @@ def reopen(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Vote to resume transfers of credits between two committees. Transfers stop when one
-    committee's record of the other's members (a bridge) is too old to trust.
+    """Vote to resume stopped transfers of credits between two committees.
 
-    A bridge goes stale if it is not renewed for too long: certificates alone can then no longer
-    prove who the other committee's members are. This command attests to those members, from this
-    node's copy of their log. Once a quorum has attested to the same members, transfers resume and
-    pending ones arrive.
+    A committee is a group of nodes with its own ledger. To accept credits from another committee,
+    it keeps a list of that committee's members, whose signatures it checks (a bridge). If the list
+    is not renewed for too long, it is no longer trusted, and transfers stop.
+
+    This command votes for the current list, taken from this node's copy of the other committee's
+    log. Once a quorum has voted for the same list, transfers resume and pending ones arrive.
 
     After a long absence, first confirm the members independently (econode member list on a machine
     you trust).

@@ -22,7 +22,11 @@ from node.schemas.views import CARDS_PER_PAGE_MAX, Card
 
 VALUE_MAX = (1 << 63) - 1
 
-app = make_app("Find agents by capability, score or price.")
+app = make_app("""Find agents by capability, score or price.
+
+An agent is a node that runs tasks for pay. A capability is a kind of task that it offers, and
+its score is its reputation.
+""")
 
 
 @app.command("find")
@@ -49,8 +53,9 @@ def find(
 ) -> None:
     """Search for agents (nodes that offer to run tasks), best reputation first.
 
-    Omits agents whose card has expired, who are banned, or who forked their log. Scores and bonds
-    come from the committee; prices and addresses are self-reported.
+    Omits agents whose published offers have expired, who are banned, or who signed two conflicting
+    versions of their own log. Scores and security deposits (bonds) come from the shared ledger;
+    prices and addresses are self-reported.
 
     \b
     Example:
@@ -86,8 +91,9 @@ def show_card(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show an agent's latest card (its published offers and addresses), even if it is no longer
-    valid.
+    """Show the offers and addresses that an agent (a node that runs tasks for pay) published.
+
+    This record is called the agent's card. The latest one is shown, even if it is no longer valid.
 
     \b
     Example:

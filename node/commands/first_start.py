@@ -125,7 +125,7 @@ def _found(home: "Home", text: str) -> None:
     if len(own) != 1:
         raise Problem(
             "no-founder",
-            "this node is not a founder, and has no invitation",
+            "this node is not a founder, and has no invitation, so it cannot join the network",
             where="ECONODE_FOUNDERS",
             remedy="create one on a node of the network (econode invite) and pass it in"
             " ECONODE_INVITATION or the file named by ECONODE_INVITATION_FILE; a founder sets its"

@@ -26,7 +26,10 @@ if TYPE_CHECKING:
 BOND_DEFAULT, FREE_DEFAULT = FOUNDER_BOND, FOUNDER_FREE
 CREDITS_MAX = (1 << 63) - 1
 
-app = make_app("Create a network's genesis file.")
+app = make_app("""Create a network's genesis file.
+
+The genesis file defines a new network: its name, its first members and its parameters.
+""")
 
 BondOption = Annotated[
     int,

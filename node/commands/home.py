@@ -49,8 +49,8 @@ def init(
     """Create a node's data directory (its home).
 
     The home contains the key, the configuration and the API token. An existing config.toml is kept.
-    If interrupted, the command can safely be run again. --genesis also adds a genesis to an
-    existing home whose node has never started.
+    If interrupted, the command can safely be run again. --genesis also adds a network's genesis
+    file to an existing home whose node has never started.
 
     \b
     Example:
@@ -120,7 +120,8 @@ def choose_listening(home: "Home", listen: list[str]) -> list[str]:
         if wanted and wanted != says:
             raise Problem(
                 "already-configured",
-                f"config.toml already exists and listens on {', '.join(says)}",
+                "--listen conflicts with the settings: config.toml already exists and listens on"
+                f" {', '.join(says)}",
                 where=str(home.config_path),
                 remedy="correct [network] listen in it, and leave --listen out",
                 status=409,
@@ -180,6 +181,8 @@ def describe_home(home: "Home") -> dict[str, Any]:
 
 def show_id(home: HomeOption = None, json: JsonOption = False) -> None:
     """Print this node's PeerId and address.
+
+    The PeerId is the public key that identifies the node.
 
     The format is PEERID@MULTIADDR, as `genesis add` expects it.
 
@@ -247,7 +250,8 @@ def _check_runnable(home: "Home", config: "Config") -> None:
     if n == 1 and not config.consensus.allow_single:
         raise Problem(
             "single-member",
-            "this network has one member: it survives no fault (f = 0) and nobody checks it",
+            "this network has one member: it survives no fault (f = 0) and nobody checks that"
+            " member's work",
             where=str(home.genesis_path),
             remedy="add members (econode genesis add) or accept it: econode start --allow-single",
         )

@@ -52,7 +52,7 @@ def log(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show the entries of a committee's log.
+    """Show the entries of a committee's log: its ordered record of payments, tasks and auctions.
 
     \b
     Example:
@@ -126,7 +126,7 @@ def prove(
 ) -> None:
     """Write a proof of a log entry, which anybody can verify with only the genesis file.
 
-    It proves a task's outcome, or the facts at one log position.
+    It proves a task's outcome, or the changes recorded at one position of the log.
 
     \b
     Example:
@@ -138,7 +138,9 @@ def prove(
     from protocols.light import encode_bundle
 
     if (task is None) == (position is None):
-        raise typer.BadParameter("give a TASK or --position N")
+        raise typer.BadParameter(
+            "give a TASK or --position N, to say which entry of the log to prove"
+        )
     node_home = open_home(home)
     node_home.check_initialised()
     network = node_home.load_genesis().compute_network_id()

@@ -23,8 +23,8 @@ def serve_mcp(
     """Offer this node's tools to an MCP client.
 
     The MCP client starts this command and talks to it over standard input and output. The client's
-    agent can then find other agents, submit tasks, and pay with this node's credits. Needs the
-    extra `mcp`: make setup-mcp.
+    AI model can then list the work that other nodes offer, submit tasks, and pay with this node's
+    credits. Needs the optional packages of the extra `mcp`: make setup-mcp.
 
     \b
     Example:

@@ -25,7 +25,11 @@ if TYPE_CHECKING:
 
 BOND_MAX = (1 << 63) - 1
 
-app = make_app("Join, leave and vote on the committee.")
+app = make_app("""Join, leave and vote on the committee.
+
+The committee is the group of nodes that keeps the ledger. Its members can vote to remove or
+replace one of them.
+""")
 
 MemberArgument = Annotated[
     str, typer.Argument(metavar="PEERID", help="The member.", parser=read_peer)
@@ -38,7 +42,7 @@ def list_members(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """List the committee's members in the current epoch.
+    """List the current members of the committee, the group of nodes that keeps the ledger.
 
     \b
     Example:
@@ -94,7 +98,7 @@ def join(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Make this node a member of the committee.
+    """Make this node a voting member of the committee, the group of nodes that keeps the ledger.
 
     The node needs credits and must then stay online: a committee of n members tolerates only f = (n
     - 1) // 3 absent ones. Returns once the change is committed.
@@ -119,8 +123,8 @@ def leave(
 ) -> None:
     """End this node's membership of the committee.
 
-    It continues as an observer; its bond stays bonded. Members of a committee of four cannot leave.
-    Returns when the change is committed.
+    The node keeps following the ledger, but no longer votes. Its security deposit (bond) stays
+    locked. Members of a committee of four cannot leave. Returns when the change is committed.
 
     \b
     Example:

@@ -27,7 +27,11 @@ if TYPE_CHECKING:
 Asked = Subject
 DETAIL_CHARS_MAX = 160
 
-app = make_app("Get and verify proofs of certified data.")
+app = make_app("""Get and verify proofs of certified data.
+
+A proof shows that the network's members signed a record, such as a balance or a task's result.
+Anybody can verify it offline.
+""")
 
 
 @app.command("get")
@@ -49,8 +53,9 @@ def get(
 ) -> None:
     """Fetch a balance, task or other record, with the members' signatures that prove it.
 
-    Needs the running node; the output is the API's response to `?proof=1`. Accounts and reputations
-    are proven as of the latest certified state, everything else by the latest facts about it.
+    Needs the running node; the output is the API's response to `?proof=1`. Balances and reputations
+    are proven by the latest signed snapshot of the ledger, other records by the latest log entries
+    about them.
 
     \b
     Example:
@@ -62,7 +67,8 @@ def get(
     name = _read_name(about, name)
     if (about == "members") == bool(name):
         raise typer.BadParameter(
-            "give an ID, except for members: a proof of the committee's members takes no ID"
+            "give an ID, except for members: every proof names its record by an ID, but `proof get"
+            " members` takes none"
         )
     with open_client(home) as client:
         data = client.prove(about, name)
@@ -110,9 +116,9 @@ def verify(
 
     Needs neither a node nor a ledger.
 
-    Exits with 1 if any byte of it is not backed by a quorum's signatures. An anchor (`econode
-    ledger verify --light FILE --save-anchor`) is needed once the genesis is older than the
-    network's `unbonding_ms`.
+    Exits with 1 if any byte of it is not backed by a quorum's signatures. Once the network is older
+    than its setting `unbonding_ms`, the genesis file is not enough: give an anchor, a recent
+    trusted list of the members (`econode ledger verify --light FILE --save-anchor`).
 
     \b
     Example:

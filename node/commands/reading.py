@@ -143,7 +143,7 @@ def resolve_peer(client: "NodeClient", text: str) -> str:
     if len(found) > 1:
         raise Problem(
             "ambiguous",
-            f"{len(found)} accounts begin or end with {text}",
+            f"the ids of {len(found)} accounts begin or end with {text}",
             remedy="give more characters",
         )
     return found[0] if found else text

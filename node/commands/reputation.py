@@ -24,7 +24,10 @@ TOP_MAX = 10_000
 PEER_CHARS = 16
 PPM = 1_000_000
 
-app = make_app("Show agents' reputation scores.")
+app = make_app("""Show agents' reputation scores.
+
+An agent is a node that runs tasks for pay. Its score comes from the ratings of its past work.
+""")
 
 
 @app.command("show")
@@ -42,9 +45,9 @@ def show_reputation(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show reputation scores, in parts per million.
+    """Show the reputation scores of the nodes that run tasks, from 0 to 1,000,000.
 
-    The scores come from the latest committed snapshot.
+    Scores are recomputed periodically from the ratings of past work; these are the latest.
 
     \b
     Example:
@@ -105,8 +108,8 @@ def explain(
 ) -> None:
     """Show how a reputation score was computed from the ratings of past work.
 
-    G and B are the accumulated weights of an agent's good and bad results. Each receipt is a fact
-    in the committee's log, at the position shown.
+    In the output, G and B are the accumulated weights of the node's good and bad results. Each
+    receipt is the rating of one task, recorded in the committee's log at the position shown.
 
     \b
     Example:

@@ -34,7 +34,11 @@ FACTS_MAX = 100
 POLL_S = 0.2
 """Time between two questions how far a transfer is."""
 
-stake_app = make_app("Show balances, pay and bond credits.")
+stake_app = make_app("""Show balances, pay and bond credits.
+
+Credits are the network's unit of payment. To bond credits is to lock them as a security
+deposit, which is lost for cheating.
+""")
 AmountArgument = Annotated[int, typer.Argument(min=1, max=AMOUNT_MAX, help="Credits.")]
 
 PeerArgument = Annotated[
@@ -73,8 +77,8 @@ def show_stake(
 ) -> None:
     """Show the balances of all accounts, or of one.
 
-    --certificates adds the facts that involve the account. --json includes their full proofs: fact,
-    Merkle path, headers and the quorum's certificate.
+    --certificates adds the log's records that involve the account. --json includes their full
+    proofs: record, Merkle path, headers and the quorum's certificate.
 
     \b
     Example:
@@ -84,7 +88,7 @@ def show_stake(
     import msgspec
 
     if certificates and account is None:
-        raise typer.BadParameter("--certificates needs a PEERID")
+        raise typer.BadParameter("--certificates needs a PEERID: the account to prove")
     with open_client(home, committee) as client:
         account = None if account is None else resolve_peer(client, account)
         stake, crossing = client.stake(account), client.crossings()
@@ -176,10 +180,11 @@ def transfer(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Pay spendable credits to another account, in this committee or in a parent or child of it.
+    """Pay credits from this node's account to another account.
 
-    Returns when the payment is executed. With --to-committee it waits until the credits have
-    arrived; they arrive even if it is interrupted.
+    Returns when the payment is executed. --to-committee pays an account in another committee's
+    ledger: that of the committee that formed this one, or of one that this one formed. The command
+    then waits until the credits have arrived; they arrive even if it is interrupted.
 
     \b
     Example:
@@ -256,7 +261,7 @@ def _cross(
             raise Problem(
                 "on-its-way",
                 f"{amount} credits have left {now.source} and not arrived in {now.target} yet: the"
-                " transfer between these committees is still in progress",
+                " transfer between these two committees' ledgers is still in progress",
                 remedy="they will still arrive: `econode stake show` shows their progress",
                 status=504,
             )

@@ -22,7 +22,11 @@ from node.text.shell import find_name
 if TYPE_CHECKING:
     from node.schemas.tokens import Token
 
-app = make_app("Create and revoke API tokens.")
+app = make_app("""Create and revoke API tokens.
+
+A token gives a program access to this node's HTTP API, with limited rights and an optional
+limit on spending.
+""")
 NameArgument = Annotated[
     str, typer.Argument(metavar="NAME", help="The token's name: letters, digits, . _ and -.")
 ]
@@ -57,11 +61,11 @@ def make_token(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Create an API token and print it once; it cannot be shown again.
+    """Create an access token for this node's API and print it; it cannot be shown again.
 
-    read: view everything except secrets. trade: also submit tasks, auctions, bids, payments and
-    data. operate: also manage bonds, membership and committees. Only the owner's token can create
-    tokens and stop the node.
+    --may sets the token's rights. read: view everything except secrets. trade: also submit tasks,
+    auctions, bids, payments and data. operate: also manage bonds, membership and committees. Only
+    the owner's token can create tokens and stop the node.
 
     \b
     Example:
@@ -80,7 +84,9 @@ def make_token(
 
 @app.command("list")
 def list_tokens(home: HomeOption = None, json: JsonOption = False) -> None:
-    """List all tokens except the owner's, with the amount each has spent.
+    """List the access tokens for this node's API, with the credits that each has spent.
+
+    The owner's token, in the file api.token, is not listed.
 
     \b
     Example:
@@ -102,7 +108,7 @@ def list_tokens(home: HomeOption = None, json: JsonOption = False) -> None:
 
 @app.command("revoke")
 def revoke(name: NameArgument, home: HomeOption = None, json: JsonOption = False) -> None:
-    """Revoke a token immediately. Work already started with it continues.
+    """Revoke an access token for this node's API. Work already started with it continues.
 
     \b
     Example:
@@ -120,7 +126,8 @@ def _read_spending(text: str) -> tuple[int, str | None]:
         limit = read_whole(amount, least=1)
         if per and tidy(period).lower() not in PERIODS:
             raise Unclear(
-                f"expected a limit such as {limit}/day (per hour, day or week), got {text!r}"
+                f"expected a spending limit such as {limit}/day (per hour, day or week), got"
+                f" {text!r}"
             )
     except Unclear as error:
         raise typer.BadParameter(str(error), param_hint=find_name(text)) from None

@@ -50,8 +50,8 @@ def trace(
 ) -> None:
     """Show a task's history from nodes' logs.
 
-    Lists every fact about the task, the agreed time since the first one, and which ledgers contain
-    it. The nodes may be running. Exits with 1 if two ledgers disagree.
+    Lists every recorded event of the task, the time since the first event, and which nodes' ledgers
+    contain it. The nodes may be running. Exits with 1 if two ledgers disagree.
 
     \b
     Example:

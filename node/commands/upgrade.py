@@ -23,7 +23,11 @@ if TYPE_CHECKING:
 SEMANTICS_MAX = 65_535
 """A copy of `crdt.facts.upgrades.SEMANTICS_MAX`, which is slow to import."""
 
-app = make_app("Upgrade the network's rules.")
+app = make_app("""Upgrade the network's rules.
+
+The rules by which nodes execute operations have a version. The committee's members vote to
+switch to a newer one.
+""")
 
 
 @app.command("status")
@@ -82,9 +86,9 @@ def consent(
 ) -> None:
     """Vote, as a member, to switch to a newer version of the consensus rules.
 
-    The first consent proposes the switch. Once a quorum has consented, the epoch ends and the new
-    version takes effect; this cannot be undone. A member whose software does not support the
-    version stops taking part until it is upgraded.
+    The first consent proposes the switch. Once a quorum has consented, the new version takes
+    effect; this cannot be undone. A member whose software does not support the version stops taking
+    part until it is upgraded.
 
     \b
     Example:

@@ -343,7 +343,8 @@ class Driver:
                 self._on_kept(event)
             case Transferred():
                 logger.warning(
-                    "goes on from the certified state at position %d",
+                    "this node had fallen behind: it skips ahead to a snapshot that the members"
+                    " signed at log position %d",
                     event.position,
                     extra=about("state_transferred", position=event.position),
                 )

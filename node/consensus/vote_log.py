@@ -53,8 +53,8 @@ class VoteLog:
             copy = migrations.migrate(path, migrations.VOTES)
             if copy is not None:
                 logger.warning(
-                    "the vote log has schema %d now, was copied to %s; never put the "
-                    "copy back once this node has voted again",
+                    "the database of this node's votes was upgraded to schema %d, and the old one"
+                    " was copied to %s; never put the copy back once this node has voted again",
                     SCHEMA_VERSION,
                     copy,
                     extra=about("votes_migrated", schema=SCHEMA_VERSION),

@@ -92,7 +92,7 @@ class GrantBook:
         if grant.has_expired(now_ms):
             if self._is_news(grant, "expired"):
                 logger.warning(
-                    "token %s has expired and is still used",
+                    "API token %s has expired, but a client still sends requests with it",
                     grant.name,
                     extra=about("token_expired", token=grant.name),
                 )
@@ -113,7 +113,7 @@ class GrantBook:
         if same and not same[0].has_expired(now_ms):
             raise Problem(
                 "name-taken",
-                f"there is a token {order.name!r} already",
+                f"there is an API token {order.name!r} already",
                 where="name",
                 remedy=f"give another name, or revoke it: econode token revoke {order.name}",
                 status=409,
@@ -121,7 +121,7 @@ class GrantBook:
         if len(holding) - len(same) >= GRANTS_MAX:
             raise Problem(
                 "too-many-tokens",
-                f"there are {GRANTS_MAX} tokens already",
+                f"there are {GRANTS_MAX} API tokens already, which is the limit",
                 remedy="revoke those that nobody uses any more: see `econode token list`",
                 status=409,
             )
@@ -165,7 +165,7 @@ class GrantBook:
         node stops."""
         found = [grant for grant in self.list() if grant.name == name]
         if not found:
-            raise not_found("token", name, "`econode token list` shows all tokens")
+            raise not_found("token", name, "`econode token list` shows all API tokens")
         self._revoke(found[0], read_clock_ms())
         await self.flush()
         return found[0]
@@ -192,7 +192,7 @@ class GrantBook:
         if grant.limit is not None and grant.spent + grant.reserved + amount > grant.limit:
             if self._is_news(grant, "limit", grant.began_ms):
                 logger.warning(
-                    "token %s has reached its limit",
+                    "API token %s has reached its limit on spending credits",
                     grant.name,
                     extra=about(
                         "token_limit_reached",
@@ -299,10 +299,14 @@ class GrantBook:
             self._changed.update(changes.grants)
             self._changed_holds.update(changes.holds)
             reason, remedy = explain(error, self._path)
-            logger.error("tokens cannot be written: %s", reason, extra=about("tokens_not_written"))
+            logger.error(
+                "the database of API tokens cannot be written: %s",
+                reason,
+                extra=about("tokens_not_written"),
+            )
             raise Problem(
                 "tokens-not-written",
-                f"cannot record the tokens' spending: {reason}",
+                f"cannot record how many credits the API tokens have spent: {reason}",
                 where=str(self._path),
                 remedy=remedy,
                 status=503,

@@ -21,8 +21,8 @@ def explain_end(grant: Grant) -> Problem:
     is_revoked, at_ms = grant.revoked_ms is not None, grant.revoked_ms or grant.expires_ms or 0
     return Problem(
         "token-revoked" if is_revoked else "token-expired",
-        f"the token {grant.name!r} {'was revoked' if is_revoked else 'expired'} at "
-        f"{render_time(at_ms)}",
+        f"the API token {grant.name!r} {'was revoked' if is_revoked else 'expired'} at"
+        f" {render_time(at_ms)}",
         remedy="ask the node's owner for another one: econode token new",
         status=401,
     )
@@ -33,7 +33,7 @@ def explain_right(grant: Grant, needed: str) -> Problem:
     who = "the owner's token, in api.token" if needed == "owner" else f"one that may {needed}"
     return Problem(
         "not-allowed",
-        f"the token {grant.name!r} may {grant.may}; this needs {who}",
+        f"the API token {grant.name!r} has only the right to {grant.may}; this request needs {who}",
         remedy="ask the node's owner",
         status=403,
     )
@@ -52,8 +52,8 @@ def explain_limit(grant: Grant, amount: int) -> Problem:
     following = "" if next_ms is None else f"; the next {grant.period} begins at "
     return Problem(
         "limit-reached",
-        f"this may cost {amount} credits, and the token {grant.name!r} has {left} left of {limit}"
-        f"{per}{aside}{following}{'' if next_ms is None else render_time(next_ms)}",
+        f"this request may cost {amount} credits, and the API token {grant.name!r} has {left} left"
+        f" of {limit}{per}{aside}{following}{'' if next_ms is None else render_time(next_ms)}",
         remedy=remedy,
         status=403,
     )

@@ -37,10 +37,14 @@ def check_answers(name: str, verification: Verification, answers: str) -> None:
     except InvalidAnswers as error:
         raise InvalidCapability(f"capability {name}: {error}") from None
     if verification == "votes" and not answers:
-        raise InvalidCapability(f"capability {name}: verification by votes needs `answers`")
+        raise InvalidCapability(
+            f"capability {name}: verification by votes needs `answers`, which lists or describes"
+            " the answers that nodes may vote for"
+        )
     if answers and verification != "votes":
         raise InvalidCapability(
-            f"capability {name}: `answers` applies only to verification by votes"
+            f"capability {name}: `answers` applies only to verification by votes, in which several"
+            " nodes run the task and the majority's answer wins"
         )
 
 

@@ -116,7 +116,10 @@ def _check_capability(item: Capability, number: int, place: Place) -> None:
         key, form = "judge", " or ".join(_FORMS.values())
         judge = make_judge(item, spec)
         if judge is None and item.verification == "judged":
-            raise InvalidCapability(f"capability {item.name}: judged needs a judge")
+            raise InvalidCapability(
+                f"capability {item.name}: judged needs a judge: for this kind of verification, set"
+                " `judge` to a program that scores other nodes' results"
+            )
     except InvalidCapability as error:
         raise Problem(
             "invalid-config",

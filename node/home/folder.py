@@ -347,7 +347,10 @@ def check_member_addresses(genesis: Genesis, where: Path) -> None:
             if member.address:
                 address = read_address(member.address)
                 if not member.address.startswith("/"):
-                    raise Unclear(f"{member.address!r} is not a multiaddr: it is {address}")
+                    raise Unclear(
+                        f"{member.address!r} is not a multiaddr (libp2p's form of address); write"
+                        f" it as {address}"
+                    )
         except Unclear as error:
             raise Problem(
                 "invalid-genesis",

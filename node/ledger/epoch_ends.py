@@ -37,7 +37,9 @@ def decode_end(data: bytes) -> EpochEnd:
     try:
         return schema.decode(data, EpochEnd, size_max=EPOCH_END_BYTES_MAX)
     except InvalidBytes as error:
-        raise LedgerError(f"a damaged end of an epoch: {error}") from None
+        raise LedgerError(
+            f"the ledger's record of a change of membership is damaged: {error}"
+        ) from None
 
 
 async def read_ends(
@@ -90,9 +92,10 @@ async def seek_ends(
     if is_last and await ledger.read_entry_time(present.id, present.start) is not None:
         return EndSeeker(committee)  # the node ended before that entry was certified
     logger.warning(
-        "the ledger does not prove who followed the members of epoch %d: an older version pruned "
-        "that. The other members are asked for it; until one has it, `econode ledger verify` and "
-        "newcomers with the genesis alone cannot come to the present members",
+        "the ledger lacks the proof of the change of membership that ended epoch %d: an older"
+        " version pruned it. This node asks the other members for it; until one supplies it,"
+        " `econode ledger verify` and new nodes cannot verify the current members from the genesis"
+        " file alone",
         committee.epoch,
         extra=about("epoch_end_missing", epoch=committee.epoch),
     )

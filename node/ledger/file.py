@@ -89,7 +89,11 @@ def _decode_formed(path: Path, data: bytes) -> CommitteeFormed:
     except (EconodeError, TypeError) as error:
         raise damaged(path, str(error)) from None
     if not isinstance(fact, CommitteeFormed):
-        raise damaged(path, f"a {get_kind(fact)} in place of a committee_formed")
+        raise damaged(
+            path,
+            "expected the record of a committee's formation (committee_formed), got"
+            f" {get_kind(fact)}",
+        )
     return fact
 
 

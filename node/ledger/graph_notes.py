@@ -93,4 +93,6 @@ def _decode(job: bytes, data: bytes) -> tuple[Order, State]:
         state = msgspec.msgpack.decode(data, type=State)
         return msgspec.msgpack.decode(job, type=Order), state
     except msgspec.DecodeError as error:
-        raise InvalidSchema(f"a damaged note of a graph: {error}") from None
+        raise InvalidSchema(
+            f"the stored progress of a graph of tasks is damaged: {error}"
+        ) from None

@@ -215,7 +215,10 @@ class Ledger(LedgerReader):
         header = batch.entry.header
         position, head = self._queued_tips.get(batch.committee, (-1, log.GENESIS_PREVIOUS))
         if header.position != position + 1 or header.previous != head:
-            raise LedgerError(f"batch {header.position} does not follow the last one, {position}")
+            raise LedgerError(
+                f"the ledger cannot append log entry {header.position}: it does not follow the"
+                f" last stored one, {position}"
+            )
         self._put(batch.count_bytes(), lambda rows: self._build_batch(rows, batch))
         self._queued_tips[batch.committee] = (header.position, header.hash())
         self._last_batch = self._queue.accepted
@@ -256,7 +259,10 @@ class Ledger(LedgerReader):
         were all kept. What lies between its last batch and that state is not held."""
         position, _ = self._queued_tips.get(state.committee, (-1, b""))
         if state.position <= position:
-            raise LedgerError(f"a state at {state.position} does not follow {position}")
+            raise LedgerError(
+                f"the ledger cannot continue from a snapshot at log position {state.position}: it"
+                f" already has entries up to {position}"
+            )
 
         def build() -> Statements:
             tip = CommitteeTip(
@@ -378,7 +384,10 @@ class Ledger(LedgerReader):
         if self._closing:
             raise LedgerError("the ledger is closed")
         if not has_place and not self._queue.has_room(size):
-            raise LedgerFull(f"{len(self._queue.jobs)} writes wait for the disk")
+            raise LedgerFull(
+                f"the ledger's write queue is full: {len(self._queue.jobs)} writes wait for the"
+                " disk"
+            )
         self._queue.put(_Job(size, build, is_alone))
         self._wake.set()
 
@@ -443,7 +452,7 @@ class Ledger(LedgerReader):
         tip.is_stale = False
         self.troubles.forget(PROJECTIONS, committee)
         logger.warning(
-            "the projections of committee %s are built again",
+            "the lists of tasks, auctions and balances of committee %s were rebuilt from its log",
             committee.hex()[:8],
             extra=about("projections_built", position=tip.position),
         )

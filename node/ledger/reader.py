@@ -420,7 +420,9 @@ class LedgerReader:
                 for row in rows
             ]
         except EconodeError as error:
-            raise LedgerError(f"log_entries of {author.hex()[:16]} are damaged: {error}") from None
+            raise LedgerError(
+                f"the stored log_entries of peer {author.hex()[:16]} are damaged: {error}"
+            ) from None
 
     async def read_forks(self) -> list[tuple[bytes, int, bytes]]:
         """All fork proofs: author, position, proof."""

@@ -94,7 +94,10 @@ def _begin(connection: sqlite3.Connection, chain: Chain, position: int, tip: Com
         (committee, position),
     ).fetchone()
     if not data:
-        raise LedgerError(f"the state at {position} is not held")
+        raise LedgerError(
+            f"the ledger lacks the snapshot at log position {position}, from which its lists are"
+            " rebuilt"
+        )
     chain.load_state(data, position, read_checkpoint(certificate).head)
     under_way = (
         ("tasks", "('settled', 'failed', 'cancelled')", chain.list_tasks()),

@@ -56,9 +56,9 @@ async def replay(ledger: Ledger, path: Path, chain: Chain) -> Replayed:
         position = chain.get_position() + 1
     if chain.get_head() != last[1]:
         raise EconodeError(
-            f"{path}: replaying the batches gives a different head than the recorded one. The file"
-            " is damaged: `econode ledger verify` shows where; restore it from another member or"
-            " remove it to fetch it again."
+            f"{path}: replaying the ledger's operations gives a different final hash than the"
+            " recorded one. The file is damaged: `econode ledger verify` shows where; restore it"
+            " from another member or remove it to fetch it again."
         )
     return Replayed(start, tuple(trail.passed))
 
@@ -78,12 +78,12 @@ async def _load_newest(ledger: Ledger, path: Path, chain: Chain) -> StoredState 
         except (InvalidBytes, LedgerError) as error:
             if state.kind == "begin":
                 raise EconodeError(
-                    f"{path}: the state at {state.position}, from which the batches continue, is"
-                    f" damaged: {error}. Restore the file from a backup, or move it away: the node"
-                    " fetches it again from its peers."
+                    f"{path}: the snapshot of the state at {state.position}, from which the log"
+                    f" continues, is damaged: {error}. Restore the file from a backup, or move it"
+                    " away: the node fetches it again from its peers."
                 ) from None
             logger.warning(
-                "the state at %d in the ledger is damaged: %s",
+                "the snapshot of the state at %d in the ledger is damaged: %s",
                 state.position,
                 error,
                 extra=about("state_damaged", position=state.position),

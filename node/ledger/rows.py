@@ -76,7 +76,10 @@ class ExecutedBatch:
         header = self.entry.header
         slot = (header.author, header.position)
         if slot != (self.committee, self.position) or header.time_ms < self.time_ms:
-            raise LedgerError(f"the entry of batch {self.position} is of another place or time")
+            raise LedgerError(
+                f"the log entry for batch {self.position} of operations has a committee, position"
+                " or time that does not match the batch"
+            )
 
 
 def make_genesis_batch(network: bytes, entry: log.Entry) -> ExecutedBatch:
@@ -142,7 +145,7 @@ def decode_list(data: bytes) -> tuple[bytes, ...]:
     try:
         return msgspec.convert(cbor2.loads(data), tuple[bytes, ...], builtin_types=(bytes,))
     except (cbor2.CBORError, msgspec.ValidationError, ValueError) as error:
-        raise LedgerError(f"a damaged list of statements: {error}") from None
+        raise LedgerError(f"a list of signed messages in the ledger is damaged: {error}") from None
 
 
 def build_row(committee: bytes, row: TaskRow | AuctionRow) -> tuple[Any, ...]:

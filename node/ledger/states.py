@@ -97,19 +97,27 @@ class StoredState:
         """The checkpoint that q members of `committee`, the one of its epoch, certified. Raises
         InvalidBytes."""
         if committee is None:
-            raise InvalidCertificate("a checkpoint of an unknown epoch")
+            raise InvalidCertificate(
+                "a stored snapshot of the ledger is from an unknown epoch (membership period), so"
+                " its signatures cannot be checked"
+            )
         certificate = Certificate.decode(
             self.certificate, committee.network, size_max=CERTIFICATE_BYTES_MAX
         )
         context = certificate.context
         wanted = (CHECKPOINT_KIND, committee.id, committee.epoch)
         if (context.kind, context.committee, context.epoch) != wanted:
-            raise InvalidCertificate("not the certificate of a checkpoint of this committee")
+            raise InvalidCertificate(
+                "the signatures stored with a snapshot of the ledger are not this committee's"
+                " certificate of a snapshot"
+            )
         certificate.check(committee.members, committee.q)
         checkpoint = schema.decode(certificate.payload, Checkpoint, size_max=VOTE_BYTES_MAX)
         held = (self.position, compute_digest(self.size, self.root))
         if (checkpoint.seq, checkpoint.state) != held:
-            raise InvalidSchema("the certificate is of another state")
+            raise InvalidSchema(
+                "the signatures stored with a snapshot of the ledger belong to another snapshot"
+            )
         return checkpoint
 
     def join(self, chunks: Mapping[int, bytes]) -> bytes:
@@ -120,7 +128,9 @@ class StoredState:
             or len(data) != self.size
             or digest_state(data) != compute_digest(self.size, self.root)
         ):
-            raise InvalidSchema("its chunks are not the certified state")
+            raise InvalidSchema(
+                "the stored data of a snapshot of the ledger differs from what the members signed"
+            )
         return data
 
 
@@ -130,14 +140,18 @@ def read_checkpoint(certificate: bytes) -> Checkpoint:
         payload = _decode(certificate).payload
         return schema.decode(payload, Checkpoint, size_max=VOTE_BYTES_MAX)
     except InvalidBytes as error:
-        raise LedgerError(f"a damaged certificate of a checkpoint: {error}") from None
+        raise LedgerError(
+            f"the signatures stored with a snapshot of the ledger are damaged: {error}"
+        ) from None
 
 
 def _decode(certificate: bytes) -> Certificate:
     try:
         return Certificate.decode(certificate, bytes(32), size_max=CERTIFICATE_BYTES_MAX)
     except InvalidBytes as error:
-        raise LedgerError(f"a damaged certificate of a checkpoint: {error}") from None
+        raise LedgerError(
+            f"the signatures stored with a snapshot of the ledger are damaged: {error}"
+        ) from None
 
 
 def build_snapshot(snapshot: Snapshot, retention_ms: int = 0) -> Statements:

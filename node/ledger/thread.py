@@ -46,7 +46,7 @@ async def run_in_thread(
     """What `work` returns or raises. If the caller is cancelled, the work still goes on to its
     end. Raises ValueError for a connection that is closed."""
     if not connection._running:
-        raise ValueError("the connection is closed")
+        raise ValueError("the connection to the ledger's database is closed")
     database, token, has_ended = connection._conn, trio.lowlevel.current_trio_token(), trio.Event()
     results: list[T] = []
     errors: list[BaseException] = []

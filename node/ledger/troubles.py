@@ -39,14 +39,16 @@ class Troubles:
         is_raised = isinstance(error, Exception)
         said = f"{type(error).__name__}: {error}" if is_raised else str(error)
         logger.error(
-            "%s failed on position %d of committee %s: %s; the node goes on without it",
+            "a part of this node (%s) failed on position %d of the log of committee %s: %s; the"
+            " node goes on without it",
             *(reader, position, committee.hex()[:8], said),
             exc_info=error if isinstance(error, Exception) else None,
             extra=about("reader_failed", reader=reader, position=position),
         )
         self._alarms[key] = (
-            f"{reader} failed on position {position} of committee {committee.hex()[:8]} ({said}); "
-            "the node goes on without it: upgrade Econode, or report this"
+            f"a part of this node ({reader}) failed on position {position} of the log of committee"
+            f" {committee.hex()[:8]} ({said}); the node goes on without it: upgrade Econode, or"
+            " report this"
         )
 
     @asynccontextmanager
@@ -74,8 +76,9 @@ class Troubles:
                     extra=about("part_failed", part=name),
                 )
                 self._alarms[name, b""] = (
-                    f"{name} failed ({name_cause(error)}) and was started again; what it was doing "
-                    "may wait until the node is restarted: report this"
+                    f"the node's background service {name} failed ({name_cause(error)}) and was"
+                    " started again; what it was doing may wait until the node is restarted:"
+                    " report this"
                 )
             await trio.sleep(pause_s)
             pause_s = min(2 * pause_s, AGAIN_S_MAX)

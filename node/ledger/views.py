@@ -182,11 +182,13 @@ class Views:
         chain = self._make_chain()
         try:
             if state is None:
-                raise InvalidSchema("it is not there")
+                raise InvalidSchema("the snapshot is missing from the ledger")
             head = read_checkpoint(state.certificate).head
             await trio.to_thread.run_sync(chain.load_state, state.join(chunks), position, head)
         except InvalidBytes as error:
-            raise LedgerError(f"the state at {position} is damaged: {error}") from None
+            raise LedgerError(
+                f"the ledger's snapshot of the state at {position} is damaged: {error}"
+            ) from None
         return chain
 
 

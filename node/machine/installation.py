@@ -67,7 +67,7 @@ def check_extra(module: str, name: str, package: str = "") -> None:
     """Raise Problem where the extra `name`, which brings `module`, is not installed, or not in a
     version that this program works with. `package` is not used: EXTRAS names it."""
     if find_spec(module) is None:
-        detail = f"the extra `{name}` is not installed"
+        detail = f"the extra `{name}` is not installed: this feature needs optional Python packages"
         raise Problem("not-installed", detail, remedy=describe_extra(name), status=503)
     if problem := _find_unfit(name):
         raise problem

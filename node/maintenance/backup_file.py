@@ -186,7 +186,10 @@ def read_backup(path: Path, take: Take, progress: Progress) -> Manifest:
             if blob := BLOB.fullmatch(member.name):
                 blobs, blob_bytes = blobs + 1, blob_bytes + member.size
                 if digest != blob[1]:
-                    raise InvalidBackup(f"the content of {member.name} does not match its name")
+                    raise InvalidBackup(
+                        f"the content of {member.name} does not match its name, which is the hash"
+                        " that it should have"
+                    )
             else:
                 found.append(Part(member.name, member.size, digest))
             progress("reading", file.tell(), total)
@@ -228,9 +231,9 @@ def _read_header(file: BinaryIO) -> Member | None:
 def _check_name(member: Member, found: list[Part]) -> None:
     is_part = member.name in (*SMALL_PARTS, *DATABASES)
     if not is_part and not BLOB.fullmatch(member.name):
-        raise InvalidBackup(f"an unknown member {member.name!r}")
+        raise InvalidBackup(f"the backup contains an unknown file, {member.name!r}")
     if member.name in {part.name for part in found}:
-        raise InvalidBackup(f"{member.name} appears twice")
+        raise InvalidBackup(f"{member.name} appears twice in the backup")
 
 
 def _decode(data: bytes) -> Manifest:

@@ -64,9 +64,11 @@ def examine(home: Home, checks: tuple[tuple[str, Check], ...]) -> list[Finding]:
             found.append(Finding(name, "fail", f"{problem.detail}{where}", problem.remedy))
         except (OSError, sqlite3.Error) as error:
             reason, remedy = explain(error, home.ledger_path)
-            found.append(Finding(name, "fail", f"cannot be checked: {reason}", remedy or _SEE))
+            found.append(
+                Finding(name, "fail", f"this check could not run: {reason}", remedy or _SEE)
+            )
         except EconodeError as error:
-            found.append(Finding(name, "fail", f"cannot be checked: {error}", _SEE))
+            found.append(Finding(name, "fail", f"this check could not run: {error}", _SEE))
     return found
 
 
@@ -102,7 +104,12 @@ def check_home(home: Home) -> Iterator[Finding]:
     yield Finding("permissions", "ok", f"home and key of {peer_id} can be read")
     if home.key_path.stat().st_mode & stat.S_IWUSR == 0:
         remedy = f"chmod 600 {quote(home.key_path)}"
-        yield Finding("permissions", "warn", "node.key cannot be replaced", remedy)
+        yield Finding(
+            "permissions",
+            "warn",
+            "node.key cannot be replaced: the node's key file is read-only",
+            remedy,
+        )
 
 
 def check_config(home: Home) -> Iterator[Finding]:
@@ -137,7 +144,10 @@ def check_genesis(home: Home) -> Iterator[Finding]:
     yield Finding("genesis", "ok", f"network {genesis.name}, {network[:16]}…")
     n = len(genesis.members)
     if n < 4:
-        message = f"{n} founding members survive no fault (f = 0)"
+        message = (
+            f"{n} founding members survive no fault (f = 0): the network is too small to tolerate"
+            " one faulty member"
+        )
         yield Finding(
             "genesis", "warn", message, "add members, to have four or more: econode member join"
         )
@@ -173,7 +183,10 @@ def check_versions(home: Home) -> Iterator[Finding]:
         if found != wanted:
             others.append(f"{name} {found} (locked: {wanted})")
     if others:
-        message = f"not the locked versions: {', '.join(others)}"
+        message = (
+            "these libraries are not the locked versions, with which Econode was tested:"
+            f" {', '.join(others)}"
+        )
         yield Finding("versions", "warn", message, f"install those: {describe_install()}")
     else:
         message = "Python {}.{}".format(*python) + f", {len(pins)} libraries as locked"
@@ -243,7 +256,8 @@ def _check_mark(home: Home) -> Iterator[Finding]:
         yield Finding(
             "databases",
             "warn",
-            "restored from a backup: this member observes, and signs nothing yet",
-            "no action needed: it signs again once the committee has passed anything that it may"
-            " have signed",
+            "restored from a backup: this member observes, and signs nothing yet, so that it"
+            " cannot contradict votes that it cast after the backup",
+            "no action needed: it signs again once the committee's log has moved beyond those"
+            " votes",
         )

@@ -155,7 +155,10 @@ def check_market(home: Home) -> Iterator[Finding]:
     with closing(client.connect(home)) as node:
         halts = node.status().halts
     for halt in halts:
-        message = f"the market of {halt.capability} is halted until {tell_clock(halt.until_ms)}"
+        message = (
+            f"the market of {halt.capability} is halted until {tell_clock(halt.until_ms)}: the"
+            " sale of this kind of task is paused"
+        )
         remedy = "its tasks wait and resume automatically; for the reason: econode market halts"
         yield Finding("market", "warn", message, remedy)
     if not halts:

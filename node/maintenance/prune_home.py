@@ -73,8 +73,8 @@ async def _check(
             "still-needed",
             f"nothing was deleted: {hindrance}",
             where=str(home.ledger_path),
-            remedy="start the node and let it complete its cross-committee transfers and renew its"
-            " bridges, then stop it and prune again",
+            remedy="start the node and let it complete its transfers and updates with other"
+            " committees, which still need the old log entries, then stop it and prune again",
             status=409,
         )
 

@@ -147,7 +147,7 @@ def _check_parts(home: Home, manifest: Manifest, source: Path) -> Genesis:
     """That all parts are there and are of one network and node."""
     for path in (home.config_path, home.genesis_path, home.votes_path, home.ledger_path):
         if not path.exists():
-            raise _invalid(source, f"it has no {path.name}")
+            raise _invalid(source, f"the backup has no {path.name}")
     genesis = read_genesis(home.genesis_path)
     network = genesis.compute_network_id()
     try:
@@ -162,7 +162,7 @@ def _check_parts(home: Home, manifest: Manifest, source: Path) -> Genesis:
     if owner != [(network, account)] or owners != [(network,)] or tips != manifest.tips:
         raise _invalid(source, "the votes, ledger and genesis belong to different nodes")
     if network.hex() != manifest.network_id:
-        raise _invalid(source, "its genesis belongs to another network")
+        raise _invalid(source, "the backup's genesis file belongs to another network")
     return genesis
 
 
@@ -262,7 +262,7 @@ def _settle_actors(home: Home, manifest: Manifest, source: Path, is_wanted: bool
                 if any(head.hosts != alone for head in heads):
                     store.delete(group)
     except (sqlite3.Error, EconodeError) as error:
-        raise _invalid(source, f"its actors cannot be read: {error}") from None
+        raise _invalid(source, f"the actors in the backup cannot be read: {error}") from None
 
 
 def _place_notes(home: Home, source: Path) -> None:

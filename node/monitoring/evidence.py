@@ -88,7 +88,9 @@ class Docket:
                 found = schema.decode(data, Evidence, size_max=EVIDENCE_BYTES_MAX)
                 claim = evidence.read_claim(found, self._node.network)
             except InvalidBytes as error:
-                raise LedgerError(f"evidence {id_.hex()[:16]} is damaged: {error}") from None
+                raise LedgerError(
+                    f"the stored proof of cheating {id_.hex()[:16]} is damaged: {error}"
+                ) from None
             self.cases[claim.id] = Case(claim, found, seen_ms, self._choose_turn(claim))
         for place in self._node.places.values():
             self.apply(place)
@@ -99,8 +101,8 @@ class Docket:
         if case is not None and not place.seat.is_halted:
             place.seat.halt()
             logger.error(
-                "ALARM: committee %s certified two heads at position %d; this node takes no part "
-                "in it any more (econode evidence show %s)",
+                "ALARM: committee %s certified two conflicting logs at position %d; this node"
+                " takes no part in it any more (econode evidence show %s)",
                 *(place.name, case.claim.position, case.claim.id.hex()[:16]),
                 extra=about(
                     "committee_forked",
@@ -142,7 +144,7 @@ class Docket:
             return None
         if claim.id not in self.cases and self._keep(claim, told):
             logger.warning(
-                "%s signed two different votes for one slot",
+                "%s cheated: it signed two different votes for one position in the log",
                 _name(claim),
                 extra=about("equivocation_seen", offence=claim.id),
             )
@@ -180,7 +182,7 @@ class Docket:
             raise UnknownMembers(claim)
         if claim.id not in self.cases and not self.is_punished(claim) and self._keep(claim, told):
             logger.warning(
-                "evidence against %s was told",
+                "this node received valid proof of cheating by %s",
                 _name(claim),
                 extra=about("evidence_told", offence=claim.id),
             )
@@ -197,7 +199,8 @@ class Docket:
             claim = await self.take(told)
         except InvalidBytes as error:
             logger.warning(
-                "two certificates of %s prove nothing: %s",
+                "two signed log entries of committee %s seemed to conflict, but are no valid proof"
+                " of cheating: %s",
                 committee.hex(),
                 error,
                 extra=about("evidence_proves_nothing"),
@@ -265,8 +268,8 @@ class Docket:
         fork = self._node.logs.replica.get_fork(self._node.key.public)
         if fork is not None:
             found.append(
-                f"this node's own log is frozen at position {fork.position}: somebody wrote two "
-                "logs with its key"
+                f"this node's own log is frozen at position {fork.position}: somebody wrote two"
+                " logs with its key, so peers ignore what this node publishes from there on"
             )
         return found + open_files.list_alarms() + self._node.executor.health.list_alarms()
 

@@ -117,8 +117,8 @@ class Penalties(Woken):
         if missing > 0 and (strikes or any(each.burned for each in self._events)):
             option = f" --committee {self._place.name}" if self._where else ""
             alarms.append(
-                f"the bond of this account{self._where} is {missing} credits short of what an "
-                f"agent needs: `econode stake bond {missing}{option}`"
+                f"the bond of this account{self._where} is {missing} credits short of the security"
+                f" deposit needed to run tasks for others: `econode stake bond {missing}{option}`"
             )
         return alarms
 
@@ -131,8 +131,9 @@ class Penalties(Woken):
         found = [f"at {tell_clock(e.time_ms)} {e.text}" for e in recent[-EVENTS_SHOWN:]]
         if earlier := recent[:-EVENTS_SHOWN]:
             found.append(
-                f"{len(earlier)} earlier fines and pauses of the last day burned "
-                f"{sum(each.burned for each in earlier)} credits: see `penalty` in node.log"
+                f"{len(earlier)} earlier penalties of the last day (fines, and pauses in selling"
+                f" work) burned {sum(each.burned for each in earlier)} credits: see `penalty` in"
+                " node.log"
             )
         return found + [
             f"capability {self._name(each.capability)} is offered again after a strike"
@@ -146,11 +147,11 @@ class Penalties(Woken):
         own, others = self._results.get(strike.task) or _show_digests(strike)
         name = self._name(strike.capability)
         return (
-            f"strike: {name} was outvoted in task {strike.task.hex()[:12]}{self._where}, "
-            f"so the account was fined and the offer is withdrawn. This node got {own}, the others "
-            f"got {others}. Make its results equal to theirs (libraries, threads, rounding), then "
-            f"offer it again: `econode reoffer {name}`. The strike ends at "
-            f"{tell_clock(strike.time_ms + STRIKE_MS)}"
+            f"strike: {name} was outvoted (other nodes agreed on a different result) in task"
+            f" {strike.task.hex()[:12]}{self._where}, so the account was fined and the offer is"
+            f" withdrawn. This node got {own}, the others got {others}. Make its results equal to"
+            " theirs (libraries, threads, rounding), then offer it again: `econode reoffer"
+            f" {name}`. The strike ends at {tell_clock(strike.time_ms + STRIKE_MS)}"
         )
 
     def _explain_ban(self) -> str:

@@ -112,4 +112,8 @@ class _Complaints(logging.Handler):
     def emit(self, record: logging.LogRecord) -> None:
         if time.monotonic() >= self._next_s:
             self._next_s = time.monotonic() + COMPLAINT_SECONDS
-            logger.warning("sending spans: %s", record.getMessage(), extra=about("spans_troubled"))
+            logger.warning(
+                "sending spans to the OpenTelemetry collector: %s",
+                record.getMessage(),
+                extra=about("spans_troubled"),
+            )

@@ -77,9 +77,9 @@ def explain_outdated(place: Place) -> Problem | None:
         return None
     return Problem(
         "program-too-old",
-        f"committee {place.name} follows version {needed} of the rules after position"
+        f"committee {place.name} follows version {needed} of the consensus rules after position"
         f" {committee.start}, but this program ({get_version()}) supports versions up to"
-        f" {SUPPORTED}: it still serves its data, but takes no part",
+        f" {SUPPORTED}: this node still serves its data, but takes no part in the committee",
         remedy=f"install {_name_release(state, needed)} and start it: the node resumes, and"
         " nothing is lost",
         status=503,

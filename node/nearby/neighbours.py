@@ -86,7 +86,8 @@ class Neighbours:
             group = Group(set(self._own.values()))
         except OSError as error:
             logger.warning(
-                "members that move are not found on the local network: %s",
+                "this node cannot use multicast, so it will not find members whose address on the"
+                " local network changes: %s",
                 error,
                 extra=about("multicast_failed"),
             )

@@ -89,9 +89,14 @@ class Writer:
             return
         end = offset + len(data)
         if offset < 0 or not data or end > self.size:
-            raise BlobError(f"bytes {offset} to {end} of a blob of {self.size}")
+            raise BlobError(
+                f"bytes {offset} to {end} of a blob of {self.size} bytes were requested or sent,"
+                " which is outside that stored file"
+            )
         if any(start < end and offset < start + size for start, size in self._chunks.items()):
-            raise BlobError(f"bytes {offset} to {end} overlap another chunk")
+            raise BlobError(
+                f"bytes {offset} to {end} overlap another chunk of the file being received"
+            )
         with self._disk_errors():
             view = memoryview(data)
             while view:
@@ -113,7 +118,9 @@ class Writer:
             raise BlobError(f"{missing} bytes of the blob are not written yet")
         if _hash_of(descriptor) != self.digest:
             self.abort()
-            raise BlobCorrupt(f"these bytes are not blob {self.digest.hex()}")
+            raise BlobCorrupt(
+                f"these bytes are not blob {self.digest.hex()}: the received data has another hash"
+            )
         self._store._make_folder(self.digest)
 
     def _start_sync(self) -> None:
@@ -140,7 +147,7 @@ class Writer:
 
     def _open(self) -> int:
         if self._descriptor is None:
-            raise BlobError("the writer has ended")
+            raise BlobError("the file can no longer be written to the store: its writer has ended")
         return self._descriptor
 
     @contextlib.contextmanager
@@ -320,10 +327,16 @@ class BlobStore:
         """
         _checked(digest)
         if not 0 <= size <= self._blob_bytes_max:
-            raise BlobError(f"a blob of {size} bytes, at most {self._blob_bytes_max}")
+            raise BlobError(
+                f"a blob (a task's input or result) of {size} bytes is too large: expected at most"
+                f" {self._blob_bytes_max}"
+            )
         with self._lock:
             if len(self._writers) >= WRITERS_MAX or not open_files.has_room():
-                raise StoreFull(f"{len(self._writers)} blobs are being written already")
+                raise StoreFull(
+                    f"the store of task inputs and results is busy: {len(self._writers)} blobs are"
+                    " being written already"
+                )
             self._make_room(size)
             path = self._folder / _PARTIAL / token_hex(16)
             try:
@@ -377,7 +390,7 @@ class BlobStore:
         data = self.read(digest, 0, self.size(digest))
         if hashlib.sha256(data).digest() != digest:
             self._lose(digest, "its bytes are damaged")
-            raise BlobCorrupt(f"blob {digest.hex()} was damaged on disk")
+            raise BlobCorrupt(f"blob {digest.hex()} (a task's input or result) was damaged on disk")
         self._touch(digest)
         return data
 
@@ -385,18 +398,25 @@ class BlobStore:
         """A part of the blob, not checked against the digest. Raises BlobError, BlobAbsent."""
         total = self.size(digest)
         if offset < 0 or size < 0 or offset + size > total:
-            raise BlobError(f"bytes {offset} to {offset + size} of a blob of {total}")
+            raise BlobError(
+                f"bytes {offset} to {offset + size} of a blob of {total} bytes were requested or"
+                " sent, which is outside that stored file"
+            )
         try:
             with open(self._path(digest), "rb", buffering=0) as file:
                 data = os.pread(file.fileno(), size, offset)
         except OSError as error:
             if error.errno in (errno.EMFILE, errno.ENFILE):
-                raise BlobAbsent(f"blob {digest.hex()} cannot be opened: {error}") from None
+                raise BlobAbsent(
+                    f"blob {digest.hex()} (a task's input or result) cannot be opened: {error}"
+                ) from None
             self._lose(digest, error.strerror or str(error))
-            raise BlobAbsent(f"no blob {digest.hex()}") from None
+            raise BlobAbsent(
+                f"no blob {digest.hex()} (a task's input or result) is stored on this node"
+            ) from None
         if len(data) != size:
             self._lose(digest, "its file is too short")
-            raise BlobCorrupt(f"blob {digest.hex()} was cut off on disk")
+            raise BlobCorrupt(f"blob {digest.hex()} (a task's input or result) was cut off on disk")
         return data
 
     def has(self, digest: bytes) -> bool:
@@ -406,7 +426,9 @@ class BlobStore:
         """Bytes of the blob. Raises BlobAbsent."""
         entry = self._entries.get(_checked(digest))
         if entry is None:
-            raise BlobAbsent(f"no blob {digest.hex()}")
+            raise BlobAbsent(
+                f"no blob {digest.hex()} (a task's input or result) is stored on this node"
+            )
         return entry.size
 
     def list_newest(self, count_max: int) -> list[tuple[bytes, int]]:
@@ -437,7 +459,10 @@ class BlobStore:
         with self._lock:
             if digest not in self._pins:
                 self.size(digest)
-                raise BlobError(f"blob {digest.hex()} is not pinned")
+                raise BlobError(
+                    f"blob {digest.hex()} is not pinned (protected from deletion), so it cannot be"
+                    " unpinned"
+                )
             self._pins[digest] -= 1
             if not self._pins[digest]:
                 del self._pins[digest]
@@ -474,7 +499,7 @@ def _refuse(error: OSError) -> StoreFull:
 
 def _checked(digest: bytes) -> bytes:
     if not isinstance(digest, bytes) or len(digest) != DIGEST_BYTES:
-        raise BlobError(f"a digest is {DIGEST_BYTES} bytes")
+        raise BlobError(f"expected a SHA-256 digest of {DIGEST_BYTES} bytes")
     return digest
 
 

@@ -150,7 +150,9 @@ class Blobs:
             return await self.store.get(digest)
         except BlobAbsent:
             reason = self._failed.get(digest, "it left the store again")
-            raise BlobUnavailable(f"blob {digest.hex()[:16]}: {reason}") from None
+            raise BlobUnavailable(
+                f"blob {digest.hex()[:16]} (a task's input or result) cannot be fetched: {reason}"
+            ) from None
 
     async def _offer(self, peer: bytes, digest: bytes, size: int) -> bool:
         limiter = self._limiters.setdefault(peer, trio.CapacityLimiter(OFFERS_AT_ONCE))
@@ -169,7 +171,9 @@ class Blobs:
             self._work_in.send_nowait(work)
         except trio.WouldBlock:
             logger.warning(
-                "too much blob work is waiting; peers will ask again", extra=about("blobs_busy")
+                "too many transfers of task inputs and results are waiting, so one request was"
+                " dropped; peers will ask again",
+                extra=about("blobs_busy"),
             )
 
     async def _tick(self) -> None:
@@ -211,7 +215,7 @@ class Blobs:
                 self._end_offer(action)
             case Misbehaved():
                 logger.warning(
-                    "blob fault of %s: %s",
+                    "peer %s broke the protocol for transferring task inputs and results: %s",
                     compute_peer_id(action.peer)[-8:],
                     action.reason,
                     extra=about("blob_fault", peer=compute_peer_id(action.peer)),

@@ -82,7 +82,10 @@ class Outbox:
     def put_tracked(self, item: Item) -> Ticket:
         """An item that is never dropped. Raises OutboxFull."""
         if self._tickets >= TICKETS_MAX:
-            raise OutboxFull(f"{TICKETS_MAX} values wait to be written already")
+            raise OutboxFull(
+                f"{TICKETS_MAX} values wait to be written already, which is the limit for data"
+                " that this node publishes"
+            )
         ticket = Ticket()
         self._waiting.append(Waiting(encode_item(item), ticket))
         self._tickets += 1

@@ -104,7 +104,8 @@ class Logs:
                         self._fold(change)
             except ReplicaFull as full:
                 logger.warning(
-                    "the log of %s is not read to its end: %s",
+                    "the stored log of peer %s was loaded only in part, because it exceeds a"
+                    " limit: %s",
                     *(author.hex()[:16], full),
                     extra=about("log_not_read", author=author),
                 )
@@ -164,7 +165,10 @@ class Logs:
         disk. Waits for as long as writing is not safe; a cancelled call takes the item back if it
         was not written yet. Raises LogClosed, OutboxFull or ReplicaFull."""
         if not self._is_account(self._key.public):
-            raise LogClosed("this account never held credits, and nobody keeps its log")
+            raise LogClosed(
+                "this node cannot publish data: its account never held credits, so no peer stores"
+                " its log"
+            )
         if self.replica.get_fork(self._key.public) is not None:
             raise _FORKED
         ticket = self._outbox.put_tracked(item)
@@ -231,7 +235,9 @@ class Logs:
                 position = self._append(items)
             except ReplicaFull as full:
                 logger.warning(
-                    "the own log is not shortened: %s", full, extra=about("own_log_full")
+                    "this node could not compact the log of its published data: %s",
+                    full,
+                    extra=about("own_log_full"),
                 )
                 return
             logger.info(
@@ -246,7 +252,8 @@ class Logs:
         tickets = [each.ticket for each in taken if each.ticket is not None]
         if self.replica.get_fork(self._key.public) is not None:
             logger.error(
-                "the own log is frozen: %d items are not written",
+                "this node's own log is frozen, because two versions of it were signed with its"
+                " key: %d items are not published",
                 len(taken),
                 extra=about("own_log_frozen"),
             )
@@ -261,7 +268,11 @@ class Logs:
                 self._shorten(is_full=True)
                 position = self._append(items)
         except ReplicaFull as full:
-            logger.warning("the own log takes nothing more: %s", full, extra=about("own_log_full"))
+            logger.warning(
+                "this node cannot publish more data, because its log is full: %s",
+                full,
+                extra=about("own_log_full"),
+            )
             for ticket in tickets:
                 ticket.fail(full)
             return False
@@ -329,7 +340,8 @@ class Logs:
         if change.fork is not None:
             fork = change.fork
             logger.warning(
-                "%s forked its log",
+                "peer %s forked its log: it signed two different entries for one position, so its"
+                " later entries are ignored",
                 fork.author.hex()[:16],
                 extra=about("log_forked", author=fork.author),
             )

@@ -60,7 +60,8 @@ class SpareBlobs:
         if digest in self._kept:
             self._gone, self._gone_at = self._gone + 1, time.monotonic()
             logger.warning(
-                "the blob store is full: result %s, which this node paid for, is deleted",
+                "the blob store (for task inputs and results) is full: result %s, which this node"
+                " paid for, is deleted",
                 digest.hex()[:16],
                 extra=about("result_deleted", blob=digest.hex()),
             )

@@ -19,9 +19,12 @@ class Rejection(EconodeError):
 
 
 _EXPLAINED = {
-    "no_evidence": ("the two statements do not contradict each other", "see docs/protocol.md"),
+    "no_evidence": (
+        "the two statements do not contradict each other, so they are no evidence of cheating",
+        "see docs/protocol.md",
+    ),
     "already_punished": (
-        "the offender's bond is already burned, and it is already banned",
+        "the accused node is already punished: its security deposit is destroyed, and it is banned",
         "nothing is left to do",
     ),
     "insufficient_credits": (
@@ -32,22 +35,35 @@ _EXPLAINED = {
         ),
     ),
     "insufficient_bond": (
-        "the amount exceeds the bond, not counting credits already being unbonded",
+        (
+            "the amount to withdraw exceeds the bond (security deposit), not counting credits that"
+            " are already being withdrawn"
+        ),
         "check the bond with `econode stake show`",
     ),
     "bond_needed": (
-        "a member must keep member_bond_min bonded, and an agent with unfinished tasks bond_min",
+        (
+            "the bond (security deposit) would become too small: a member must keep the network's"
+            " member_bond_min, and a node that is running tasks its bond_min"
+        ),
         (
             "unbond less, leave the committee first (econode member leave), or wait for the tasks"
             " to end"
         ),
     ),
     "too_many_unbondings": (
-        "an account can have at most eight unbondings in progress",
+        (
+            "an account can have at most eight withdrawals from its bond (security deposit) in"
+            " progress"
+        ),
         "wait until one has finished: econode stake show",
     ),
     "too_few_verifiers": (
-        "fewer than max(2, f+1) other members offer that capability, so results cannot be verified",
+        (
+            "too few other members offer that capability (kind of task) to verify results by"
+            " running it again; max(2, f+1) are needed, where f is the number of faulty members"
+            " tolerated"
+        ),
         "ask more members to offer it ([[capability]] in their config.toml)",
     ),
     "duration_too_short": (
@@ -57,16 +73,22 @@ _EXPLAINED = {
     "duration_too_long": ("the deadline is too far away", "set a shorter --deadline"),
     "unknown_task": ("the task has ended", "`econode task show` shows the outcome"),
     "not_requester": (
-        "another account submitted the task",
+        "another account submitted the task, and only that account may do this",
         "`econode task show` shows the requester",
     ),
-    "work_sealed": ("the task's work is done and awaits verification", "wait for the result"),
+    "work_sealed": (
+        "the task's work is done and awaits verification, so the task can no longer be cancelled",
+        "wait for the result",
+    ),
     "too_many_accounts": (
         "the committee has reached its limit of accounts",
         "pay an existing account",
     ),
     "too_many_tasks": ("too many tasks are in progress", "wait until some have ended"),
-    "input_not_held": ("too few members have stored an input", "submit it again"),
+    "input_not_held": (
+        "too few members have confirmed that they store a task's input",
+        "submit it again",
+    ),
     "already_member": ("this account is a member already", "see `econode member list`"),
     "not_a_member": ("this account is not a member", "see `econode member list`"),
     "own_membership": (
@@ -80,111 +102,175 @@ _EXPLAINED = {
         "ask them to run: econode member replace OLD NEW; econode member list shows who has voted",
     ),
     "account_closed": (
-        "the members moved this account's seat and credits to another key",
-        "use the home of that key",
+        (
+            "the members voted to replace this node's key, and moved its membership and credits to"
+            " the new key"
+        ),
+        "use the node that has the new key",
     ),
     "bond_too_small": (
-        "the bond is below the minimum for a member",
+        "the bond (security deposit) is below the minimum for a member",
         "bond more with --bond N; the minimum is member_bond_min in the genesis",
     ),
     "committee_full": ("the committee has reached its limit of members", "wait until one leaves"),
     "epoch_full": (
-        "too many membership changes were made in this epoch",
-        "try again: the next epoch has begun",
+        "too many membership changes were made at once",
+        "try again: the earlier changes have taken effect now",
     ),
     "semantics_passed": (
         (
-            "the committee already follows that version of the rules or a newer one, and cannot go"
-            " back"
+            "the committee already follows that version of the consensus rules or a newer one, and"
+            " cannot go back"
         ),
         "see `econode upgrade status`",
     ),
     "semantics_missing": (
-        "the committee follows a newer version of the rules than this program supports",
+        "the committee follows a newer version of the consensus rules than this program supports",
         "install a newer release of Econode: econode upgrade status",
     ),
     "not_announced": (
-        "this node's program does not support that version",
+        "this node's program does not support that version of the consensus rules",
         "install a release that does, and start it: it announces the version by itself",
     ),
     "too_few_announced": (
-        "fewer than a quorum of the members run a program that supports that version",
+        (
+            "fewer than a quorum of the members run a program that supports that version of the"
+            " consensus rules"
+        ),
         "have them install it first: econode upgrade status shows who has",
     ),
-    "already_announced": ("this node has already announced that version", "nothing is left to do"),
+    "already_announced": (
+        "this node has already announced that it supports that version of the consensus rules",
+        "nothing is left to do",
+    ),
     "newer_semantics": (
-        "the other committee follows a newer version of the rules than this one",
-        "upgrade this one, too: econode upgrade status",
+        (
+            "credits cannot come from a committee that follows a newer version of the consensus"
+            " rules than the receiving committee"
+        ),
+        "upgrade the receiving committee, too: econode upgrade status",
     ),
     "members_needed": (
         "without this member, the committee would tolerate no faulty member or be empty",
         "have a new member join first: econode member join",
     ),
     "name_taken": (
-        "a committee or a variable of that name exists or is proposed",
+        (
+            "that name is taken by an existing or proposed committee, or by a variable (a shared"
+            " setting)"
+        ),
         "choose another name",
     ),
     "too_few_members": ("a committee needs at least four members", "add more with --member"),
-    "duplicate_member": ("a member is named twice", "name each once"),
+    "duplicate_member": (
+        "a member is named twice in the proposal for the new committee",
+        "name each once",
+    ),
     "unknown_member": (
         "a proposed member has no account in this committee",
         "transfer some credits to it first",
     ),
-    "banned_member": ("a member is banned for a proven offence", "choose other members"),
+    "banned_member": ("a proposed member is banned for proven cheating", "choose other members"),
     "share_too_small": (
-        "the bond is below the network's bond_min, or the free credits do not cover a fee",
+        (
+            "each member of the new committee needs a bond (security deposit) of at least the"
+            " network's bond_min, and enough spendable credits for one fee"
+        ),
         "give more with --bond and --free",
     ),
-    "formation_too_long": ("the time to consent is too long", "give a shorter --duration"),
-    "too_many_proposals": ("too many proposals are open", "wait until some have ended"),
+    "formation_too_long": (
+        "the time that proposed members get to consent to the new committee is too long",
+        "give a shorter --duration",
+    ),
+    "too_many_proposals": (
+        "too many proposals for new committees are open",
+        "wait until some have ended",
+    ),
     "too_many_committees": (
-        "this committee has reached its limit of child committees",
-        "propose it in another committee",
+        "this committee has already formed as many new committees as it may",
+        "propose the new committee in another existing one, with --committee NAME",
     ),
     "unknown_proposal": (
         (
-            "there is no such open proposal: the committee was formed, or the time to consent has"
-            " ended"
+            "there is no such open proposal for a new committee: the committee was formed, or the"
+            " time to consent has ended"
         ),
         "see `econode committee list`",
     ),
-    "not_named": ("the proposal does not name this account", "nothing is to be done"),
-    "already_consented": ("this account has already consented", "wait for the others"),
+    "not_named": (
+        "the proposal for the new committee does not name this account as a member",
+        "nothing is to be done",
+    ),
+    "already_consented": (
+        "this account has already consented to this proposal",
+        "wait for the others",
+    ),
     "unknown_committee": (
-        "credits can move only between a committee and its parent or children",
+        (
+            "credits can move directly between two committees' ledgers only if one committee"
+            " formed the other"
+        ),
         (
             "list its neighbours with `econode stake show --committee NAME`, and transfer one step"
             " at a time"
         ),
     ),
     "frozen": (
-        "the other committee signed conflicting logs, so the bridge to it is frozen",
+        (
+            "the other committee was caught signing two conflicting versions of its ledger, so"
+            " transfers of credits with it are frozen"
+        ),
         "see `econode stake show`; credits in transit stay in transit",
     ),
     "stale_border": (
-        "the known member list of the other committee is older than the network's unbonding_ms",
-        "a quorum of members can reopen the bridge: econode committee reopen NAME",
+        (
+            "transfers of credits from the other committee have stopped, because the stored list"
+            " of its members is too old to check its signatures (older than the network's"
+            " unbonding_ms)"
+        ),
+        "a quorum of members can vote to resume them: econode committee reopen NAME",
     ),
     "already_imported": (
-        "another node has already imported these transfers",
+        (
+            "these transfers of credits from another committee have already been booked, at"
+            " another node's request"
+        ),
         "nothing is left to do",
     ),
     "not_next": (
-        "transfers are imported in order, and an earlier one is missing",
+        (
+            "transfers of credits from another committee are booked (imported) in order, and an"
+            " earlier one is missing"
+        ),
         "import the earlier transfer first",
     ),
-    "nothing_new": ("the bridge already has this information", "nothing is left to do"),
+    "nothing_new": (
+        (
+            "the request contains nothing new about the other committee: no new transfer of"
+            " credits, and no newer list of its members"
+        ),
+        "nothing is left to do",
+    ),
     "invalid_proof": (
-        "the proof of these transfers is not signed by known members of the other committee",
+        (
+            "the proof that another committee sent these credits is not signed by that committee's"
+            " known members"
+        ),
         "create the proof again, on a node that has the whole log",
     ),
     "proof_too_long": (
-        "a proof may span at most eight epochs and prove one fact",
-        "renew the bridge in steps first, by imports without transfers",
+        (
+            "a proof of a transfer from another committee may cover at most eight changes of that"
+            " committee's membership, and one log record"
+        ),
+        "first submit proofs of the membership changes alone, up to eight at a time",
     ),
     "banned": ("this account is banned for a proven offence", "nothing is left to do"),
     "unknown_account": (
-        "no key belongs to that account, so the credits would be lost",
+        (
+            "the named account does not exist, or its id is not a valid public key, so credits"
+            " sent to it would be lost"
+        ),
         "check the PeerId",
     ),
 }

@@ -38,17 +38,18 @@ _Amount = Annotated[int, msgspec.Meta(ge=0, le=U63_MAX)]
 class TaskOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
     """Options for how a task is run, checked and paid for.
 
-    Durations are milliseconds of agreed time; 0 means the network's default. `verification` None
-    uses the method with which the capability is offered. Most other fields match the network's
-    `TaskTerms`. `pool` credits are split among the request's tasks that are graded excellent. The
-    node chooses `mechanism` and `check_fee` if they are None.
+    Durations are milliseconds; 0 means the network's default. If `verification` is None, results
+    are checked by the method that the sellers offer. Most other fields are explained under `Terms`
+    in the Python reference. `pool` credits are split among the request's tasks that are graded
+    excellent. The node chooses `mechanism` and `check_fee` if they are None.
 
-    For voting, `votes` is the number of voters (None: five, or as many as there are), and
-    `votes_max` the limit if the outcome is unclear (None: add no voters). The input has
-    `questions`, and each agent answers them line by line. `weights` None: by skill from 8 questions
-    on, else by reputation. The outcome is unclear if less than `sure_ppm` of the total weight
-    supports the answers. `voters` invites agents by their PeerIds: nobody else votes, and without
-    `votes` all of them do.
+    If several nodes run the task and vote on its result, `votes` is the number of voters (None:
+    five, or as many as there are), and `votes_max` the limit if the outcome is unclear (None: add
+    no voters). `questions` is the number of questions in the input, which each voter answers line
+    by line. If `weights` is None, votes are weighted by skill from 8 questions on, else by
+    reputation. The outcome is unclear if less than `sure_ppm` of the total weight supports the
+    answers. `voters` invites nodes by their PeerIds: nobody else votes, and without `votes` all of
+    them do.
     """
 
     verification: Verification | None = None
@@ -120,10 +121,10 @@ class TaskAnswer(Answer, frozen=True, forbid_unknown_fields=True):
 
 
 class TaskScore(Answer, frozen=True):
-    """The score from 0 to 100 that one judge gave a task's result.
+    """The score from 0 to 100 that one judge (a node paid to assess results) gave a task's result.
 
-    For a voter, it is the percentage of its answers with which the others agree, corrected for
-    chance.
+    If several nodes voted on the result instead, each voter has a score: the percentage of its
+    answers with which the others agree, corrected for chance.
     """
 
     judge: str

@@ -115,7 +115,7 @@ def compile_python() -> None:
     path = get_compiled_path()
     try:
         if not path.is_absolute():
-            raise FileNotFoundError(errno.ENOENT, "this user has no home")
+            raise FileNotFoundError(errno.ENOENT, "this user has no home directory")
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         if path not in _in_use:
             _in_use[path] = os.open(f"{path}.used", os.O_RDWR | os.O_CREAT, 0o600)

@@ -52,7 +52,8 @@ def _check_open(place: Place) -> None:
     if place.seat.is_halted:
         raise Problem(
             "committee-halted",
-            f"committee {place.name} certified two conflicting logs at one position, and is halted",
+            f"committee {place.name} certified two conflicting logs at one position (its members"
+            " signed both), and is halted",
             remedy="see `econode evidence list`; its members must agree how to continue",
             status=503,
         )

@@ -61,7 +61,8 @@ class ProofService:
         if committee != self._anchor.committee:
             raise Problem(
                 "not-provable",
-                "only decisions of the founding committee can be proven from the genesis",
+                "only decisions of the founding committee (`main`) can be proven from the genesis,"
+                " because that file names no other committee's members",
                 remedy="check another committee's decisions with `econode ledger verify`",
                 status=409,
             )

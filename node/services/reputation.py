@@ -41,8 +41,8 @@ class Explainer:
         if not newest and not whole:
             raise Problem(
                 "not-held",
-                "no reputation snapshot has been taken since this node caught up from a fetched"
-                " state",
+                "this node cannot explain the score yet: it skipped part of the log while catching"
+                " up, and reputation scores have not been recomputed since (no new snapshot)",
                 remedy="ask a node that has the whole log, or try again after the next snapshot",
                 status=409,
             )

@@ -111,7 +111,11 @@ class ViewsService:
         key = parse_peer_id(agent)
         offer = self._node.logs.directory.get_offer(key)
         if offer is None:
-            raise not_found("agent card", agent, "`econode directory find` shows all agents")
+            raise not_found(
+                "agent card",
+                agent,
+                "`econode directory find` shows all nodes that have published offers",
+            )
         return self._describe_card(offer, self._get_standing(key))
 
     async def stake_facts(self, account: str, limit: int, cursor: str | None) -> service.StakeFacts:

@@ -163,7 +163,9 @@ def _multiply(number: str, unit: str, factor: int, text: str) -> int:
         return _read_digits(number, text) * factor
     value, left = divmod(int(decimals[1] + decimals[2]) * factor, 10 ** len(decimals[2]))
     if left:
-        raise Unclear(f"{_quote(text)} is too precise")
+        raise Unclear(
+            f"{_quote(text)} is too precise: it has more decimal places than this setting can hold"
+        )
     return value
 
 

@@ -62,7 +62,10 @@ async def test_the_refusal_says_what_is_needed(served):
     body = {"to": OTHER, "amount": 1}
     answer = await served.client.post("/v1/transfers", json=body, headers=headers)
     assert read_type(answer) == (403, "not-allowed")
-    assert answer.json()["detail"] == "the token 'eyes' may read; this needs one that may trade"
+    detail = (
+        "the API token 'eyes' has only the right to read; this request needs one that may trade"
+    )
+    assert answer.json()["detail"] == detail
     answer = await served.client.get("/v1/tokens", headers=headers)
     assert "the owner's token" in answer.json()["detail"]
 

@@ -42,7 +42,9 @@ def test_two_attached_files_of_one_name_are_refused(tmp_path):
     for folder in ("north", "south"):
         (tmp_path / folder).mkdir()
         (tmp_path / folder / "sales.csv").write_text(folder)
-    with pytest.raises(econode.Error, match=r"both arrive as 'sales\.csv' \(step\.a\.attach"):
+    with pytest.raises(
+        econode.Error, match=r"both arrive as 'sales\.csv' in the .* \(step\.a\.attach"
+    ):
         list(
             list_files(
                 {"step": {"a": {"attach": ["north/sales.csv", "south/sales.csv"]}}}, tmp_path

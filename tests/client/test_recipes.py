@@ -241,7 +241,7 @@ def test_a_barrier_that_is_left_misused_or_deleted():
             for _ in range(2):
                 nursery.start_soon(lambda: fail(node, "deleted", party="the same"))
             await members.pause(2)
-            await fail(node, "expect 2 parties, not 3", 3)
+            await fail(node, "expect 2 parties, but this call gave 3", 3)
             await node.delete_cell("x")
 
     simulate(story)

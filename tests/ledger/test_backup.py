@@ -209,9 +209,9 @@ def add(tar: tarfile.TarFile, name: str, data: bytes = b"", **fields: object) ->
 @pytest.mark.parametrize(
     ("name", "fields", "words"),
     [
-        ("../outside", {}, "unknown member"),
-        ("/tmp/outside", {}, "unknown member"),
-        ("blobs/../../outside", {}, "unknown member"),
+        ("../outside", {}, "unknown file"),
+        ("/tmp/outside", {}, "unknown file"),
+        ("blobs/../../outside", {}, "unknown file"),
         ("config.toml", {"type": tarfile.SYMTYPE, "linkname": "/etc/passwd"}, "not a regular file"),
         ("n" * 300, {}, "not a regular file"),
         ("genesis.json", {}, "appears twice"),

@@ -220,4 +220,4 @@ async def test_a_last_end_that_awaits_its_certificate_is_no_alarm(
                 ledger.put_certificate(*certify(network, batch.entry))
         await ledger.flush()
         assert await seek_ends(ledger, lambda: Network().chain, network.chain.get_committee())
-    assert ("does not prove" in caplog.text) == (certified < EPOCHS - 1)
+    assert ("lacks the proof" in caplog.text) == (certified < EPOCHS - 1)

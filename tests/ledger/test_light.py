@@ -113,7 +113,7 @@ def test_an_epoch_whose_end_is_not_held_is_named(path, tmp_path):
     deleted = connection.execute("DELETE FROM records WHERE position = ?", (end,))
     assert deleted.rowcount
     connection.close()
-    with pytest.raises(Problem, match="skipped the end of an epoch"):
+    with pytest.raises(Problem, match="skipped a change of membership"):
         make(copy, position=BATCHES[-1].position)
 
 

@@ -142,7 +142,7 @@ def test_a_start_begins_from_the_newest_state_that_proves_good(
 
     async def fail() -> None:
         async with Ledger.open(copy, network.id) as ledger:
-            with pytest.raises(EconodeError, match="from which the batches continue, is damaged"):
+            with pytest.raises(EconodeError, match="from which the log continues, is damaged"):
                 await replay(ledger, copy, make_fresh(network))
 
     trio.run(fail)
@@ -185,7 +185,7 @@ def test_a_fetched_state_outlives_a_restart_before_any_batch(tmp_path: Path) -> 
             slot = (network.committee.id, 3)
             assert await ledger.get_last(slot[0]) == (3, network.chain.get_head())
             assert await ledger.get_coming(slot[0]) is None
-            with pytest.raises(LedgerError, match="does not follow"):
+            with pytest.raises(LedgerError, match="already has entries"):
                 await ledger.begin(transferred)
             ledger.append(network.make_batch())
 

@@ -171,7 +171,7 @@ def test_others_need_the_owners_leave_and_pay_in_advance(town):
         with pytest.raises(econode.Refused, match="each call costs 5"):
             shop.add()
         for name in ("actors/shop", "prepaid/0"):
-            with pytest.raises(econode.Refused, match="only `econode actor` may write under"):
+            with pytest.raises(econode.Refused, match="only `econode actor` may write names"):
                 node.set_cell(name, "1000")
     assert "as a reader" in guest.econode("actor", "show", "shop@alice").err
     deploy(town, "shop", readers=(guest.peer_id,))

@@ -243,7 +243,7 @@ def test_an_account_that_is_new_there_is_carried_for(town):
     sender = town.nodes[1]
     with pytest.raises(Problem, match="does not follow committee"):
         sender.client.export(sender.peer_id, 5, "work")
-    with pytest.raises(Problem, match="cannot move from 'main' to 'nowhere'"):
+    with pytest.raises(Problem, match="committee 'main' to that of 'nowhere'"):
         sender.client.export(sender.peer_id, 5, "nowhere")
     payer = town.nodes[3]
     done = payer.client.export(sender.peer_id, 5, "work")
@@ -288,7 +288,7 @@ def test_a_contradiction_is_found_and_freezes_the_border(town):
         "stake", "transfer", node.peer_id, 1, "--committee", "work", "--to-committee", "main"
     )
     assert done.code == 1
-    assert "signed conflicting logs" in done.err
+    assert "signing two conflicting versions" in done.err
     assert "FROZEN" in node.econode("stake", "show", "--committee", "work").out
     assert "ALARM" in node.econode("status", "--committee", "work").out
     check_halted(town)

@@ -154,5 +154,5 @@ def test_code_that_rejects_every_input_is_paused_by_its_fines(network):
     (odd.home.path / "broken").touch()
     for number in range(FAILURES_MAX):
         run(network, b"%d" % number)
-    wait_told(odd, "warnings", f"{FAILURES_MAX - 3} earlier fines and pauses")
+    wait_told(odd, "warnings", f"{FAILURES_MAX - 3} earlier penalties")
     assert "it keeps failing: crashed: it rejects inputs for which others" in odd.read_log()

@@ -82,7 +82,7 @@ def test_one_digest_everywhere_evidence_everywhere_one_slash(tmp_path):
         assert [fact.amount for fact in slashes] == [manifest.BOND]
     check_export(folder, honest[0], tmp_path)
     log = manifest.get_log_path(folder, honest[0]).read_text()
-    assert "signed two different votes for one slot" in "".join(
+    assert "signed two different votes for one position" in "".join(
         manifest.get_log_path(folder, node).read_text() for node in honest
     )
     assert "view 1 begins" in log

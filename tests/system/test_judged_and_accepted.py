@@ -126,7 +126,7 @@ def test_invited_agents_vote_and_the_proof_says_so(guild, tmp_path):
     with econode.connect(requester.home.path) as node:
         with pytest.raises(econode.Error, match="at least three"):
             node.run("size", "x", voters=names[:2])
-        with pytest.raises(econode.Error, match="does not offer the capability") as refused:
+        with pytest.raises(econode.Error, match="does not offer this kind of task") as refused:
             node.run("size", "x", voters=[*names, requester.peer_id])
         assert requester.peer_id in refused.value.where
         result = node.run("size", "\n".join(WORDS), questions=len(WORDS), voters=names, budget=600)

@@ -52,7 +52,7 @@ def test_a_node_that_was_down_fetches_the_state_and_serves_on(network):
     sleeper.start()
     network.wait_linked()
     network.wait_equal()
-    assert "goes on from the certified state" in sleeper.read_log()
+    assert "skips ahead to a snapshot" in sleeper.read_log()
     gap = find_gap(sleeper, left)
     assert gap["start"] > left
     assert (gap["end"] - 5 * CHECKPOINT_BATCHES) % (5 * CHECKPOINT_BATCHES) == 0

@@ -155,7 +155,7 @@ def test_the_one_left_behind_stands_still_and_says_why(network):
     with pytest.raises(Problem, match="takes no part") as found:
         node.client.transfer(node.peer_id, 1)
     assert "install a release" in found.value.remedy
-    assert node.read_log().count("it still serves its data") == 1
+    assert node.read_log().count("still serves its data") == 1
     assert node.client.facts(position).entries[0].facts[-1]["kind"] == "epoch_began"
     assert node.verify()["valid"]
     # A restart changes nothing: it stands where it stood.

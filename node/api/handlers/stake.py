@@ -47,7 +47,7 @@ class StakeHandlers(Handlers):
             check_peer("account", account)
         if proof:
             if account is None:
-                raise invalid("account", "given with proof")
+                raise invalid("account", "given with proof: a proof covers one account's balance")
             committee_id = self._node.at(committee).get_id()
             return answer(await self._node.proofs.prove(committee_id, "account", account))
         return answer(await self._node.at(committee).stake(account, limit, cursor))
@@ -133,7 +133,11 @@ class StakeHandlers(Handlers):
         if join.replaces is not None:
             check_peer("replaces", join.replaces)
             if join.bond is not None:
-                raise invalid("bond", "left out with replaces")
+                raise invalid(
+                    "bond",
+                    "left out with replaces: a node that replaces a member takes over that"
+                    " member's security deposit",
+                )
             return answer(await self._node.at(committee).votes.take_place(join.replaces))
         return answer(await self._node.at(committee).join_committee(join.bond))
 

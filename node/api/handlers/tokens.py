@@ -60,14 +60,14 @@ def _check(order: TokenOrder) -> None:
     if order.limit is not None and order.may == "read":
         raise Problem(
             "invalid-request",
-            "a read-only token cannot spend, so it cannot have a limit",
+            "a read-only API token cannot spend credits, so it cannot have a spending limit",
             where="limit",
             remedy="leave the limit out, or let it `trade` or `operate`",
         )
     if order.limit is None and order.period is not None:
         raise Problem(
             "invalid-request",
-            "a period needs a limit: give the credits that the token may spend in each period",
+            "a period needs a limit: give the credits that the API token may spend in each period",
             where="period",
         )
 

@@ -39,7 +39,11 @@ class ViewHandlers(Handlers):
             check_peer("agent", agent)
         if proof:
             if agent is None:
-                raise invalid("agent", "given with proof")
+                raise invalid(
+                    "agent",
+                    "given with proof: a proof covers the reputation of one node, which `agent`"
+                    " names",
+                )
             committee_id = self._node.at(committee).get_id()
             return answer(await self._node.proofs.prove(committee_id, "reputation", agent))
         return answer(await self._node.at(committee).views.reputation(agent, limit, cursor))

@@ -28,7 +28,11 @@ if TYPE_CHECKING:
 AMOUNT_MAX = (1 << 63) - 1
 NOBODY = "nobody"
 
-app = make_app("Deploy and call replicated actors.")
+app = make_app("""Deploy and call replicated actors.
+
+An actor is a named object whose methods handle one call at a time. Its state is copied to
+several nodes, so it survives the loss of one.
+""")
 
 ActorArgument = Annotated[
     str,
@@ -137,7 +141,10 @@ def _read_program(name: str, program: str | None) -> dict[str, Any]:
     try:
         source = files.read_text(path, VALUE_BYTES_MAX)
     except OSError as error:
-        detail, remedy = f"it cannot be read: {error.strerror}", "give a Python file, or a URL"
+        detail, remedy = (
+            f"the actor's program cannot be read: {error.strerror}",
+            "give a Python file, or a URL",
+        )
         raise Problem("unreadable", detail, where=str(path), remedy=remedy) from None
     return {"source": source, "file": path.name, "class_name": class_name}
 
@@ -199,7 +206,7 @@ def call(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Call an actor's method and print the reply.
+    """Call a method of an actor (a replicated stateful program) and print the reply.
 
     Put -- before arguments that begin with a minus sign and are not numbers.
 
@@ -222,7 +229,7 @@ def send(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Put a message into an actor's mailbox.
+    """Call a method of an actor (a replicated stateful program) without waiting for a reply.
 
     The method runs later, exactly once. A failure appears in the actor's log.
 
@@ -243,7 +250,9 @@ def _deliver(
 
     seconds, key = parse_duration(timeout) / 1000, key or token_hex(8)
     if seconds > CALL_S_MAX:
-        raise typer.BadParameter(f"a call can wait at most {CALL_S_MAX}s", param_hint="--timeout")
+        raise typer.BadParameter(
+            f"a call to an actor can wait at most {CALL_S_MAX}s", param_hint="--timeout"
+        )
     message = ActorMessage(*what, are_words=True, seconds=seconds)
     with open_client(home) as client:
         try:
@@ -259,7 +268,7 @@ def _deliver(
 
 @app.command("show")
 def show_actor(actor: ActorArgument, home: HomeOption = None, json: JsonOption = False) -> None:
-    """Show an actor's state.
+    """Show the stored fields of an actor (a replicated stateful program).
 
     \b
     Example:
@@ -282,7 +291,7 @@ def show_actor(actor: ActorArgument, home: HomeOption = None, json: JsonOption =
 
 @app.command("logs")
 def logs(actor: ActorArgument, home: HomeOption = None, json: JsonOption = False) -> None:
-    """Show an actor's output and failures.
+    """Show the printed output and the failures of an actor (a replicated stateful program).
 
     \b
     Example:
@@ -310,8 +319,8 @@ def move(
 ) -> None:
     """Move an actor (a replicated stateful program) to another node that hosts a replica.
 
-    The other actors of its group move too, and no call is lost. They stay there as long as that
-    host is up.
+    Actors are replicated in groups, so the other actors of its group move too, and no call is lost.
+    They stay there as long as that host is up.
 
     \b
     Example:

@@ -82,7 +82,10 @@ class DeploymentService:
                 for group in range(plan.groups):
                     await self._settle(plan, group, program)
             if patience.cancelled_caught:
-                detail = f"{plan.name} is not on its hosts yet: {self._calls.explain_silence(plan)}"
+                detail = (
+                    f"the actor program {plan.name} is not on its hosts yet:"
+                    f" {self._calls.explain_silence(plan)}"
+                )
                 remedy = "deploy it again when the hosts are running; the deployment resumes"
                 raise Problem("no-answer", detail, remedy=remedy, status=504)
             plan = replace(plan, state="running", former=())
@@ -129,13 +132,16 @@ class DeploymentService:
         if wanted.source is None and wanted.url is None:
             return b"", ()
         if wanted.source is not None and wanted.url is not None:
-            raise Problem("invalid-request", "a program is a file or a URL, not both", where="url")
+            raise Problem(
+                "invalid-request", "an actor's program is a file or a URL, not both", where="url"
+            )
         source, url = wanted.source or "", wanted.url or ""
         given = Program(source, wanted.file, wanted.class_name, url, is_exact=bool(source))
         program = check_size("the program", msgspec.json.encode(given))
         effect = await self._actors.try_program(wanted.name, program)
         if effect.outcome != "done":
-            detail, where = effect.value.decode(errors="replace"), wanted.url or wanted.file
+            detail = f"the actor's program is invalid: {effect.value.decode(errors='replace')}"
+            where = wanted.url or wanted.file
             raise Problem("invalid-program", detail, where=where, remedy="nothing was deployed")
         return program, msgspec.json.decode(effect.value, type=tuple[str, ...])
 
@@ -153,8 +159,13 @@ class DeploymentService:
             if generation > 1 and self._node.main.committee.semantics >= WORK_SINCE:
                 plan = replace(plan, is_paid_apart=True)
         elif groups != plan.groups:
-            detail = f"the number of groups cannot change: {plan.name} has {plan.groups}"
-            raise Problem("invalid-request", detail, where="groups", remedy="use another name")
+            detail = (
+                "the number of groups into which a deployment's actors are divided cannot change:"
+                f" {plan.name} has {plan.groups}"
+            )
+            raise Problem(
+                "invalid-request", detail, where="groups", remedy="deploy under another name"
+            )
         else:
             plan = replace(plan, state="running").with_hosts(hosts)
         if len(plan.former) > PEERS_MAX:

@@ -68,7 +68,10 @@ class Turn:
     def call(self, actor: str, method: str, arguments: Any, keywords: Any) -> Awaitable[Any]:
         to = self._find(actor)
         if to == self._run.actor:
-            raise ValueError(f"an actor would wait for itself: write `await self.{method}()`")
+            raise ValueError(
+                "an actor would wait for itself by calling its own address: write `await"
+                f" self.{method}()`"
+            )
         self._calls += 1
         letter = Letter(to, "call", _check(method), self._pack(arguments, keywords), self._calls)
         self._unawaited[letter] = self._await_reply(letter)
@@ -92,7 +95,7 @@ class Turn:
     def subscribe(self, actor: str, topic: str, method: str | None) -> None:
         to, named = self._find(actor), topic.encode()
         if len(named) > TOPIC_BYTES_MAX:
-            raise ValueError(f"a topic has at most {TOPIC_BYTES_MAX} bytes")
+            raise ValueError(f"the name of a topic has at most {TOPIC_BYTES_MAX} bytes")
         if method is None:
             self.letters.append(Letter(to, "unsubscribe", "", named))
         else:
@@ -132,7 +135,7 @@ def _read_value(given: Any, kind: Any, is_exact: bool) -> Any:
     """An argument as its parameter's type. Raises ValidationError or TypeError."""
     typed = msgspec.convert(given, kind, str_keys=True)
     if is_exact and typed is not given and (dropped := find_dropped(given, typed)):
-        raise TypeError(f"its type has no field for `{dropped.lstrip('.')}`")
+        raise TypeError(f"the parameter's type has no field for `{dropped.lstrip('.')}`")
     return typed
 
 
@@ -182,7 +185,10 @@ class ClassProgram:
         self._recall_places = lru_cache(16)(self._list_places)
         self.methods = [name for name in self._methods if not name.startswith("_")]
         if not self.methods:
-            raise Mistake(f"{self._class.__name__} has no method that begins with `async def`")
+            raise Mistake(
+                f"{self._class.__name__} has no method that begins with `async def`, so the actor"
+                " could handle no call"
+            )
         self._dump(self._load({}))
 
     def migrate(self, state: bytes) -> bytes:
@@ -192,7 +198,10 @@ class ClassProgram:
             return self._dump(actor)
         for name, given in msgspec.json.decode(encode(fields)).items():
             if dropped := find_dropped(given, getattr(actor, name), counting=True):
-                raise Mistake(f"the new types have no field for `{name}{dropped}`: write `migrate`")
+                raise Mistake(
+                    f"the new types have no field for `{name}{dropped}`, so the actor's stored"
+                    " data would be lost: write `migrate`, a method that converts the old state"
+                )
         return self._dump(actor)
 
     async def run(self, run: Run, state: bytes, turn: Turn) -> tuple[bytes, bytes]:
@@ -244,7 +253,10 @@ class ClassProgram:
             try:
                 setattr(actor, name, msgspec.convert(state[name], kind, str_keys=True))
             except msgspec.ValidationError as error:
-                raise Mistake(f"the field `{name}`: {error}") from None
+                raise Mistake(
+                    f"the field `{name}` of the actor's stored state does not fit its declared"
+                    f" type: {error}"
+                ) from None
         return actor
 
     def _dump(self, actor: Actor) -> bytes:
@@ -331,14 +343,18 @@ class UrlProgram:
             async with httpx.AsyncClient(verify=self._trust, trust_env=False, timeout=None) as http:
                 answer = await http.post(self._url, json=asked)
         except httpx.TransportError as error:
-            raise Unavailable(f"its service cannot be reached: {error}") from None
+            raise Unavailable(f"the actor's HTTP service cannot be reached: {error}") from None
         if not answer.is_success:
             kind = Unavailable if answer.status_code in (429, 502, 503, 504) else Mistake
-            raise kind(f"its service answered {answer.status_code}: {answer.text[:500]}")
+            raise kind(
+                f"the actor's HTTP service answered {answer.status_code}: {answer.text[:500]}"
+            )
         try:
             served = msgspec.json.decode(answer.content, type=_Served)
         except msgspec.DecodeError as error:
-            raise Mistake(f"the answer of its service cannot be read: {error}") from None
+            raise Mistake(
+                f"the answer of the actor's HTTP service cannot be read: {error}"
+            ) from None
         for each in served.send:
             turn.send(each.actor, each.method, each.arguments, {})
         for method, timed in served.timers.items():

@@ -79,7 +79,7 @@ class ActorService:
             raise Problem(
                 "no-host",
                 f"{'that is not a' if wanted.to else 'there is no other'} host of {found.name}"
-                " with an up-to-date copy",
+                " with an up-to-date copy of the actor's state, so the actor cannot move",
                 remedy="`econode actor list` shows the hosts; `actor deploy --host` changes them",
                 status=409,
             )
@@ -173,7 +173,7 @@ class ActorService:
         if answer is None:
             raise Problem(
                 "no-answer",
-                f"no answer in {seconds:g} s: {self.explain_silence(found)}",
+                f"the actor gave no answer in {seconds:g} s: {self.explain_silence(found)}",
                 where=where,
                 remedy="try again; a call with the same Idempotency-Key takes effect once",
                 status=504,
@@ -193,13 +193,15 @@ class ActorService:
     def explain_silence(self, found: Deployment) -> str:
         linked = {self._me, *(x.peer for x in self._node.transport.links() if x.connected)}
         if away := [compute_peer_id(host) for host in found.all_hosts if host not in linked]:
-            return f"no connection to its hosts {', '.join(away)}"
-        return "it is busy, or `econode status` on its hosts shows an alarm"
+            return f"no connection to its hosts {', '.join(away)} (the nodes that run the actor)"
+        return "the actor is busy, or `econode status` on its hosts shows an alarm"
 
 
 def check_size(what: str, data: bytes) -> bytes:
     if len(data) > VALUE_BYTES_MAX:
-        detail = f"{what}: {len(data)} bytes, but the limit is {VALUE_BYTES_MAX}"
+        detail = (
+            f"too large for an actor: {what}: {len(data)} bytes, but the limit is {VALUE_BYTES_MAX}"
+        )
         raise Problem("too-large", detail, remedy="store large data elsewhere", status=413)
     return data
 

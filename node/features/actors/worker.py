@@ -169,7 +169,9 @@ class Worker:
         future = self._asked[number] = asyncio.get_running_loop().create_future()
         try:
             if not self._tell(pipe.Ask(number, run, letter)):
-                raise ActorFailed(letter.to.name, "the arguments are too large")
+                raise ActorFailed(
+                    letter.to.name, "the arguments are too large for a message between actors"
+                )
             reply: pipe.Reply = await future
         finally:
             del self._asked[number]

@@ -94,9 +94,9 @@ def ask(
 ) -> None:
     """Run a task; the node picks the settings.
 
-    A table of rules selects the verification method, the number of agents, the auction and the
-    committee. The selection is printed on standard error, the result on standard output. To use
-    your own rules, put them in ask.toml in the node's home.
+    A table of rules selects how the result is verified, how many nodes run the task, the kind of
+    auction and the committee that handles it. The selection is printed on standard error, the
+    result on standard output. To use your own rules, put them in ask.toml in the node's home.
 
     \b
     Example:
@@ -110,7 +110,7 @@ def ask(
     from node.features.ask.schemas import AskOrder, AskPlanOrder
 
     if rules == (capability is not None):
-        raise typer.BadParameter("give either a CAPABILITY or --rules")
+        raise typer.BadParameter("give either a CAPABILITY (a kind of task to run) or --rules")
     if capability is None:
         _show_rules(home, output, json)
         return

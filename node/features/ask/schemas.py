@@ -53,8 +53,8 @@ class AskPlanOrder(Answer, frozen=True, forbid_unknown_fields=True):
 
 
 class AskPlan(Answer, frozen=True):
-    """The settings that the node chose for a task from its table of rules, with the reason and the
-    cost.
+    """The node's proposal for how to auction a task and verify its result, with the reason and the
+    cost. The node takes it from a table of rules.
 
     `rule` names the rule, and `why` gives a one-line reason. `POST /v1/tasks` in `committee` with
     `capability`, `budget` and `options` opens the same task. Its total cost is at most `most`

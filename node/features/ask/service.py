@@ -87,8 +87,8 @@ class AskService:
                     return replace(wanted, budget=budget, duration_ms=left_ms)
         raise Problem(
             "no-second-attempt",
-            f"task {task[:16]} cannot be retried: it must be this node's, have found no executor"
-            " or no reproducible result, and have credits and time left",
+            f"task {task[:16]} cannot be retried: only this node's own tasks can, if no node ran"
+            " them or their result could not be reproduced, and credits and time are left",
             where="after",
             remedy="send a new request, without `after`",
             status=409,
@@ -183,4 +183,9 @@ def _make_options(terms: TaskTerms) -> TaskOptions:
 def _explain_absence(places: Sequence[Place], named: str) -> Problem:
     names = sorted({name for place in places for name in list_names(place.chain.state).values()})
     remedy = f"offered now: {', '.join(names) or 'nothing'}"
-    return Problem("unknown-capability", f"no agent offers {named!r}", remedy=remedy, status=404)
+    return Problem(
+        "unknown-capability",
+        f"no agent offers {named!r}: no node sells this kind of task now",
+        remedy=remedy,
+        status=404,
+    )

@@ -47,7 +47,9 @@ class BidBook:
                 note = bid_notes.decode(data)
             except InvalidBytes as error:
                 logger.error(
-                    "a note of a bid is damaged: %s", error, extra=about("bid_note_damaged")
+                    "the stored copy of one of this node's bids is damaged: %s",
+                    error,
+                    extra=about("bid_note_damaged"),
                 )
             else:
                 self._open[note.compute_id()] = note

@@ -139,7 +139,7 @@ class Bidder:
                 await self._book.keep(self._place.id, auction, act.bundles, act.want.name)
             except (Problem, LedgerFull) as error:
                 logger.warning(
-                    "auction %s: no bid: %s",
+                    "auction %s: this node placed no bid, because it could not store the bid: %s",
                     auction.hex()[:8],
                     error,
                     extra=about("bid_failed", auction=auction),
@@ -230,7 +230,8 @@ class Bidder:
             after = (rows[-1].position, rows[-1].item)
         for auction in gone:
             logger.warning(
-                "auction %s ended unseen",
+                "auction %s ended unseen: this node bid in it, but lacks the part of the log that"
+                " holds the result",
                 auction.hex()[:8],
                 extra=about("auction_ended_unseen", auction=auction),
             )

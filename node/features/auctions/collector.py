@@ -106,7 +106,7 @@ class Collector(Woken):
                     data = await fetch_delivery(self._place, chosen)
             except Problem as problem:
                 logger.warning(
-                    "auction %s: %s",
+                    "auction %s: downloading the delivered file failed: %s",
                     auction.hex()[:8],
                     problem.detail,
                     extra=about("delivery_unavailable", auction=auction),

@@ -125,7 +125,7 @@ def parse_bundles(terms: AuctionTerms, wanted: schemas.AuctionBidOrder) -> Bundl
             names = ", ".join(lot.name for lot in terms.lots)
             raise Problem(
                 "invalid-request",
-                "a single price is for auctions of one lot"
+                "a single price is for auctions of one lot (item), and this auction has several"
                 if len(terms.lots) > 1
                 else "give a price or bundles, not both",
                 where="price",

@@ -155,9 +155,9 @@ class AuctionAward(Answer, frozen=True):
 class AuctionSummary(Answer, frozen=True):
     """A summary of an auction, as shown in lists.
 
-    `title` is the name of the first of its `lots`. `price` is the best open bid, and later the
-    total price of all winners. `paid` is the amount that sellers finally received; it is set by the
-    history routes.
+    `title` is the name of the auction's first item (lot). `price` is the best open bid, and later
+    the total price of all winners. `paid` is the amount that sellers finally received; only the
+    API's history routes fill it in.
     """
 
     id: str
@@ -187,9 +187,9 @@ class AuctionPage(Answer, frozen=True):
 class Auction(Answer, frozen=True):
     """The full details of one auction, as the HTTP API returns them.
 
-    `quote`: the price that this account must bid now (english) or would accept (dutch). `own`: this
-    node's unrevealed bid. `waiting`: accounts that must act next. `gap_ppm`: how far the result may
-    be from the optimum.
+    `quote` is the price that this account must bid now in an English auction, or can accept in a
+    Dutch one. `own` is this node's unrevealed bid. `waiting` lists the accounts that must act next.
+    `gap_ppm` says how far the chosen bids may be from the best combination, in millionths.
     """
 
     summary: AuctionSummary
@@ -235,7 +235,7 @@ class TaskPlan(Answer, frozen=True):
     """An estimate of what some tasks would cost and how they would be auctioned, made before they
     are submitted.
 
-    It is based on the state at log `position`; see `protocols/agents/task_plan.py`.
+    `position` is the last entry of the committee's log that the estimate takes into account.
     """
 
     position: int

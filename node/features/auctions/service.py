@@ -127,7 +127,8 @@ class AuctionService:
         if self._place is not self._node.main:
             raise Problem(
                 "not-the-founding-committee",
-                "only auctions of the founding committee can be proven in one file",
+                "only auctions of the founding committee (the network's first, `main`) can be"
+                " proven in one file",
                 remedy="for other committees, use: econode ledger export",
                 status=409,
             )
@@ -145,7 +146,9 @@ class AuctionService:
         found = await read_deliveries(self._place, row.auction)
         found = [each for each in found if key in (None, each.winner)]
         if not found:
-            raise explain_reason("not_delivered", f"nothing was delivered: it is {row.state}")
+            raise explain_reason(
+                "not_delivered", f"nothing was delivered: the auction is {row.state}"
+            )
         if len(found) > 1:
             raise _name_winner(len(found))
         if found[0].blob is None:
@@ -270,7 +273,7 @@ class AuctionService:
 
     def _check_bidder(self, view: AuctionView, *, is_pass: bool) -> None:
         if view.stage not in OPEN_PHASES:
-            raise explain_reason("too_late", "no more bids are accepted")
+            raise explain_reason("too_late", "no more bids are accepted in this auction")
         books = self._place.chain.state.books
         auction = books.auctions[view.auction]
         with explained():
@@ -304,7 +307,11 @@ class AuctionService:
         if english and (price < quote if forward else price > quote):
             raise explain_reason("bid_too_small", f"a winning bid now needs a price of {quote}")
         if not english and (price < quote if forward else price > quote):
-            raise explain_reason("price_beyond_limit", f"the price is {quote} now")
+            raise explain_reason(
+                "price_beyond_limit",
+                f"the price is {quote} now in this Dutch auction, which is worse than the price"
+                " that you gave",
+            )
         pays = price if english else quote
         deposit = pays if forward else compute_bid_deposit(state.parameters, terms)
         self._require_free(deposit)
@@ -312,7 +319,11 @@ class AuctionService:
     def _require_free(self, amount: int) -> None:
         state = self._place.chain.state
         if state.stake.get(self._me, "free") < amount + state.parameters.operation_fee:
-            raise explain_reason("insufficient_credits", f"it reserves {amount} credits")
+            raise explain_reason(
+                "insufficient_credits",
+                f"the bid reserves {amount} credits, and this account has too few spendable"
+                " credits for that and the fee",
+            )
 
     def _choose_agreement(
         self, view: AuctionView, winner: str | None, *, is_opener: bool
@@ -362,7 +373,9 @@ class AuctionService:
             raise not_found("auction", prefix, "`econode auction list` shows all auctions")
         if len(rows) > 1:
             raise Problem(
-                "ambiguous", f"several auctions begin with {prefix}", remedy="give more digits"
+                "ambiguous",
+                f"the ids of several auctions begin with {prefix}",
+                remedy="give more digits",
             )
         return rows[0]
 

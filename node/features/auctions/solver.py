@@ -75,7 +75,7 @@ class Solver(Woken):
             found = await solve_apart(job, self._folder)
         except (SolverFailed, OSError) as error:
             logger.warning(
-                "auction %s: no solution: %s",
+                "auction %s: this node could not compute the best combination of bids: %s",
                 wanted.auction.hex()[:8],
                 error,
                 extra=about("no_solution", auction=wanted.auction),

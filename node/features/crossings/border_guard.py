@@ -57,8 +57,8 @@ class BorderGuard:
         for fact in executed.facts:
             if isinstance(fact, BorderFrozen):
                 logger.error(
-                    "committee %s: the border to committee %s is frozen (%s): more than f of its "
-                    "members lie",
+                    "committee %s: transfers of credits with committee %s are frozen (%s): more of"
+                    " its members lie than it can tolerate",
                     *(place.name, fact.committee.hex(), fact.reason),
                     extra=about("border_frozen_alarm", committee=place.name),
                 )
@@ -88,7 +88,11 @@ class BorderGuard:
             try:
                 self._put.send_nowait(bundle)
             except trio.WouldBlock:
-                logger.warning("too many imports to compare at once", extra=about("imports_busy"))
+                logger.warning(
+                    "an incoming transfer from another committee was not compared with this node's"
+                    " copy of that committee's log: too many are waiting for this check",
+                    extra=about("imports_busy"),
+                )
 
     async def _compare(self, bundle: light.Bundle) -> None:
         header = bundle.headers[-1] if bundle.headers else bundle.entry.header

@@ -24,12 +24,19 @@ async def reopen(place: Place, other: Place) -> Reopened:
     sides = [(here, there) for here, there in ((place, other), (other, place))]
     closed = [(here, there) for here, there in sides if is_closed(here, there)]
     if not closed:
-        detail = f"the bridge between {place.name} and {other.name} is not stale"
+        detail = (
+            f"the bridge between {place.name} and {other.name} is not stale: transfers of credits"
+            " between these committees have not lapsed, so there is nothing to reopen"
+        )
         raise explain_reason("nothing_new", detail)
     mine = [(here, there) for here, there in closed if here.seat.core.is_member]
     if not mine:
         names = " and ".join(here.name for here, _ in closed)
-        raise explain_reason("not_a_member", f"only members of {names} can reopen it")
+        raise explain_reason(
+            "not_a_member",
+            f"only members of {names} can reopen it: this node has no vote on resuming transfers"
+            " between the committees",
+        )
     for here, there in mine:
         _check_sight(here, there)
     return Reopened(borders=tuple([await _vouch(here, there) for here, there in mine]))
@@ -41,8 +48,8 @@ def _check_sight(here: Place, there: Place) -> None:
         version = here.committee.semantics
         raise Problem(
             "semantics-missing",
-            f"{here.name} follows version {version} of the rules, which cannot reopen a bridge"
-            " (the link that carries credits between two committees)",
+            f"committee {here.name} follows version {version} of the consensus rules, which cannot"
+            " reopen a bridge (the link that carries credits between two committees)",
             remedy=f"upgrade it to version {REOPENING_SINCE} first: econode upgrade status",
             status=409,
         )
@@ -51,7 +58,8 @@ def _check_sight(here: Place, there: Place) -> None:
     if there.seat.catch_up.is_behind() or there.seat.is_halted:
         raise Problem(
             "not-current",
-            f"this node does not have the whole log of {there.name} yet",
+            f"this node does not have the whole log of committee {there.name} yet, so it cannot"
+            " confirm who that committee's members are",
             remedy="wait until it has caught up: econode status",
             status=503,
         )

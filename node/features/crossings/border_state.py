@@ -24,14 +24,16 @@ def find_obstacle(source: Place, target: Place) -> Problem | None:
         border = place.chain.state.get_border(other.id)
         if border is None or border.frozen:
             detail = (
-                f"{other.name} signed conflicting logs, so {place.name} has frozen the bridge to it"
+                f"committee {other.name} was caught signing two conflicting versions of its"
+                f" ledger, so committee {place.name} has frozen all transfers of credits with it"
             )
             return explain_reason("frozen", detail)
     if source.committee.semantics > target.committee.semantics:
         return explain_reason(
             "newer_semantics",
-            f"{source.name} follows version {source.committee.semantics} of the rules, and"
-            f" {target.name} accepts no transfers from it until it has upgraded too",
+            f"committee {source.name} follows version {source.committee.semantics} of the"
+            f" consensus rules, and committee {target.name} accepts no transfers of credits from"
+            " it until it has upgraded too",
         )
     if is_closed(target, source):
         return _explain_closed(target, source)
@@ -82,12 +84,13 @@ def list_closing(places: Iterable[Place]) -> list[str]:
 
 def _explain_closed(place: Place, other: Place) -> Problem:
     command = f"econode committee reopen {other.name} --committee {place.name}"
-    remedy = f"a quorum of the members of {place.name} can reopen it: {command}"
+    remedy = f"a quorum of the members of {place.name} can vote to resume them: {command}"
     if place.committee.semantics < REOPENING_SINCE:
         remedy = f"upgrade {place.name} first (econode upgrade status); then {remedy}"
     days = place.chain.state.parameters.unbonding_ms / DAY_MS
     detail = (
-        f"{place.name} has seen no new certificate of {other.name} for more than {days:.1f} days,"
-        " and accepts no transfers from it"
+        f"committee {place.name} has seen no new certificate (signed log entry) of committee"
+        f" {other.name} for more than {days:.1f} days, so it no longer trusts its list of that"
+        " committee's members, and accepts no transfers of credits from it"
     )
     return explain_reason("stale_border", detail, remedy)

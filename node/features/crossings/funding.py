@@ -101,8 +101,8 @@ class Funder:
         if len(self._open) >= OPEN_MAX:
             raise Problem(
                 "too-many-fundings",
-                f"{OPEN_MAX} submissions paid from other committees are in progress, which is the"
-                " limit",
+                f"{OPEN_MAX} submissions of tasks that are paid from another committee's ledger"
+                " (--funded-by) are in progress, which is the limit",
                 remedy="wait until one has ended",
                 status=409,
             )
@@ -114,7 +114,10 @@ class Funder:
         async with reserving(source, parts) as hold:
             ordered = source.account.prepare(body)
             if ordered is None:
-                detail = "too many operations are in progress"
+                detail = (
+                    "the tasks cannot be paid for now: too many operations of this account are in"
+                    " progress"
+                )
                 raise Problem("too-many-operations", detail, status=409)
             funding = Funding(
                 id=ordered.request.digest,
@@ -163,7 +166,10 @@ class Funder:
                 found.append(funding_notes.decode(data))
             except InvalidBytes as error:
                 logger.error(
-                    "a note of a funding is damaged: %s", error, extra=about("funding_note_damaged")
+                    "the stored progress of a payment for tasks from another committee is damaged:"
+                    " %s",
+                    error,
+                    extra=about("funding_note_damaged"),
                 )
         for funding in sorted(found, key=self._get_nonce):
             self._open[funding.id] = funding
@@ -225,7 +231,10 @@ class Funder:
         try:
             fact, position = await self._order(funding, source, body)
         except Rejection as refused:
-            raise _Failed(f"{source.name} refused the export: {refused.reason}") from None
+            raise _Failed(
+                f"committee {source.name} refused to send the credits for the tasks to the"
+                f" committee that runs them: {refused.reason}"
+            ) from None
         assert isinstance(fact, Exported)
         return replace(
             funding,
@@ -289,7 +298,10 @@ class Funder:
         try:
             fact, position = await self._order(funding, target, Export(source.id, me, amount))
         except Rejection as refused:
-            raise _Failed(f"{target.name} refused the return transfer: {refused.reason}") from None
+            raise _Failed(
+                f"committee {target.name} refused to send the tasks' unspent credits back to the"
+                f" committee that they came from: {refused.reason}"
+            ) from None
         assert isinstance(fact, Exported)
         return replace(
             funding,
@@ -369,7 +381,8 @@ class Funder:
         gaps = await ledger.read_gaps(place.id)
         if any(end > funding.signed_at for _, end in gaps):
             raise _Failed(
-                f"this node skipped the operation by fetching a state of {place.name}: see the log"
+                "this node cannot tell how the payment for the tasks ended, because it skipped"
+                f" that part of the log of committee {place.name} while catching up: see the log"
                 " of another node, and `econode stake show`"
             )
         return None
@@ -421,7 +434,10 @@ class Funder:
         await self._wait_for(is_over)
         border = target.chain.state.get_border(source.id)
         if border is not None and border.imported < number:
-            raise _Failed(f"{target.name} has frozen the bridge: the credits stay in transit")
+            raise _Failed(
+                f"committee {target.name} has frozen all transfers from the sending committee: the"
+                " credits stay in transit, and neither side can spend them"
+            )
 
     async def _wait_for(self, is_done: Callable[[], bool]) -> None:
         while not is_done():

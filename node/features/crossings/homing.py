@@ -74,7 +74,8 @@ class Homing:
             await ordered.wait()
         except EconodeError as error:
             logger.warning(
-                "%s sent nothing to %s: %s",
+                "this node's earnings in committee %s could not be sent to its account in"
+                " committee %s: %s",
                 place.name,
                 home.name,
                 error,

@@ -61,7 +61,11 @@ class CrossingService:
             async for position, fact in exports:
                 if fact.operation.hex() == operation:
                     return await self._describe(fact, position)
-        raise not_found("transfer", operation, "`econode stake show` lists those in progress")
+        raise not_found(
+            "transfer",
+            operation,
+            "`econode stake show` lists the transfers between committees that are in progress",
+        )
 
     async def list(self) -> Crossings:
         place, found = self._place, []
@@ -98,9 +102,9 @@ class CrossingService:
         if wanted.options.pool:
             raise Problem(
                 "invalid-option",
-                "a bonus pool cannot be funded from another committee: the credits for a batch's"
-                " bonuses must be in the committee that runs its tasks",
-                remedy="submit without it, or with credits of the committee itself",
+                "a bonus pool (extra credits for the best results) cannot be paid from another"
+                " committee's ledger",
+                remedy="submit without the pool, or pay from the committee that runs the tasks",
             )
         specs = await make_specs(target, wanted)
         _check_open(source, target)
@@ -234,16 +238,17 @@ def find_neighbour(place: Place, name: str) -> Place:
     if found is None:
         raise Problem(
             "no-border",
-            f"credits cannot move from {place.name!r} to {name!r} in one step",
-            remedy="credits move only between a committee and its parent or children:"
-            f" {', '.join(names) or 'none here'}; transfer one step at a time",
+            f"credits cannot move from the ledger of committee {place.name!r} to that of {name!r}"
+            " in one step",
+            remedy="credits move only to the committee that formed this one, or to those that it"
+            f" formed: {', '.join(names) or 'none here'}; transfer one step at a time",
             status=409,
         )
     if found not in place.node.places:
         raise Problem(
             "not-followed",
-            f"this node does not follow committee {name!r}, so it cannot confirm that credits"
-            " arrive there",
+            f"this node does not follow committee {name!r} (it keeps no copy of its ledger), so it"
+            " cannot confirm that credits arrive there",
             where="config.toml, [committees] follow",
             remedy=f"add the name and restart the node: follow = [{name!r}]",
             status=409,

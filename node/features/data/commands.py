@@ -75,7 +75,7 @@ def set_value(
       econode data set chess opening e2e4
     """
     if (value is None) == (file is None):
-        raise typer.BadParameter("give a VALUE or --file FILE")
+        raise typer.BadParameter("give a VALUE or --file FILE as the data to publish")
     data = os.fsencode(value) if value is not None else _read(file or Path())
     with open_client(home) as client:
         done = client.set_data(_check(namespace), _check(key), data)
@@ -127,7 +127,7 @@ def get(
     from node.problem import not_found
 
     if out is not None and peer is None:
-        raise typer.BadParameter("--out needs --peer PEERID")
+        raise typer.BadParameter("--out needs --peer PEERID, to say whose value to save")
     with open_client(home) as client:
         values = _read_all(client, _check(namespace), _check(key), peer)
     if peer is not None and not values:

@@ -28,8 +28,8 @@ class DataValue(Answer, frozen=True):
     """A value that the peer `peer_id` published under a key, in its own signed log.
 
     `position` is that of the log entry, and `time_ms` is the entry's time as claimed by its author.
-    `text` is the value if it is UTF-8, else None. Frozen means that the author later forked its
-    log, and its entries from there on are ignored.
+    `text` is the value if it is UTF-8, else None. Frozen means that the author later signed two
+    conflicting versions of its log, and its entries from there on are ignored.
     """
 
     peer_id: str

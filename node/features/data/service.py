@@ -74,8 +74,8 @@ class DataService:
             ) from None
         raise Problem(
             "log-not-ready",
-            "this node cannot publish data yet: too few members have reported how much of this"
-            " node's log they have",
+            "this node cannot publish data yet: it must first learn from the committee's members"
+            " what it published before, and too few have answered",
             remedy="see `econode peers`: are enough members connected?",
             status=503,
         )

@@ -30,7 +30,10 @@ if TYPE_CHECKING:
 LIMIT_MAX = 1_000
 _ID_DIGITS = 16
 
-app = make_app("List, verify and submit proof of offences.")
+app = make_app("""List, verify and submit proof of offences.
+
+An offence is provable cheating: a node signed two statements that contradict each other.
+""")
 
 
 @app.command("list")
@@ -41,7 +44,7 @@ def list_evidence(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """List the offences that this node has evidence of, the newest first.
+    """List the proven cases of cheating by other nodes that this node knows of, the newest first.
 
     \b
     Example:
@@ -114,11 +117,12 @@ def submit(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Submit evidence of an offence to the network.
+    """Submit a file that proves that a node cheated, so that the network punishes it.
 
-    A member that voted twice loses its bond, a peer that forked its log is frozen, and bridges to a
-    committee that certified two conflicting logs are closed. Evidence that proves nothing new is
-    refused before any fee is paid.
+    A committee member that signed two conflicting votes loses its security deposit. If a peer
+    signed two versions of its own log, its later entries are ignored. If a whole committee did so,
+    transfers of credits with that committee stop. Evidence that proves nothing new is refused
+    before any fee is paid.
 
     \b
     Example:
@@ -146,11 +150,11 @@ def verify(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Verify an evidence file offline, without a node or a ledger.
+    """Verify a file that proves that a node cheated, offline, without a node or a ledger.
 
-    A genesis lists only the first members of the founding committee. Evidence from later epochs or
-    other committees needs an anchor of that epoch: econode ledger verify --light FILE --save-anchor
-    ANCHOR.
+    The check needs a trusted list of the committee's members at the time of the offence. The
+    network's genesis file lists the founders. After a change of members, or for another committee,
+    save such a list (an anchor) first: econode ledger verify --light FILE --save-anchor ANCHOR.
 
     \b
     Example:

@@ -40,10 +40,12 @@ def verify_file(path: Path, anchor: Anchor) -> dict[str, Any]:
     except UnknownMembers as unknown:
         raise Problem(
             "unknown-members",
-            f"the evidence needs the members of committee {unknown.claim.committee.hex()} at epoch"
-            f" {unknown.claim.epoch}, and the trusted file names those of epoch {anchor.epoch}",
+            "checking this proof of cheating needs the members of committee"
+            f" {unknown.claim.committee.hex()} at epoch (membership period) {unknown.claim.epoch},"
+            f" and the trusted file names those of epoch {anchor.epoch}",
             where=str(path),
-            remedy="give an anchor of that committee and epoch: --anchor FILE",
+            remedy="give an anchor (a saved list of members) of that committee and epoch: --anchor"
+            " FILE",
         ) from None
     except InvalidBytes as error:
         raise Problem(

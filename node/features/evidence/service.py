@@ -93,16 +93,17 @@ class EvidenceService:
             raise Problem(
                 "no-evidence",
                 f"the evidence is invalid: {error.reason}",
-                remedy="evidence is two different, validly signed statements by one signer for one"
-                " slot: docs/protocol.md, Evidence",
+                remedy="evidence of cheating is two validly signed statements by one signer that"
+                " contradict each other: docs/protocol.md, Evidence",
             ) from None
 
     def _explain_unknown(self, claim: Claim) -> Problem:
         if claim.committee in self._node.places:
             return Problem(
                 "expired",
-                f"epoch {claim.epoch} of that committee ended too long ago: its members may have"
-                " their bonds back, so the offence can no longer be punished",
+                f"the offence is from epoch (membership period) {claim.epoch} of that committee,"
+                " which ended too long ago: its members may have their security deposits back, so"
+                " the offence can no longer be punished",
                 status=409,
             )
         return not_found(
@@ -133,7 +134,8 @@ class EvidenceService:
         if place.accuser.is_ordered(claim.offender):
             raise Problem(
                 "already-ordered",
-                f"this node already has an accusation pending in committee {place.name}",
+                "this node already has an accusation of cheating pending in committee"
+                f" {place.name}",
                 remedy="see its outcome: econode evidence show " + claim.id.hex()[:16],
                 status=409,
             )
@@ -152,7 +154,7 @@ class EvidenceService:
             raise Problem(
                 "unknown-account",
                 f"{compute_peer_id(told.subject)} never held credits here, so no node stores that"
-                " peer's own signed log, and evidence that the peer forked it cannot be used",
+                " peer's log, and a proof that it signed two versions of its log has no effect",
                 status=404,
             )
         fork = ForkProof.make(told.subject, 0, told.first, told.second)

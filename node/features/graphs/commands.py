@@ -50,7 +50,10 @@ GraphArgument = Annotated[
     ),
 ]
 
-app = make_app("Inspect and cancel graphs of tasks.")
+app = make_app("""Inspect and cancel graphs of tasks.
+
+A graph is a job of several tasks that use each other's results.
+""")
 
 
 # --- econode task submit --graph ---------------------------------------------------------------
@@ -256,10 +259,10 @@ def receipt(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Write a receipt that proves which tasks produced the results, from which inputs, at what
-    cost.
+    """Write a receipt for a finished graph (a job of dependent tasks).
 
-    The receipt includes the data passed between the steps.
+    The receipt proves which tasks produced the results, from which inputs and at what cost. It
+    includes the data passed between the steps.
 
     \b
     Example:

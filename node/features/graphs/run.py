@@ -95,7 +95,10 @@ class Run:
                     data = await self.fetch(row)
                     if data is not None:
                         return data
-        raise GraphError(f"blob {digest.hex()[:16]} is not in this node's store any more")
+        raise GraphError(
+            f"an input or result that the graph of tasks needs (blob {digest.hex()[:16]}) is not"
+            " in this node's store any more"
+        )
 
     async def fetch(self, row: TaskRow) -> bytes | None:
         """The result of a task, kept here until the graph has ended; None where no holder gives it

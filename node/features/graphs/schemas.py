@@ -34,7 +34,7 @@ class GraphTask(Answer, frozen=True):
     """The progress of one task in a graph (a job of dependent tasks).
 
     `id` identifies its latest attempt, `tries` counts the attempts, and `paid` is their total cost.
-    The state `taken` means that it is being opened.
+    The state `taken` means that the node is submitting the task.
     """
 
     state: ItemState

@@ -128,7 +128,8 @@ class GraphService:
         if dearest > owned:
             raise Problem(
                 "insufficient-credits",
-                f"one task can cost {dearest} credits, and the account has {owned} in {place.name}",
+                f"one task of this job can cost {dearest} credits, and the account has {owned} in"
+                f" committee {place.name}",
                 remedy="have credits sent to this account, or see `econode stake show`",
                 status=409,
             )
@@ -167,7 +168,10 @@ class GraphService:
         graph, walk = order.job.graph, _open_walk(order, state)
         final = graph.list_final()
         if step is None and len(final) != 1:
-            detail = f"{len(final)} steps give final results"
+            detail = (
+                f"{len(final)} steps give final results in this graph of tasks, so it is unclear"
+                " which result to fetch"
+            )
             remedy = f"name one of them: {', '.join(final)}"
             raise Problem("ambiguous", detail, where="step", remedy=remedy)
         name = final[0] if step is None else step
@@ -193,10 +197,13 @@ class GraphService:
         order, state = await self._find(prefix)
         walk, place = _open_walk(order, state), self._place
         if walk.state != "done":
-            detail = f"the graph has no results: it is {walk.state}"
+            detail = f"the graph of tasks has no results: it is {walk.state}"
             raise Problem("no-result", detail, status=409)
         if place.id != place.node.main_id:
-            detail = "only decisions of the founding committee can be proven from the genesis"
+            detail = (
+                "a receipt can be written only for tasks of the founding committee (`main`), whose"
+                " members the network's genesis file names"
+            )
             raise Problem("not-provable", detail, status=409)
         run = Run(place.node, self._walker.store, order, state)
         items = state.progress.items
@@ -208,7 +215,10 @@ class GraphService:
         finally:
             run.unpin_all()
         if sum(map(len, contents.values())) > BLOB_BYTES_MAX:
-            detail = f"more than {BLOB_BYTES_MAX} bytes passed between the steps"
+            detail = (
+                f"the receipt would be too large: more than {BLOB_BYTES_MAX} bytes passed between"
+                " the steps of the graph"
+            )
             remedy = "prove each task: econode proof get result TASK"
             raise Problem("too-large", detail, remedy=remedy, status=409)
         where = (place.node.home.ledger_path, place.node.network, place.id)
@@ -243,7 +253,7 @@ class GraphService:
         if not found or found[0][0].committee != self._place.id:
             raise not_found("graph", prefix, "`econode graph list` shows all graphs")
         if len(found) > 1:
-            detail = f"several graphs begin with {prefix}"
+            detail = f"the ids of several graphs of tasks begin with {prefix}"
             raise Problem("ambiguous", detail, remedy="give more digits")
         run = self._walker.get(found[0][0].id)
         return found[0] if run is None else (run.order, run.state)

@@ -79,7 +79,8 @@ class Walker:
         if len(self._runs) >= OPEN_MAX:
             raise Problem(
                 "too-many-graphs",
-                f"{OPEN_MAX} graphs of this node are running",
+                f"{OPEN_MAX} graphs (jobs of dependent tasks) of this node are running, which is"
+                " the limit",
                 remedy="wait until one has ended, or cancel one: econode graph list",
                 status=409,
             )
@@ -106,7 +107,8 @@ class Walker:
         for found in await self.store.read_open():
             if found is None:
                 logger.error(
-                    "a stored record of a graph is damaged", extra=about("graph_note_damaged")
+                    "a stored record of a graph (a job of dependent tasks) is damaged",
+                    extra=about("graph_note_damaged"),
                 )
                 continue
             run = Run(self._node, self.store, *found)

@@ -55,7 +55,7 @@ class HookBook:
         for hook in self.list():
             if hook.failing:
                 yield (
-                    f"hook {hook.name} accepts no events: {hook.failure}; they are kept in the"
+                    f"webhook {hook.name} accepts no events: {hook.failure}; they are kept in the"
                     f" log: fix the receiver, or remove the hook: econode hook remove {hook.name}"
                 )
 
@@ -134,7 +134,7 @@ class HookBook:
         if len(self._couriers) >= HOOKS_MAX:
             raise Problem(
                 "too-many-hooks",
-                f"there are {HOOKS_MAX} hooks already",
+                f"there are {HOOKS_MAX} webhooks already, which is the limit",
                 remedy="remove those that nobody needs any more: see `econode hook list`",
                 status=409,
             )
@@ -163,7 +163,9 @@ class HookBook:
             if not self._is_failing:
                 self._is_failing = True
                 logger.error(
-                    "hooks cannot be written: %s", reason, extra=about("hooks_not_written")
+                    "the database of webhooks cannot be written: %s",
+                    reason,
+                    extra=about("hooks_not_written"),
                 )
             raise Problem(
                 "hooks-not-written",

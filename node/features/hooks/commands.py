@@ -75,7 +75,7 @@ def add_hook(
 
 @app.command("list")
 def list_hooks(home: HomeOption = None, json: JsonOption = False) -> None:
-    """List webhooks, and how far in the committee's log each has received events.
+    """List the webhooks, each with the log position up to which its events have been delivered.
 
     \b
     Example:

@@ -128,7 +128,7 @@ class Courier:
         target.taken_ms = read_clock_ms()
         if self.is_failing:
             logger.info(
-                "hook %s takes events again",
+                "webhook %s takes events again",
                 target.name,
                 extra=about("hook_back", hook=target.name),
             )
@@ -143,7 +143,7 @@ class Courier:
         target.failed_ms, target.failure = read_clock_ms(), reason
         if self.is_failing and not was_failing:
             logger.warning(
-                "hook %s takes no events: %s",
+                "webhook %s takes no events: %s",
                 target.name,
                 reason,
                 extra=about("hook_away", hook=target.name, position=target.position),
@@ -157,7 +157,7 @@ class Courier:
             f"entries {target.position} to {position - 1} are not held any more, and were not sent"
         )
         logger.warning(
-            "hook %s: %s",
+            "webhook %s missed some events: %s",
             target.name,
             target.failure,
             extra=about("hook_gap", hook=target.name, first=target.position, last=position - 1),

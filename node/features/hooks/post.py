@@ -93,7 +93,7 @@ class Post:
                 reason = hide_secrets(name_cause(error))[:REASON_CHARS_MAX]
         if not 200 <= status < 300:
             raise NotTaken(
-                f"it answered with status {status}" if status else reason, status, wait_s
+                f"the receiver answered with status {status}" if status else reason, status, wait_s
             )
 
     def _make(self, event: LogEvent, id_: str) -> httpx.Request:

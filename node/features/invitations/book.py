@@ -118,7 +118,7 @@ class InvitationBook:
                         await self._return(invitation.id)
             except Problem as problem:
                 logger.error(
-                    "credits of invitations cannot be taken back: %s",
+                    "the unclaimed credits of invitations cannot be taken back: %s",
                     problem,
                     extra=about("invitation_not_returned"),
                 )

@@ -110,7 +110,8 @@ class Meeting:
                 return True
             raise Problem(
                 "founded-already",
-                f"the founder at {min(runs)} is already running, but this home has no genesis",
+                f"the founder at {min(runs)} is already running, so the network exists, but this"
+                " node's folder lacks the network's genesis file",
                 where=str(self._home.path),
                 remedy="restore the home of this founder, or join by an invitation",
                 status=409,

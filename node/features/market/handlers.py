@@ -73,7 +73,10 @@ class MarketHandlers(Handlers):
         found = await self._node.at(committee).market.halts(capability, limit, cursor)
         if proof:
             if capability is None or not found.halts:
-                raise invalid("capability", "one that was halted, to prove its last halt")
+                raise invalid(
+                    "capability",
+                    "a kind of task whose sale was once halted: the proof is of its last halt",
+                )
             committee_id, id_ = self._node.at(committee).get_id(), found.halts[0].capability
             return answer(await self._node.proofs.prove(committee_id, "halt", id_))
         return answer(found)

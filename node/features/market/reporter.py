@@ -69,10 +69,10 @@ class Reporter(Woken):
         if len(self._notes) >= OPEN_MAX:
             raise Problem(
                 "too-many-reports",
-                f"this node has {OPEN_MAX} unrevealed reports (measurements committed to by hash),"
-                " which is the limit",
-                remedy="wait until some terms have ended: a report is revealed after the term"
-                " (period) that it measures",
+                f"this node has {OPEN_MAX} ratings of variables (shared settings) that are"
+                " submitted as a hash but not yet revealed, which is the limit",
+                remedy="wait: the node reveals each rating once all members have reported or the"
+                " time is up",
                 status=409,
             )
         self._place.node.ledger.put_report(id_, note)  # first: if it fails, nothing is noted
@@ -118,7 +118,10 @@ class Reporter(Woken):
                 note = report_notes.decode(data)
             except InvalidBytes as error:
                 logger.error(
-                    "a note of a report is damaged: %s", error, extra=about("report_note_damaged")
+                    "the stored copy of this node's rating for a variable (a shared setting) is"
+                    " damaged: %s",
+                    error,
+                    extra=about("report_note_damaged"),
                 )
             else:
                 if note.committee == self._place.id:
@@ -159,7 +162,12 @@ class Reporter(Woken):
         try:
             await ordered.wait()
         except Rejection as refused:
-            logger.warning("a report was not opened: %s", refused, extra=about("report_refused"))
+            logger.warning(
+                "the committee refused to let this node reveal its rating of how a variable (a"
+                " shared setting) was tuned: %s",
+                refused,
+                extra=about("report_refused"),
+            )
             self._refused.add(id_)
         except EconodeError as error:  # its nonce went to another operation: `_act` looks again
             logger.info("a report may not be opened: %s", error, extra=about("report_refused"))

@@ -111,9 +111,9 @@ class VariableService:
         if mine is not None and mine.commitment != reporter.compute_seal(found, objective_ppm):
             raise Problem(
                 "another-report",
-                "this node has already committed to another number for that term (the period"
-                " whose measured outcome it reports)",
-                remedy="nothing is left to do: the node reveals the committed number",
+                "this node has already submitted another rating for this period of the variable (a"
+                " shared setting), and a rating cannot be changed",
+                remedy="nothing is left to do: the node reveals the first rating",
                 status=409,
             )
         if found.stage not in ("report", "report_reveal"):
@@ -145,14 +145,19 @@ class VariableService:
         if any(other.terms.name == terms.name for other in state.variables()):
             raise explain_reason("name_taken")
         if state.stake.get(self._me, "free") < terms.pool + state.parameters.operation_fee:
-            raise explain_reason("insufficient_credits", f"the pool needs {terms.pool} credits")
+            raise explain_reason(
+                "insufficient_credits",
+                f"the pool needs {terms.pool} credits (the rewards for tuning the shared setting),"
+                " and this account has too few spendable credits for that and the fee",
+            )
 
     async def _get_open(self, named: str) -> model.Variable:
         _, under_way = await self._find(named)
         if under_way is None:
             raise Problem(
                 "variable-closed",
-                f"variable {named!r} is closed: its value is no longer being decided",
+                f"variable {named!r} is closed: the last period of this shared setting has ended,"
+                " so it can no longer be set or rated",
                 status=409,
             )
         return under_way
@@ -191,8 +196,8 @@ class VariableService:
         if not closed:
             raise Problem(
                 "not-held",
-                f"variable {opened.terms.name!r} was closed while this node was offline, so this"
-                " node does not know the value last decided for it",
+                f"variable {opened.terms.name!r} (a shared setting) was closed while this node was"
+                " offline, so this node does not know its final value",
                 remedy="ask a node that holds the whole log for its last value",
                 status=409,
             )
@@ -232,7 +237,10 @@ def parse_value(terms: VariableTerms, text: str) -> int:
             ) from None
         if not (value - terms.low) % terms.step:
             return value
-    raise Problem("value-out-of-bounds", f"{text!r} is not a valid value of {terms.name}: {wanted}")
+    raise Problem(
+        "value-out-of-bounds",
+        f"{text!r} is not a valid value of the shared setting {terms.name}, which must be {wanted}",
+    )
 
 
 def _choose(names: dict[bytes, str], named: str) -> bytes | None:
@@ -243,7 +251,7 @@ def _choose(names: dict[bytes, str], named: str) -> bytes | None:
     if len(found) > 1:
         raise Problem(
             "ambiguous",
-            f"several variables begin with {named}, so the id is ambiguous",
+            f"the ids of several variables (shared settings) begin with {named}",
             remedy="give more characters",
         )
     return found[0] if found else None

@@ -129,8 +129,8 @@ def _explain_absence(state: EconomyState, named: str, verification: Verification
     )
     if named in BUILT_IN and named in list_names(state).values() and named not in names:
         detail = (
-            f"no agent offers {named!r} with exact verification, which this built-in capability"
-            " always requires"
+            f"no agent offers {named!r} with exact verification (other nodes run the task again),"
+            " which this built-in kind of task always requires"
         )
     remedy = f"offered now: {', '.join(names) or 'nothing'}"
     return Problem("unknown-capability", detail, remedy=remedy, status=404)

@@ -62,7 +62,7 @@ class KeyGiver(Woken):
             box = node.seals.box_key(wanted.reader, head)
         except (BlobAbsent, BlobError, BlobUnavailable, StoreFull, InvalidSeal) as error:
             logger.warning(
-                "task %s: %s cannot be given the key to its input: %s",
+                "task %s: node %s cannot be given the key that decrypts the task's input: %s",
                 *(wanted.task.hex()[:8], wanted.reader.hex()[:8], error),
                 extra=about("key_not_given", task=wanted.task),
             )

@@ -24,7 +24,8 @@ async def read_task_log(place: Place, row: TaskRow, agent: str | None, offset: i
     if row.requester != place.node.key.public:
         raise Problem(
             "not-requester",
-            f"only the requester can read a task's log: {compute_peer_id(row.requester)}",
+            "only the requester can read a task's log, and this task was submitted by"
+            f" {compute_peer_id(row.requester)}",
             remedy="ask that account's node",
             status=409,
         )
@@ -38,7 +39,7 @@ async def read_task_log(place: Place, row: TaskRow, agent: str | None, offset: i
     except ReportUnavailable as error:
         raise Problem(
             "logs-unavailable",
-            f"cannot get the log from agent {name}: {error}",
+            f"cannot get the log from agent {name}, the node that ran the task: {error}",
             remedy="`econode task show TASK` shows the committee's record of the task",
             status=409,
         ) from None

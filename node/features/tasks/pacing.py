@@ -39,7 +39,7 @@ def take_affordable(place: Place, specs: Sequence[TaskSpec], promised: int) -> l
         left = grant.limit - grant.spent
         if left - grant.reserved < first <= left and coming:
             raise _wait(
-                "running tasks have reserved the rest of the spending limit of token"
+                "running tasks have reserved the rest of the spending limit of API token"
                 f" {grant.name!r}"
             )
         free = min(free, max(first, left - grant.reserved))  # signing refuses what is beyond it

@@ -5,69 +5,114 @@ _HEARTBEAT = "give another --heartbeat, or none"
 
 EXPLAINED = {
     "too_few_judges": (
-        "too few other agents offer the capability: one executor and the judges are needed",
+        (
+            "too few other nodes offer this kind of task: one must run it, and others must judge"
+            " its result"
+        ),
         "ask for fewer judges (--panel 2 where three others offer it), or have more nodes offer it",
     ),
     "too_few_voters": (
-        "fewer other agents offer the capability than the number of votes requested",
+        (
+            "fewer other nodes offer this kind of task than were requested to run it and vote on"
+            " the result"
+        ),
         "request fewer votes (--votes 3), or have more nodes offer it",
     ),
     "too_few_invited": (
-        "fewer distinct agents are invited than votes are requested; a vote needs at least three",
+        (
+            "fewer distinct nodes are invited to vote on the result than votes are requested; a"
+            " vote needs at least three"
+        ),
         "give --voter for each voter, or request fewer votes (--votes 3)",
     ),
     "invited_cannot_vote": (
-        "an invited agent does not offer the capability, has no bond, or is this node",
+        (
+            "a node that you invited to vote on the result does not offer this kind of task, has"
+            " no bond (security deposit), or is this node"
+        ),
         "invite others: `econode task plan --capability NAME --json` lists who can vote",
     ),
     "too_few_seats": ("in --votes N-MAX, MAX is less than N", "raise MAX, or give only N"),
     "budget_too_small": (
-        "the budget is less than one credit per voter",
+        "the budget is less than one credit for each node that votes on the result",
         "give a larger --budget",
     ),
     "too_many_questions": (
         (
-            "an input may have at most 256 questions with a fixed list of answers, or 64 of other"
-            " kinds"
+            "the input of a task that nodes vote on may have at most 256 questions with a fixed"
+            " list of answers, or 64 of other kinds"
         ),
         "split it into several inputs",
     ),
     "invalid_answer_form": (
-        "this capability is offered with an invalid form of answers",
+        (
+            "this capability (kind of task) is offered with an invalid description of the answers"
+            " that its voters may give"
+        ),
         "choose another capability, or tell its owner: see `answers` in docs/reference-config.md",
     ),
     "terms_only_for_votes": (
         (
-            "voting options are required for capabilities verified by votes, and not allowed for"
-            " others"
+            "voting options are required for kinds of task whose result several nodes vote on, and"
+            " not allowed for others"
         ),
         "leave --votes out, or name a capability that is offered with votes",
     ),
     "votes_on_sealed": (
-        "agents cannot vote on encrypted (--sealed) inputs",
+        "nodes cannot vote on the result of a task whose input is encrypted (--sealed)",
         "leave --sealed out, or choose a capability whose results are checked in another way",
     ),
     "not_offered": (
-        "no other agent with a sufficient bond offers that capability",
+        (
+            "no other node with a sufficient bond (security deposit) offers that capability (kind"
+            " of task)"
+        ),
         "see `econode directory find`, and the genesis for bond_min",
     ),
     "offered_otherwise": (
-        "the capability is offered only with another verification method",
+        "this kind of task is offered only with another method of verifying results",
         "omit --verification, or use the method that `econode directory show` lists",
     ),
     "bonds_too_small_to_sample": (
-        "no agent's bond is large enough for such a low verification rate",
+        (
+            "results may be verified this rarely only if the node that runs the task has a large"
+            " bond (security deposit) to lose, and no node's bond is large enough"
+        ),
         "raise --audit-ppm to verify results more often",
     ),
     "terms_only_for_exact": (
-        "--or-judged and --audit-ppm are for results that are verified as exact",
+        (
+            "--or-judged and --audit-ppm are only for results that other nodes verify by running"
+            " the task again (verification `exact`)"
+        ),
         "leave them out",
     ),
-    "lease_too_long": ("the lease is longer than lease_ms_max", "give a shorter --lease"),
-    "grace_too_long": ("the grace period is longer than lease_ms_max", "give a shorter --grace"),
-    "heartbeat_too_short": ("the heartbeat interval is shorter than heartbeat_ms_min", _HEARTBEAT),
-    "heartbeat_too_long": ("the heartbeat interval is longer than the lease", _HEARTBEAT),
-    "answer_too_late": ("the time to answer is too long", "give a shorter --answer-within"),
+    "lease_too_long": (
+        (
+            "the lease (the time allowed for running the task) is longer than the network's"
+            " lease_ms_max"
+        ),
+        "give a shorter --lease",
+    ),
+    "grace_too_long": (
+        (
+            "the grace period, in which a late result still counts, is longer than the network's"
+            " lease_ms_max"
+        ),
+        "give a shorter --grace",
+    ),
+    "heartbeat_too_short": (
+        "the heartbeat interval is shorter than the network's minimum, heartbeat_ms_min",
+        _HEARTBEAT,
+    ),
+    "heartbeat_too_long": (
+        "the heartbeat interval is longer than the lease (the time allowed for running the task)",
+        _HEARTBEAT,
+    ),
+    "answer_too_late": (
+        "the time that the buyer gets to accept or reject a result is too long",
+        "give a shorter --answer-within",
+    ),
     "not_funded": (
         "this account has no free credits for the fee",
         (

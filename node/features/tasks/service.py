@@ -186,6 +186,8 @@ class TaskService:
             raise explain_absence(begin, "task", prefix, known)
         if len(rows) > 1:
             raise Problem(
-                "ambiguous", f"several tasks begin with {prefix}", remedy="give more digits"
+                "ambiguous",
+                f"the ids of several tasks begin with {prefix}",
+                remedy="give more digits",
             )
         return rows[0]

@@ -64,7 +64,7 @@ class Teller(Woken):
                 await self._place.node.blobs.store.put(fact.result.encode())
             except (BlobError, StoreFull) as error:
                 logger.warning(
-                    "task %s: its result is not kept here: %s",
+                    "task %s: this node could not store the result that the voters agreed on: %s",
                     *(fact.task.hex()[:8], error),
                     extra=about("result_not_kept", task=fact.task),
                 )

@@ -116,8 +116,8 @@ def explain_unsold(row: TaskRow, asks: Sequence[int] = ()) -> str:
     """Why nobody bid for a task, and what to change. `asks` are those for its input, ascending."""
     if not asks:
         return (
-            f"{NO_BID}: the budget is {row.budget}, and no agent publishes a price for it now; see "
-            "who offers it with `econode market prices`, or give a larger budget"
+            f"{NO_BID}: the budget is {row.budget}, and no node publishes a price for this kind of"
+            " task now; see who offers it with `econode market prices`, or give a larger budget"
         )
     asked = f"agents ask {tell_range(asks)} credits for this input of {row.input_bytes} bytes"
     if row.budget < asks[0]:
@@ -126,7 +126,7 @@ def explain_unsold(row: TaskRow, asks: Sequence[int] = ()) -> str:
             f"{asks[:2][-1]} or more"
         )
     return (
-        f"{NO_BID}: {asked}, which the budget of {row.budget} covers, but they passed; leave out "
-        "the deadline, lease and check fee if you named any, else the input exceeds their limits "
-        "or they lack the credits for a deposit"
+        f"{NO_BID}: {asked}, which the budget of {row.budget} covers, but they passed (chose not"
+        " to bid); leave out any deadline, lease (running time) or check fee that you set;"
+        " otherwise the input exceeds their limits or they lack the credits for a deposit"
     )

@@ -65,7 +65,7 @@ def test_keywords_find_their_parameters_whatever_the_call_before_gave():
         ("n = []\nasync def m(self): pass", (), "`n` needs a type"),
         ("key: str = ''\nasync def m(self): pass", (), "`key` is reserved on every actor"),
         ("async def m(self): self.n = 1", (), "`n` is not a field"),
-        ("n: int = 0\nasync def m(self): self.n = 'x'", (), "the field `n`: Expected `int`"),
+        ("n: int = 0\nasync def m(self): self.n = 'x'", (), "declared type: Expected `int`"),
         ("async def m(self, n: int): pass", ("x",), "m(n: int): n: Expected `int`"),
         ("async def m(self, n: int): pass", (), "missing a required argument: 'n'"),
         ("async def other(self): pass", (), "no async method 'm', only other"),

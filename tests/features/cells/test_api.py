@@ -13,7 +13,7 @@ async def test_a_cell_is_written_by_who_knows_its_revision(served):
     async with econode.connect(url=served.url, token="t" * 43) as node:
         assert (await node.get_cell("speed"))["revision"] == 0
         first = await node.set_cell("speed", "80", expected=0)
-        with pytest.raises(econode.Refused, match="revision has changed"):
+        with pytest.raises(econode.Refused, match="no longer has the expected revision"):
             await node.set_cell("speed", "70", expected=0)
         second = await node.set_cell("speed", b"\xff", expected=first)
         assert second > first

@@ -139,8 +139,8 @@ async def test_every_event_comes_once_and_in_order_whatever_is_answered(receiver
     told = [record.getMessage() for record in caplog.records if record.name == "econode.hooks"]
     assert told == [
         "hook 127.0.0.1: new",
-        "hook 127.0.0.1 takes no events: it answered with status 503",
-        "hook 127.0.0.1 takes events again",
+        "webhook 127.0.0.1 takes no events: the receiver answered with status 503",
+        "webhook 127.0.0.1 takes events again",
     ]
 
 
@@ -218,7 +218,7 @@ async def test_a_target_that_is_away_is_an_alarm_until_it_takes_events(receiver,
             nursery.start_soon(book.run, lambda _: log)
             await add(book, receiver, name="shop")
             await until(lambda: list(book.list_alarms()))
-            assert "hook shop accepts no events: it answered with status 500" in next(
+            assert "hook shop accepts no events: the receiver answered with status 500" in next(
                 book.list_alarms()
             )
             assert (book.list()[0].position, book.list()[0].taken_ms) == (-1, None)

@@ -129,7 +129,7 @@ async def test_reports_are_bounded(tmp_path, monkeypatch):
         monkeypatch.setattr("node.features.market.reporter.OPEN_MAX", 1)
         reporter = Reporter(Place(ledger))
         await reporter.keep(ASKED, 1)
-        with pytest.raises(Problem, match="unrevealed reports"):
+        with pytest.raises(Problem, match="not yet revealed"):
             await reporter.keep(ASKED, 2)
 
 

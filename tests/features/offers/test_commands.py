@@ -29,7 +29,7 @@ SERVER = Path(__file__).parents[2] / "serving" / "mcp_server.py"
         (("json:loads", "--name", "Words"), 1, "use 1 to 64 of a-z 0-9"),
         (("json:lods",), 1, "did you mean loads?"),
         (("json:loads",), 1, "JSONDecodeError: Expecting value"),
-        (("json:loads", "--sample", "no-such-file"), 1, "cannot read: No such file"),
+        (("json:loads", "--sample", "no-such-file"), 1, "input file: No such file"),
         (("--command", "no-such-program -x", "--name", "x"), 1, "there is no program"),
         (("--command", "wc '", "--name", "x"), 1, "No closing quotation"),
         (("--command", "false", "--name", "x"), 1, "exit code 1"),

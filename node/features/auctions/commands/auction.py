@@ -42,7 +42,11 @@ CREDITS_MAX = (1 << 63) - 1
 PPM = 1_000_000
 KINDS = ("english", "dutch", "first_price", "vickrey", "multi_unit", "combinatorial", "call")
 
-app = make_app("Sell and buy without an auctioneer.")
+app = make_app("""Sell and buy without an auctioneer.
+
+Open auctions, bid in them and deliver what was sold. The network's nodes compute winners and
+payments together.
+""")
 app.command("watch")(auction_watch.watch)
 app.command("verify")(auction_files.verify)
 app.command("certificate")(auction_files.certificate)
@@ -176,7 +180,9 @@ def open_auction(
 
 def _choose_side(kind: str, sell: bool, buy: bool) -> dict[str, Any]:
     if sell == buy:
-        raise typer.BadParameter("give --sell or --buy")
+        raise typer.BadParameter(
+            "give --sell or --buy, to say whether this node sells or buys in the auction"
+        )
     if kind not in KINDS:
         raise typer.BadParameter(f"KIND must be one of {', '.join(KINDS)}, got {kind!r}")
     return {"kind": kind, "direction": "forward" if sell else "reverse"}
@@ -238,7 +244,10 @@ def bid(
     """
     chosen = (price is not None) + bool(bundle) + pass_
     if chosen != 1:
-        raise typer.BadParameter("give --price, --bundle or --pass")
+        raise typer.BadParameter(
+            "give --price, --bundle or --pass: a bid for one item, a bid for a set of items, or no"
+            " bid"
+        )
     wanted = [parse_bundle(item) for item in bundle or ()]
     with open_client(home, committee) as client:
         lots = [lot.name for lot in client.auctions.show(auction).terms.lots] if wanted else []
@@ -359,7 +368,10 @@ def deliver(
       econode auction deliver 3f9a --file logo.svg
     """
     if file is None and not note:
-        raise typer.BadParameter("give --file or --note")
+        raise typer.BadParameter(
+            "give --file or --note: the file to deliver, or a text that says how the item was"
+            " delivered"
+        )
     with open_client(home, committee) as client:
         blob = None
         if file is not None:

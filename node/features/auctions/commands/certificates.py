@@ -31,9 +31,10 @@ def certificate(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Write a certificate that proves the result of an auction, or of a task's last auction round.
+    """Write a signed file (a certificate) that proves who won an auction, and at what price.
 
-    Reads this home's ledger file; the node need not be running.
+    Given a task's id, it proves the last auction for that task. Reads this node's ledger file; the
+    node need not be running.
 
     \b
     Example:
@@ -49,7 +50,7 @@ def certificate(
     if not 4 <= len(prefix) <= 64 or set(prefix) - set("0123456789abcdef"):
         raise Problem(
             "invalid-request",
-            f"{auction!r} is not an id",
+            f"{auction!r} is not an id of an auction or a task",
             remedy="`econode auction list` shows the ids; the first 4 digits are enough",
         )
     data = make_result_file(node_home.ledger_path, node_home.load_genesis(), prefix)
@@ -79,8 +80,9 @@ def verify(
     """Verify an auction certificate offline: the winners and the payments.
 
     Checks the signatures of the committee's members, and recomputes winners and payments from the
-    bids. Without a genesis, an anchor or a home, it trusts the network named in the file: compare
-    that network id yourself. Exits with 1 if any byte was changed.
+    bids. Without a genesis file, an anchor (a saved, trusted list of members) or a node's home to
+    check against, it trusts the network named in the file: compare that network id yourself. Exits
+    with 1 if any byte was changed.
 
     \b
     Example:
@@ -121,7 +123,8 @@ def _check(file: Path, trusted: "Anchor | None") -> "VerifiedResult":
             "stale-anchor",
             str(error),
             where=str(file),
-            remedy="use a newer anchor from somebody you trust (--anchor FILE)",
+            remedy="check the certificate against a newer anchor (a saved list of the committee's"
+            " members) from somebody you trust (--anchor FILE)",
         ) from None
     except EconodeError as error:
         raise Problem(

@@ -56,7 +56,9 @@ def parse_bundle(text: str) -> tuple[str, int]:
     """The names, still together, and the price of --bundle. A usage error for what is none."""
     names, colon, price = text.rpartition(":")
     if not colon or not names.strip():
-        raise typer.BadParameter(f"expected LOT[,LOT]:PRICE, got {text!r}")
+        raise typer.BadParameter(
+            f"expected LOT[,LOT]:PRICE (the items to bid for, and their total price), got {text!r}"
+        )
     return names, _read_price(price, text, 1)
 
 
@@ -88,7 +90,8 @@ def _check_name(text: str) -> str:
     name = text.strip()
     if not 1 <= len(name) <= NAME_CHARS_MAX or not can_be_seen(name):
         raise typer.BadParameter(
-            f"{text!r}: a lot's name must have 1 to {NAME_CHARS_MAX} visible characters"
+            f"{text!r}: the name of a lot (item to auction) must have 1 to {NAME_CHARS_MAX}"
+            " visible characters"
         )
     return name
 

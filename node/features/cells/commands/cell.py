@@ -32,7 +32,11 @@ if TYPE_CHECKING:
 
 REVISION_MAX = (1 << 63) - 1
 
-app = make_app("A replicated store of small named values.")
+app = make_app("""A replicated store of small named values.
+
+Each value is called a cell. All nodes agree on its content, so cells suit shared settings and
+locks.
+""")
 
 CellArgument = Annotated[
     str,

@@ -72,7 +72,11 @@ def lock(
 
 def check_command(command: list[str]) -> None:
     if shutil.which(command[0]) is None:
-        raise Problem("no-such-command", f"there is no command {command[0]!r}", remedy="see $PATH")
+        raise Problem(
+            "no-such-command",
+            f"there is no command {command[0]!r} to run under the lock",
+            remedy="check its spelling and $PATH",
+        )
 
 
 def read_lasts(text: str) -> float:

@@ -43,10 +43,11 @@ def elect(
 ) -> None:
     """Run a service on one elected machine.
 
-    Works like `econode lock`, but a leader that loses its connection stops its command and becomes
-    a standby again. `econode cell get NAME` shows the leader; the revision is that leader's
-    ECONODE_FENCE. If the command exits by itself, this program leaves the election and exits with
-    the same code.
+    Run this on several machines: one becomes the leader and runs the command, and the others stand
+    by. A leader that loses its connection stops its command and becomes a standby again. `econode
+    cell get NAME` shows the leader; the revision shown is a number that grows with each leader,
+    which the command gets in the environment variable ECONODE_FENCE. If the command exits by
+    itself, this program leaves the election and exits with the same code.
 
     \b
     Example:
@@ -78,9 +79,10 @@ def once(
 ) -> None:
     """Run a job once across all machines.
 
-    The command runs as under `econode lock`. Exit code 0 marks the job as done, until its cell is
-    deleted: waiting and later callers then exit with 0 and run nothing. If the command fails or its
-    machine dies, the next caller starts it again, with a higher ECONODE_FENCE.
+    The command runs under a lock, on one machine at a time. Exit code 0 marks the job as done,
+    until you run `econode cell delete NAME`: waiting and later callers then exit with 0 and run
+    nothing. If the command fails or its machine dies, the next caller starts it again, with a
+    higher number in the environment variable ECONODE_FENCE.
 
     \b
     Example:
@@ -119,7 +121,8 @@ def barrier(
 ) -> None:
     """Wait until N parties reach a barrier.
 
-    Prints the round's fencing token, which is equal for all parties and higher in the next round. A
+    Each party is a program, on any machine, that runs this command with the same name. Prints a
+    number (a fencing token) that is equal for all parties and higher each time the barrier opens. A
     party killed with kill -9 still counts; with --as it is not counted twice when it returns.
 
     \b
@@ -144,8 +147,8 @@ def count(
 ) -> None:
     """Increment a counter shared by machines.
 
-    The counter starts at 0. Concurrent callers each get a different number. --json also shows the
-    fencing token.
+    The counter starts at 0. Concurrent callers each get a different number. --json also shows a
+    fencing token: a number that grows with every change, even if the counter goes down.
 
     \b
     Example:

@@ -33,8 +33,8 @@ app = make_app("""Invite somebody to the network.
 
 Prints one line that `econode join` takes on the other machine.
 
-Your node pays the credits at once. Unclaimed credits are returned, minus a fee, when the invitation
-expires or you remove it.
+The invitation carries a starting balance of credits, which your node pays at once. Unclaimed
+credits are returned, minus a fee, when the invitation expires or you remove it.
 
 \b
 Example:

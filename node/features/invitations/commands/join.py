@@ -127,7 +127,10 @@ def read_invitation(text: str) -> "Invitation":
         invitation = read_line(text)
         for contact in invitation.contacts:
             if read_address(contact.address) != contact.address:
-                raise Unclear(f"{contact.address!r} is not a multiaddr")
+                raise Unclear(
+                    f"the invitation's address {contact.address!r} is not a multiaddr, such as"
+                    " /ip4/192.0.2.7/tcp/4710"
+                )
     except (InvalidInvitation, Unclear) as error:
         raise Problem(
             "invalid-invitation",

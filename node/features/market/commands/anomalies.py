@@ -29,8 +29,8 @@ def anomalies(
 ) -> None:
     """Show unusual behaviour in the network.
 
-    Each finding compares a subject with its own history or with its peers. A finding is a hint to
-    investigate, not proof, and has no effect on anybody.
+    Each finding names something, such as a node, that behaves unlike its own history or unlike
+    others of its kind. A finding is a hint to investigate, not proof, and has no effect on anybody.
 
     \b
     Example:

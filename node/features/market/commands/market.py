@@ -30,7 +30,11 @@ LIMIT_MAX = 1_000
 POSITIONS_MAX = 20_000
 PEER_CHARS = 16
 
-app = make_app("Show prices, halts and signs of collusion.")
+app = make_app("""Show prices, halts and signs of collusion.
+
+These describe the market in which nodes bid to run tasks. A halt is a pause in the sale of one
+kind of task.
+""")
 
 LimitOption = Annotated[
     int, typer.Option(min=1, max=LIMIT_MAX, help="Maximum number of rows to show.")
@@ -53,7 +57,8 @@ def prices(
     """Show the prices that nodes ask for running tasks, and the prices of recent tasks.
 
     Asking prices are for a small input; `econode task plan --input FILE` shows them for a given
-    file. With a CAPABILITY, shows the history of its posted price, a non-binding index of demand.
+    file. With a CAPABILITY (a kind of task), shows the history of its posted price: a guide price
+    that follows demand and binds nobody.
 
     \b
     Example:
@@ -138,7 +143,8 @@ def screens(
 ) -> None:
     """Search the committee's log for signs of collusion among bidders.
 
-    The tests look for cover bids, bid rotation, shills and wash trading.
+    The tests look for bids that are meant to lose (cover bids), bidders that take turns to win,
+    fake bidders that raise the price (shills), and trades with oneself (wash trading).
 
     A finding is a hint to investigate, not proof, and changes no payment.
 

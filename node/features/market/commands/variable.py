@@ -31,7 +31,11 @@ if TYPE_CHECKING:
 CREDITS_MAX = (1 << 63) - 1
 PPM = 1_000_000
 
-app = make_app("Auction the right to set shared variables.")
+app = make_app("""Auction the right to set shared variables.
+
+A variable is a shared setting, such as a batch size, that you pay other nodes to tune. They bid
+for the right to set it for one period, and the winner is rewarded for reaching your goal.
+""")
 
 NameArgument = Annotated[
     str, typer.Argument(metavar="NAME", help="A variable's name, or a prefix of its id.")
@@ -110,7 +114,9 @@ def open_variable(
 ) -> None:
     """Create a variable (a shared setting), and auction the right to set it for a period.
 
-    The reward pool is taken from this account; the remainder is returned after the last term.
+    Use it to pay other nodes for tuning a setting, such as a batch size. Each period's winner is
+    rewarded for reaching your goal. The credits for rewards (--pool) are taken from this account;
+    the remainder is returned after the last period.
 
     \b
     Example:
@@ -142,7 +148,9 @@ def _open(terms: dict[str, Any], committee: str, home: Path | None, json: bool) 
 def list_variables(
     committee: CommitteeOption = MAIN, home: HomeOption = None, json: JsonOption = False
 ) -> None:
-    """List the variables: shared settings whose control is auctioned for a period.
+    """List the variables: shared settings, such as a batch size, that an auction's winner sets.
+
+    The right to set a variable is auctioned anew for each period.
 
     \b
     Example:
@@ -187,7 +195,9 @@ def set_variable(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Set a variable (a shared setting) whose control this account has won at auction.
+    """Change the value of a variable (a shared setting, such as a batch size).
+
+    Only the account that won the auction for the current period may do so.
 
     \b
     Example:
@@ -209,12 +219,13 @@ def report(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Rate, as a committee member, how well the winner of an auction managed a shared setting.
+    """Rate, as a committee member, how well another node tuned a variable (a shared setting).
 
-    The rating says how far the last holder of the setting met its stated goal.
+    That node won the right to set the variable for one period. The rating says how much of the
+    variable's goal it reached, from 0 to 1000000 (all); the members' median decides its reward.
 
-    The node commits to the report, stores it in its home, and reveals it once all members have
-    reported or the time is up. Keep the node running until then, or restart it in time.
+    This node first publishes only a hash of the rating, and reveals the rating once all members
+    have reported or the time is up. Keep the node running until then, or restart it in time.
 
     \b
     Example:
@@ -235,7 +246,10 @@ def history(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show who has controlled a shared setting, the values they set, and their ratings.
+    """Show who has controlled a variable, which values they set, and how they were rated.
+
+    A variable is a shared setting, such as a batch size. The right to set it is auctioned for one
+    period at a time, and the committee's members rate each winner afterwards.
 
     \b
     Example:
@@ -253,7 +267,10 @@ def _parse_domain(
 ) -> dict[str, Any]:
     """The values it may take, and the first one. A usage error for one that is none of them."""
     if choices and initial not in choices:
-        raise typer.BadParameter(f"--initial {initial!r} is not one of the choices")
+        raise typer.BadParameter(
+            f"--initial {initial!r} is not one of the choices: the starting value must also be"
+            " given with --choice"
+        )
     try:
         value = choices.index(initial) if choices else read_whole(initial)
     except Unclear as error:

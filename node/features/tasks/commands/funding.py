@@ -42,7 +42,8 @@ def _follow(client: "NodeClient", now: "Funding", json: bool, until: tuple[str, 
     if now.stage == "failed":
         raise Problem(
             "funding-failed",
-            f"{now.reason}; {now.returned or 0} of {now.amount} credits went back to {now.source}",
+            f"paying for the tasks from another committee's ledger failed: {now.reason};"
+            f" {now.returned or 0} of {now.amount} credits went back to committee {now.source}",
             where=render_command("task show", now.id[:16], committee=now.target),
             status=409,
         )

@@ -39,7 +39,7 @@ def find_files(inputs: Sequence[Path], folder: Path | None, skip: int, json: boo
         _tell_left_out([path for path, is_file in found if not is_file], json)
     if not files:
         if folder is None:
-            raise typer.BadParameter("give --input FILE or --dir DIR")
+            raise typer.BadParameter("give --input FILE or --dir DIR as the input of the tasks")
         raise Problem("no-file", "this folder contains no files", where=str(folder))
     if skip >= len(files):
         raise typer.BadParameter(f"--skip {skip} skips all {len(files)} files")
@@ -57,7 +57,7 @@ def read_file(file: Path, questions: int = 1) -> bytes:
         return normalise_list(file.read_bytes()) if questions > 1 else file.read_bytes()
     except OSError as error:
         raise Problem(
-            "no-file", f"input file: cannot read: {error.strerror}", where=str(file)
+            "no-file", f"cannot read the input file: {error.strerror}", where=str(file)
         ) from None
 
 

@@ -41,8 +41,8 @@ def logs(
 ) -> None:
     """Show the standard error and progress of a task's run.
 
-    The executor sends this output only to the requester, and it is not verified. The executor keeps
-    the last 64 KiB of each recent run until it restarts.
+    The node that runs the task sends this output only to the task's buyer, and nobody verifies it.
+    That node keeps the last 64 KiB of each recent run until it restarts.
 
     \b
     Example:

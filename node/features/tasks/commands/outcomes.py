@@ -107,7 +107,9 @@ def plan_saving(
     """What --out and --force ask for. Raises Problem as `Saved` does."""
     if out is None:
         if force:
-            raise typer.BadParameter("--force needs --out FOLDER")
+            raise typer.BadParameter(
+                "--force needs --out FOLDER: it overwrites existing result files there"
+            )
         return None
     return Saved(out, force, files, above, paid)
 

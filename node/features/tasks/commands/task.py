@@ -137,8 +137,9 @@ def submit(
     """Submit one task per input file, or a graph: a job of dependent tasks.
 
     With --wait, waits for all results, prints the result of a single task, and exits with 1 if a
-    task failed. With --funded-by as well, also waits for the unspent credits to return. Without
-    --funded-by, repeating an interrupted command resumes its batch and pays for no task twice.
+    task failed. With --funded-by as well (paying from another committee's ledger), also waits for
+    the unspent credits to return. Without --funded-by, repeating an interrupted command resumes its
+    batch and pays for no task twice.
 
     \b
     Example:
@@ -151,7 +152,7 @@ def submit(
         submit_graph(context, graph, wait, out, force, committee, home, json)
         return
     if capability is None:
-        raise typer.BadParameter("give --capability NAME, or --graph FILE")
+        raise typer.BadParameter("give --capability NAME, or --graph FILE, to say what to run")
     times = {"lease": lease, "grace": grace, "heartbeat": heartbeat, "accept": answer_within}
     checks = {"verification": verification, "or_judged": or_judged, "audit_ppm": audit_ppm}
     parties = {"panel": panel, "votes": votes, "voters": voters or (), "questions": questions}
@@ -348,7 +349,7 @@ def list_tasks(
 ) -> None:
     """List tasks, the newest first.
 
-    The price is what the executor asked; `paid` is what the task cost in total, including
+    The price is for the node that ran the task; `paid` is what the task cost in total, including
     verification.
 
     \b
@@ -387,8 +388,8 @@ def show_task(
 ) -> None:
     """Show a task's state and details.
 
-    For a task funded from another committee, this includes the payment. Until such a task is
-    opened, use the payment's id.
+    If the task was submitted with --funded-by (paid with credits from another committee's ledger),
+    the transfer of those credits is shown too. Until that task exists, give the transfer's id.
 
     \b
     Example:

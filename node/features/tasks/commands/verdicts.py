@@ -265,7 +265,7 @@ def make_options(durations: dict[str, str | None], **values: Any) -> Any:
         message, _, where = str(error).partition(" - at ")
         raise Problem(
             "invalid-option",
-            message,
+            f"an option of the task is invalid: {message}",
             where=where.strip("`$."),
             remedy="see `econode task submit --help`",
         ) from None
@@ -319,8 +319,9 @@ def cancel(
 ) -> None:
     """Cancel a task.
 
-    Before the task is awarded, all credits are refunded. While it runs, the executor is paid for
-    the time spent. Once the executor has committed to a result, the task cannot be cancelled.
+    Until a node has won the task, all credits are refunded. While it runs, that node is paid for
+    the time spent. Once that node has handed in the hash of its result, the task cannot be
+    cancelled.
 
     \b
     Example:
