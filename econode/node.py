@@ -118,7 +118,7 @@ class Node:
         """Run your own Python script or WASI module in other nodes' sandboxes, and wait for its
         output.
 
-        Other agents verify the output by running the code again.
+        Other nodes verify the output by running the code again.
 
         Args:
             source: Python source code as a string, or a compiled WASI module as bytes.
@@ -192,7 +192,7 @@ class Node:
         """Run one task, and let the node choose how to auction it, how to verify its result and
         which committee handles it.
 
-        If no agent takes or can verify the first task, the node may try once more on other terms,
+        If no other node takes the task or can verify it, the node may try once more on other terms,
         within the same budget.
 
         Args:
@@ -204,8 +204,8 @@ class Node:
                 `accepted`), and returns whether to pay for it. Default: pay.
             key: Idempotency key. Calls with the same key take effect once, even after your program
                 restarts. Default: a new key for each call.
-            **wishes: The total budget, the deadline and the stakes; see `Wishes`. Default: the node
-                chooses.
+            **wishes: The total budget, the deadline and the harm of a wrong result (`stakes`); see
+                `Wishes`. Default: the node chooses.
 
         Returns:
             The result's bytes. The attribute `why` explains the node's choice.
@@ -225,8 +225,8 @@ class Node:
             capability: The work to be done: a name such as `"word-count"`, `NAME@VERSION`, or a
                 capability's id.
             data: The input, as for `ask_for`. Only its size is sent. Default: empty.
-            **wishes: The total budget, the deadline and the stakes; see `Wishes`. Default: the node
-                chooses.
+            **wishes: The total budget, the deadline and the harm of a wrong result (`stakes`); see
+                `Wishes`. Default: the node chooses.
 
         Returns:
             The chosen terms, the reason (`why`), and the `expected` and highest (`most`) cost in
@@ -259,7 +259,8 @@ class Node:
     def logs(self, task: str, *, agent: str | None = None, offset: int = 0) -> responses.TaskLog:
         """Read a task's standard error and progress from the node that runs the task.
 
-        To follow the log, pass the `agent` and `offset` of each response to the next call.
+        To follow the log, pass each response's `agent` (the node that wrote the log) and `offset`
+        to the next call.
 
         Args:
             task: The task's id, or a unique prefix of the id.
@@ -769,7 +770,9 @@ class Node:
         return iterate(self._node.events(*topics, after=after))
 
     def prove(self, about: Subject, name: str = "") -> bytes:
-        """Get a quorum-signed proof, e.g. of a task's result, that anyone can check without a node.
+        """Get a signed proof of a record, such as a task's result or an account's balance.
+
+        A quorum of the committee's members has signed the proof, so anyone can check it offline.
 
         Args:
             about: The kind of thing to prove, such as `"result"` or `"account"`.

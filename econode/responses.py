@@ -8,17 +8,18 @@ from typing import Any, Literal, NotRequired, TypedDict
 class TaskOptions(TypedDict):
     """Options for how a task is run, checked and paid for.
 
-    Durations are milliseconds of agreed time; 0 means the network's default. `verification` None
-    uses the method with which the capability is offered. Most other fields match the network's
-    `TaskTerms`. `pool` credits are split among the request's tasks that are graded excellent. The
-    node chooses `mechanism` and `check_fee` if they are None.
+    Durations are milliseconds; 0 means the network's default. If `verification` is None, results
+    are checked by the method that the sellers offer. Most other fields are explained under `Terms`
+    in the Python reference. `pool` credits are split among the request's tasks that are graded
+    excellent. The node chooses `mechanism` and `check_fee` if they are None.
 
-    For voting, `votes` is the number of voters (None: five, or as many as there are), and
-    `votes_max` the limit if the outcome is unclear (None: add no voters). The input has
-    `questions`, and each agent answers them line by line. `weights` None: by skill from 8 questions
-    on, else by reputation. The outcome is unclear if less than `sure_ppm` of the total weight
-    supports the answers. `voters` invites agents by their PeerIds: nobody else votes, and without
-    `votes` all of them do."""
+    If several nodes run the task and vote on its result, `votes` is the number of voters (None:
+    five, or as many as there are), and `votes_max` the limit if the outcome is unclear (None: add
+    no voters). `questions` is the number of questions in the input, which each voter answers line
+    by line. If `weights` is None, votes are weighted by skill from 8 questions on, else by
+    reputation. The outcome is unclear if less than `sure_ppm` of the total weight supports the
+    answers. `voters` invites nodes by their PeerIds: nobody else votes, and without `votes` all of
+    them do."""
 
     verification: NotRequired[Literal["accepted", "exact", "judged", "votes"] | None]
     or_judged: NotRequired[bool]
@@ -41,8 +42,8 @@ class TaskOptions(TypedDict):
 
 
 class AskPlan(TypedDict):
-    """The settings that the node chose for a task from its table of rules, with the reason and the
-    cost.
+    """The node's proposal for how to auction a task and verify its result, with the reason and the
+    cost. The node takes it from a table of rules.
 
     `rule` names the rule, and `why` gives a one-line reason. `POST /v1/tasks` in `committee` with
     `capability`, `budget` and `options` opens the same task. Its total cost is at most `most`
@@ -63,9 +64,9 @@ class AskPlan(TypedDict):
 class AuctionSummary(TypedDict):
     """A summary of an auction, as shown in lists.
 
-    `title` is the name of the first of its `lots`. `price` is the best open bid, and later the
-    total price of all winners. `paid` is the amount that sellers finally received; it is set by the
-    history routes."""
+    `title` is the name of the auction's first item (lot). `price` is the best open bid, and later
+    the total price of all winners. `paid` is the amount that sellers finally received; only the
+    API's history routes fill it in."""
 
     id: str
     state: Literal["bidding", "cancelled", "delivering", "revealing", "sold", "unsold"]
@@ -158,9 +159,9 @@ class AuctionAward(TypedDict):
 class Auction(TypedDict):
     """The full details of one auction, as the HTTP API returns them.
 
-    `quote`: the price that this account must bid now (english) or would accept (dutch). `own`: this
-    node's unrevealed bid. `waiting`: accounts that must act next. `gap_ppm`: how far the result may
-    be from the optimum."""
+    `quote` is the price that this account must bid now in an English auction, or can accept in a
+    Dutch one. `own` is this node's unrevealed bid. `waiting` lists the accounts that must act next.
+    `gap_ppm` says how far the chosen bids may be from the best combination, in millionths."""
 
     summary: AuctionSummary
     terms: AuctionOrder
@@ -218,8 +219,8 @@ class DataValue(TypedDict):
     """A value that the peer `peer_id` published under a key, in its own signed log.
 
     `position` is that of the log entry, and `time_ms` is the entry's time as claimed by its author.
-    `text` is the value if it is UTF-8, else None. Frozen means that the author later forked its
-    log, and its entries from there on are ignored."""
+    `text` is the value if it is UTF-8, else None. Frozen means that the author later signed two
+    conflicting versions of its log, and its entries from there on are ignored."""
 
     peer_id: str
     namespace: str
@@ -268,7 +269,7 @@ class GraphTask(TypedDict):
     """The progress of one task in a graph (a job of dependent tasks).
 
     `id` identifies its latest attempt, `tries` counts the attempts, and `paid` is their total cost.
-    The state `taken` means that it is being opened."""
+    The state `taken` means that the node is submitting the task."""
 
     state: Literal["done", "failed", "open", "taken", "waiting"]
     tries: int
@@ -317,10 +318,10 @@ class GraphShown(TypedDict):
 
 
 class TaskScore(TypedDict):
-    """The score from 0 to 100 that one judge gave a task's result.
+    """The score from 0 to 100 that one judge (a node paid to assess results) gave a task's result.
 
-    For a voter, it is the percentage of its answers with which the others agree, corrected for
-    chance."""
+    If several nodes voted on the result instead, each voter has a score: the percentage of its
+    answers with which the others agree, corrected for chance."""
 
     judge: str
     score: int
@@ -407,7 +408,7 @@ class TaskPlan(TypedDict):
     """An estimate of what some tasks would cost and how they would be auctioned, made before they
     are submitted.
 
-    It is based on the state at log `position`; see `protocols/agents/task_plan.py`."""
+    `position` is the last entry of the committee's log that the estimate takes into account."""
 
     position: int
     capability: str
