@@ -121,10 +121,13 @@ def fold_task(row: TaskRow | None, fact: Fact, time_ms: int) -> TaskRow | None:
             return replace(row, reason=f"the executor's capability failed: {reason}")
         case facts.WorkFailed(reason=reason) if row.verification == "votes":
             return replace(row, reason=f"too few agents gave answers; the last one: {reason}")
+        case facts.SpotChecked(wrong=(_, *_)):
+            return replace(row, reason="spot checks found a wrong result")
         case facts.KeyWithheld():
             return replace(row, reason="its requester gave agents no key to the sealed input")
         case facts.VerifiersDrawn(verifiers=drawn, round=number):
-            all_drawn = row.verifiers + b"".join(drawn)
+            # A verifier of a sample is drawn again for a disputed item.
+            all_drawn = row.verifiers + b"".join(key for key in drawn if key not in row.verifiers)
             return replace(row, state="verifying", round=number, verifiers=all_drawn)
         case facts.AnswersCounted(seats=seats, sure_ppm=sure_ppm):
             shares = (seat.party + bytes([seat.agreed_ppm // _PERCENT_PPM]) for seat in seats)

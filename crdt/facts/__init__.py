@@ -54,6 +54,10 @@ from crdt.facts.market import VariableOpened as VariableOpened
 from crdt.facts.market import VariableSet as VariableSet
 from crdt.facts.members import AccountSucceeded as AccountSucceeded
 from crdt.facts.members import MemberVoted as MemberVoted
+from crdt.facts.samples import ItemsDisputed as ItemsDisputed
+from crdt.facts.samples import RecheckOpened as RecheckOpened
+from crdt.facts.samples import SampleOpened as SampleOpened
+from crdt.facts.samples import SpotChecked as SpotChecked
 from crdt.facts.solutions import SolutionAwaited as SolutionAwaited
 from crdt.facts.solutions import SolutionSubmitted as SolutionSubmitted
 from crdt.facts.tasks import AgreementCancelled as AgreementCancelled
@@ -506,6 +510,10 @@ AnyFact = (
     | AnswersCounted
     | InputRejected
     | Outvoted
+    | SampleOpened
+    | ItemsDisputed
+    | RecheckOpened
+    | SpotChecked
 )
 
 

@@ -33,6 +33,9 @@ Verification = Literal["exact", "judged", "accepted", "votes"]
 output. accepted: the requester says what it is worth, and pays in full if it does not answer.
 votes: several agents answer, and what most of them say counts."""
 Mechanism = Literal["vickrey", "first_price"]
+SpotChecks = Literal["spot", "spot_by_workers"]
+"""Verifiers run a sample of a task's items. They are members, or else bonded workers, whose results
+fine nobody."""
 
 
 class TaskTerms(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
@@ -62,6 +65,9 @@ class TaskTerms(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only
       network's share of the budget.
     - `items`: the input is a pack of so many inputs, from version 5 on; left out otherwise. Budget
       and check fee are those of the whole pack.
+    - `checks`: verifiers of an `exact` task run only a sample of its items, and each gets the share
+      of the check fee for its runs; from version 5 on. Left out, they run all. Whichever value a
+      requester names, the committee sets the one that fits the agents that offer the work.
     """
 
     verification: Verification = "exact"
@@ -78,6 +84,7 @@ class TaskTerms(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only
     votes: VoteTerms | msgspec.UnsetType = msgspec.UNSET
     check_fee: Amount | msgspec.UnsetType = msgspec.UNSET
     items: Items | msgspec.UnsetType = msgspec.UNSET
+    checks: SpotChecks | msgspec.UnsetType = msgspec.UNSET
 
 
 class PackRoot(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

@@ -15,7 +15,7 @@ from msgspec import UNSET
 from crdt.facts import AnyPhase, OfferedCapability
 from crdt.facts.tasks import PackRoot
 from identity.schema import U63_MAX
-from protocols.agents import inventories
+from protocols.agents import inventories, spot
 from protocols.agents.answering import seal_answers, select_offerable
 from protocols.agents.said import ANSWERS, SAID_AS, list_executable, list_said, list_said_in
 from protocols.agents.said import Said as Said
@@ -29,7 +29,7 @@ from protocols.auction.commit_reveal import (
     compute_work_commitment,
 )
 from protocols.committee import Committee
-from protocols.economy.model import Duty
+from protocols.economy.model import Duty, Task
 from protocols.economy.operations.operation import (
     ITEMS_MAX,
     AnyBody,
@@ -57,7 +57,9 @@ from protocols.economy.operations.votes import (
     OpenAnswers,
     SealAnswers,
 )
+from protocols.economy.sampling import list_sample
 from protocols.economy.state import EconomyState
+from protocols.economy.tasks.spot import list_disputes
 from protocols.economy.tasks.strikes import drop_struck, is_struck
 from protocols.votes.sealing import derive_salt
 
@@ -111,7 +113,7 @@ class Findings:
     of members that hold a result it delivers, by task. `beats`: agreements whose heartbeat is to
     be sent now, and how far the work is (ppm). `away`: capabilities that cannot run now, for which
     no bid is sealed. `loads`: what the workers of each capability hold; without an entry the agent
-    bids on everything.
+    bids on everything. `samples`: what it found in spot checks, by `spot.name_run`.
     """
 
     scores: Mapping[tuple[bytes, int], int | Failure] = field(default_factory=dict)
@@ -120,6 +122,7 @@ class Findings:
     away: frozenset[bytes] = frozenset()
     answers: Mapping[tuple[bytes, int], bytes | Failure] = field(default_factory=dict)
     loads: Mapping[bytes, Load] = field(default_factory=dict)
+    samples: Mapping[spot.RunName, spot.Sample | Failure] = field(default_factory=dict)
 
 
 NOTHING_ELSE = Findings()
@@ -168,6 +171,7 @@ class Planner:
             self._refuse(state, duty) or self._seal_work(duty, outcomes) for duty in open_
         )
         works += _drop_none(self._seal_score(duty, findings) for duty in open_)
+        works += _drop_none(self._seal_sample(state, duty, findings) for duty in open_)
         scores = _drop_none(self._open_score(duty, findings) for duty in open_)
         votes = self._plan_votes(open_, findings)
         commits = [CommitWork(part) for part in _split(works)]
@@ -185,6 +189,8 @@ class Planner:
                 for opening in _drop_none(self._deliver(duty, outcomes, findings) for duty in open_)
             ),
             *(RevealScores(part) for part in _split(scores)),
+            *self._open_samples(state, open_, findings),
+            *self._settle_disputes(state, open_, findings),
             *votes,
             *commits,
             *(Heartbeat(part) for part in _split(beats)),
@@ -193,7 +199,8 @@ class Planner:
         ]
 
     def derive_salt(self, task: bytes, round: int, kind: str) -> bytes:
-        """HMAC-SHA256 of the place under the secret; `kind` is "bid", "work", "score" or "rng"."""
+        """HMAC-SHA256 of the place under the secret; `kind` is "bid", "work", "score", "rng",
+        "vote", "sample" or "recheck"."""
         about = task + round.to_bytes(2) + kind.encode()
         return hmac.digest(self.secret, about, "sha256")
 
@@ -216,13 +223,13 @@ class Planner:
         return ask is None or ask <= duty.check_fee
 
     def find_refusal(self, state: EconomyState, duty: Duty) -> str | None:
-        """Why the agent does not run what a duty of the kind "work" asks for; None if it does."""
+        """Why the agent does not run what a duty to work or sample asks for; None if it does."""
         if is_struck(state.books, self.me, duty.capability):
             return "withdrawn"  # each further wrong result would be fined
         return "underpaid" if duty.is_check and not self.is_check_paid(duty) else None
 
     def _refuse(self, state: EconomyState, duty: Duty) -> WorkCommitment | None:
-        reason = self.find_refusal(state, duty) if duty.kind == "work" else None
+        reason = self.find_refusal(state, duty) if duty.kind in ("work", "sample") else None
         return None if reason is None else WorkCommitment(duty.task, duty.round, None, reason)
 
     def _seal_bids(
@@ -310,6 +317,52 @@ class Planner:
         if isinstance(outcome, Rejection):
             return WorkOpening(*opened, outcome.code)
         return WorkOpening(*opened, pack=outcome.pack or UNSET)
+
+    def list_sampled(self, state: EconomyState, duty: Duty) -> list[int]:
+        """The numbers of the items that a duty of a spot check asks this agent to run."""
+        task = state.books.tasks[duty.task]
+        if duty.kind == "accept":
+            return list(list_disputes(task))
+        return list(task.spot.disputed) or list_sample(self._derive_spot_salt(task), task.items)
+
+    def _derive_spot_salt(self, task: Task) -> bytes:
+        """The salt of a sample is public by the time of a recheck, which needs another."""
+        return self.derive_salt(task.id, task.round, "recheck" if task.spot.disputed else "sample")
+
+    def _seal_sample(
+        self, state: EconomyState, duty: Duty, findings: Findings
+    ) -> WorkCommitment | None:
+        if duty.kind != "sample" or self.find_refusal(state, duty):
+            return None
+        task = state.books.tasks[duty.task]
+        found = findings.samples.get(spot.name_run(task))
+        if isinstance(found, spot.Sample):
+            return WorkCommitment(task.id, task.round, self._compute_sample_seal(task, found), None)
+        return found and WorkCommitment(task.id, task.round, None, found.reason)
+
+    def _compute_sample_seal(self, task: Task, sample: spot.Sample) -> bytes:
+        where = (self.committee.network, self.committee.id, task.id, task.round, self.me)
+        return compute_work_commitment(*where, sample.root, 0, self._derive_spot_salt(task))
+
+    def _open_samples(
+        self, state: EconomyState, duties: list[Duty], findings: Findings
+    ) -> list[AnyBody]:
+        openings = []
+        for duty in (each for each in duties if each.kind == "open_sample"):
+            task = state.books.tasks[duty.task]
+            found = findings.samples.get(spot.name_run(task))
+            if not isinstance(found, spot.Sample):
+                continue
+            if self._compute_sample_seal(task, found) == duty.commitment:
+                openings.append(spot.make_opening(task, self._derive_spot_salt(task), found))
+        return spot.join_openings(_drop_none(openings))
+
+    def _settle_disputes(
+        self, state: EconomyState, duties: list[Duty], findings: Findings
+    ) -> Iterator[AnyBody]:
+        for task in (state.books.tasks[duty.task] for duty in duties if duty.kind == "accept"):
+            if task.is_spot and (found := findings.samples.get(spot.name_run(task))):
+                yield spot.settle_dispute(task, found if isinstance(found, spot.Sample) else None)
 
     def _seal_score(self, duty: Duty, findings: Findings) -> WorkCommitment | None:
         score = findings.scores.get((duty.task, duty.round))
@@ -492,5 +545,4 @@ def _drop_none(items: Iterable[T | None]) -> list[T]:
 
 
 def _split(items: Sequence[T]) -> Iterator[tuple[T, ...]]:
-    for start in range(0, len(items), ITEMS_MAX):
-        yield tuple(items[start : start + ITEMS_MAX])
+    return spot.split(items, ITEMS_MAX)

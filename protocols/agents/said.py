@@ -12,6 +12,7 @@ from protocols.economy.operations.operation import (
     RevealBids,
     RevealWork,
 )
+from protocols.economy.operations.samples import OpenRechecks, OpenSamples
 from protocols.economy.operations.tasks import (
     AcceptWork,
     Heartbeat,
@@ -32,6 +33,8 @@ SAID_AS: dict[str, str] = {
     "answer": "work",
     "deliver": "reveal_work",
     "open_answer": "reveal_work",
+    "sample": "work",
+    "open_sample": "reveal_work",
 }
 """Duties whose answer is an operation of another kind."""
 ANSWERS: dict[Phase, tuple[str, ...]] = {
@@ -74,6 +77,10 @@ def list_said_in(bodies: Iterable[AnyBody]) -> Iterator[Said]:
                 yield from (("work", item.task, item.round) for item in votes)
             case OpenAnswers(votes):
                 yield from (("reveal_work", item.task, item.round) for item in votes)
+            case OpenSamples(samples):
+                yield from (("reveal_work", item.task, item.round) for item in samples)
+            case OpenRechecks(rechecks):
+                yield from (("reveal_work", item.task, item.round) for item in rechecks)
             case AskVoters(asked):
                 yield from (("ask", item.task, item.round) for item in asked)
             case Inventory(held):

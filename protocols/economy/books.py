@@ -71,6 +71,7 @@ _DUTIES_BY_MODE: dict[Verification, dict[DutyKind, DutyKind]] = {
     "judged": {"work": "judge", "reveal_work": "reveal_score"},
     "votes": {"work": "answer", "reveal_work": "open_answer"},
 }
+_SPOT_DUTIES: dict[DutyKind, DutyKind] = {"work": "sample", "reveal_work": "open_sample"}
 
 
 class Books(Stages):
@@ -370,6 +371,7 @@ class Books(Stages):
                 self.bidding[task.number] = task
             if task.executor is not None:
                 self.agents[task.executor].active += 1
+                self.agents[task.executor].spot_tasks += (task.id,) if task.is_spot else ()
 
 
 def _list_kinds(task: Task, me: bytes) -> list[DutyKind]:
@@ -377,6 +379,7 @@ def _list_kinds(task: Task, me: bytes) -> list[DutyKind]:
     kind = _DUTIES[task.stage]
     if task.stage != "lease":
         kind = _DUTIES_BY_MODE.get(task.verification, {}).get(kind, kind)
+        kind = _SPOT_DUTIES.get(kind, kind) if task.is_spot else kind
     can_read = not task.terms.sealed or me in task.keys
     kinds = [kind] if can_read or kind not in _READING else []
     if task.under_v5:
@@ -391,13 +394,13 @@ def _make_duty(books: Books, task: Task, kind: DutyKind, me: bytes) -> Duty:
     commitment = None
     if kind == "reveal_bid":
         commitment = task.bids[me].commitment
-    elif kind in ("reveal_work", "deliver", "reveal_score"):
+    elif kind in ("reveal_work", "deliver", "reveal_score", "open_sample"):
         commitment = task.works[me].commitment
     elif kind == "open_answer":
         commitment = task.answers[me].seal
     assert task.stage != "queued"
     done = task.works.get(task.executor) if task.executor is not None else None
-    is_shown = task.verification != "exact" and done is not None
+    is_shown = (task.verification != "exact" or task.is_spot) and done is not None
     chosen_ms = compute_chosen_lease_ms(rules, terms, task.deadline_ms - task.opened_ms)
     may_refuse = task.under_v5 and task.verification == "exact"
     return Duty(

@@ -48,6 +48,7 @@ from protocols.economy.operations.operation import (
     Unbond,
 )
 from protocols.economy.operations.payments import PayAll, Transfers
+from protocols.economy.operations.samples import OpenRechecks, OpenSamples
 from protocols.economy.operations.tasks import (
     AcceptWork,
     CancelTask,
@@ -62,7 +63,16 @@ from protocols.economy.operations.variables import (
     RevealReport,
     SetVariable,
 )
-from protocols.economy.tasks import bidding, leases, outputs, panel, sealed, slashing, verification
+from protocols.economy.tasks import (
+    bidding,
+    leases,
+    outputs,
+    panel,
+    sealed,
+    slashing,
+    spot,
+    verification,
+)
 from protocols.economy.tasks import votes as task_votes
 
 T = TypeVar("T")
@@ -79,6 +89,8 @@ _WITH_ITEMS: dict[type[Body], tuple[str, Callable[[Books, bytes, Any], None]]] =
     Heartbeat: ("beats", leases.hear_beat),
     RevealScores: ("scores", panel.reveal_score),
     GiveKeys: ("keys", sealed.give_key),
+    OpenSamples: ("samples", spot.open_sample),
+    OpenRechecks: ("rechecks", spot.open_recheck),
     **task_votes.WITH_ITEMS,
 }
 """Operations whose items each take effect or are refused by themselves: their field, and what

@@ -26,6 +26,7 @@ from protocols.economy.tasks import (
     panel,
     prices,
     room,
+    spot,
     strikes,
     verification,
     votes,
@@ -188,6 +189,8 @@ def _close(books: Books, task: Task) -> None:
             books.schedule(task, books.time_ms + 1)
         return
     match task.stage:
+        case stage if task.is_spot and stage in spot.STAGES:
+            spot.close(books, task)
         case "bid_commit":
             bidding.close_bids(books, task)
         case "bid_reveal":

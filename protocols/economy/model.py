@@ -12,6 +12,7 @@ from crdt.facts.tasks import PackRoot
 from identity import cbor
 from identity.errors import EconodeError
 from protocols.economy.operations.operation import Operation
+from protocols.economy.sampling import Spot
 from protocols.economy.semantics import FIRST, WORK_SINCE
 from protocols.genesis import PPM
 
@@ -30,6 +31,8 @@ DutyKind = Literal[
     "open_answer",
     "ask",
     "inventory",
+    "sample",
+    "open_sample",
 ]
 
 COMMIT_STAGES: tuple[Stage, ...] = ("lease", "work_commit", "extra_commit")
@@ -154,6 +157,8 @@ class Agent:
     """By capability, as its newest bid said; see `room.py`."""
     refused_ms: int | None = None
     """When it last gave no result as a verifier."""
+    spot_tasks: tuple[bytes, ...] = field(default=(), compare=False)
+    """An index of its spot-checked agreements, with some that have ended; see `spot_bonds.py`."""
 
 
 @dataclass(slots=True)
@@ -281,6 +286,7 @@ class Task:
     """When the results of those who were drawn last are due; see `checks.py`."""
     beats: dict[bytes, int] = field(default_factory=dict)
     """When each of them was heard last."""
+    spot: Spot = field(default_factory=Spot)
 
     @property
     def under_v5(self) -> bool:
@@ -290,6 +296,15 @@ class Task:
     def items(self) -> int:
         """How many inputs the task has: more than one if it is a pack."""
         return self.terms.items or 1
+
+    @property
+    def is_spot(self) -> bool:
+        """Whether verifiers run only a sample of the items; see `spot.py`."""
+        return bool(self.terms.checks)
+
+    @property
+    def is_checked_by_workers(self) -> bool:
+        return self.terms.checks == "spot_by_workers"
 
     @property
     def has_open_lease(self) -> bool:
@@ -361,7 +376,8 @@ class Duty:
     f+1 members that hold it. judge: score `output`, then seal the score. accept: the requester may
     say what the output is worth. answer: run the capability and seal its answers, for `budget`
     credits. open_answer: open them. ask: the requester may have more agents vote. inventory: say
-    whose statements for the overdue `phase` you hold.
+    whose statements for the overdue `phase` you hold. sample: run a sample of the items, or the
+    disputed ones, and seal their results. open_sample: open them.
     `deposit` is what a bid locks.
     """
 

@@ -22,6 +22,7 @@ from protocols.economy.operations.operation import (
     RevealWork,
 )
 from protocols.economy.operations.payments import PayAll, Transfers
+from protocols.economy.operations.samples import OpenRechecks, OpenSamples
 from protocols.economy.operations.tasks import GiveKeys
 from protocols.economy.operations.votes import AskVoters, OpenAnswers, SealAnswers
 
@@ -66,7 +67,8 @@ VERSIONS = (
         5,
         "leases last until the deadline, tasks wait for agents with room, a lone bidder gets its "
         "bid, checks have a fee of their own, bad input is paid for, and a first wrong result "
-        "costs a fine instead of the bond. One task may hold many inputs. "
+        "costs a fine instead of the bond. One task may hold many inputs, "
+        "of which verifiers may check a sample. "
         "Writers of cells can no longer end actors. "
         "This version is a draft: later releases may change it "
         "and may not open its ledgers",
@@ -86,6 +88,8 @@ ADDED: tuple[Added, ...] = (
     Added(OpenAnswers, None, 3),
     Added(Transfers, None, 4),
     Added(Offer, "again", 5),
+    Added(OpenSamples, None, 5),
+    Added(OpenRechecks, None, 5),
 )
 SEALED_SINCE = 3
 """The version since which the terms of a task may say `sealed`."""
@@ -148,6 +152,8 @@ def _find_work_field(body: msgspec.Struct) -> str | None:
             return "rejection"
         case OpenTasks(tasks) if any(task.terms.items for task in tasks):
             return "items"
+        case OpenTasks(tasks) if any(task.terms.checks for task in tasks):
+            return "checks"
         case Offer(capabilities) if any(each.packs for each in capabilities):
             return "packs"
         case CommitWork(seals) if any(seal.run_us is not msgspec.UNSET for seal in seals):

@@ -32,6 +32,7 @@ from protocols.economy.model import (
     Vouched,
     Work,
 )
+from protocols.economy.sampling import Spot
 from protocols.economy.semantics import SUPPORTED, UnsupportedSemantics
 from protocols.economy.statefile_auctions import AuctionRecord, dump_auction, load_auction
 from protocols.economy.unbondings import Unbonding, Unbondings
@@ -125,6 +126,7 @@ class PacingRecord(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_
     beats: tuple[tuple[bytes, int], ...]
     rejections: tuple[tuple[bytes, str], ...]
     packs: tuple[tuple[bytes, PackRoot], ...]
+    spot: Spot
 
 
 class EpochRecord(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
@@ -310,6 +312,7 @@ def _load_pacing(record: StateRecord, books: Books) -> None:
             task.works[key].rejection = code
         for key, pack in each.packs:
             task.works[key].pack = pack
+        task.spot = each.spot
     for key, capability, count in record.slots:
         books.agents[key].slots[capability] = count
     for key, refused_ms in record.refusals:
@@ -417,6 +420,7 @@ def _dump_pacing(task: Task) -> PacingRecord:
         beats=tuple(sorted(task.beats.items())),
         rejections=tuple(sorted((k, w.rejection) for k, w in task.works.items() if w.rejection)),
         packs=tuple((k, w.pack) for k, w in sorted(task.works.items()) if w.pack),
+        spot=task.spot,
     )
 
 

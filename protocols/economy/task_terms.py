@@ -4,6 +4,7 @@ import msgspec
 
 from crdt.facts import TaskTerms, Verification
 from identity.schema import U63_MAX
+from protocols.economy import sampling
 from protocols.economy.model import Refused, Task, compute_share
 from protocols.genesis import MEMBERS_MAX, PPM, Parameters
 from protocols.votes.answers import find_fault
@@ -85,7 +86,7 @@ def compute_draws_max(
     escalation."""
     match verification:
         case "exact":
-            return members
+            return max(members, sampling.WORKERS_MAX) if terms.checks else members
         case "judged":
             return terms.panel * (rules.rounds_max + 1)
         case "accepted" | "votes":
@@ -104,6 +105,9 @@ def compute_escrow(
     if terms.verification == "votes":
         return budget
     fee = compute_check_fee(rules, terms, budget)
+    if terms.checks:
+        items = terms.items or 1
+        fee = sampling.FEES_PER_MEMBER * sampling.compute_sample_fee(fee, items, items)
     possible = {verification or terms.verification}
     if verification is None and terms.or_judged:
         possible.add("judged")
@@ -116,6 +120,8 @@ def count_draws(rules: Parameters, members: int, task: Task) -> int:
     may be drawn."""
     fee = compute_check_fee(rules, task.terms, task.budget)
     draws = compute_draws_max(rules, members, task.verification, task.terms)
+    if task.is_checked_by_workers:
+        return sampling.WORKERS_MAX
     return draws if fee or task.verification != "exact" else MEMBERS_MAX
 
 
@@ -124,7 +130,11 @@ def compute_bond_min(rules: Parameters, terms: TaskTerms, budget: int) -> int:
 
     A result that is verified with probability p only must be a bad bet for a liar with all the
     agreements it may hold: p * bond > 2 * price * `awards_active_max`, the budget for the price.
+    With spot checks it covers one task; `spot_bonds.py` counts those that an agent holds at once.
     """
+    if terms.checks == "spot":
+        at_risk = sampling.compute_bond_at_risk(rules, budget, terms.items or 1)
+        return min(max(rules.bond_min, at_risk), U63_MAX)
     if terms.audit_ppm == PPM:
         return rules.bond_min
     at_risk = 2 * budget * rules.awards_active_max * PPM // terms.audit_ppm + 1
@@ -152,6 +162,8 @@ def check_terms(rules: Parameters, terms: TaskTerms, duration_ms: int, budget: i
     is_exact = terms.verification == "exact"
     if not is_exact and (terms.or_judged or terms.audit_ppm < PPM):
         raise Refused("terms_only_for_exact")
+    if terms.checks and (not is_exact or terms.or_judged or terms.sealed or terms.audit_ppm < PPM):
+        raise Refused("terms_not_for_spot_checks")
 
 
 def _check_votes(terms: TaskTerms, budget: int) -> None:

@@ -192,12 +192,12 @@ DEFECTS: tuple[Defect, ...] = (
     make(
         "verifiers_drawn_by_task",
         "verifiers are known before the result is sealed",
-        (f"{VERIFICATION}:_list_pool", "compute_draw(books.seed,", "compute_draw(task.seed,"),
+        (f"{VERIFICATION}:list_pool", "compute_draw(books.seed,", "compute_draw(task.seed,"),
     ),
     make(
         "executor_verifies",
         "an executor may verify its own work",
-        (f"{VERIFICATION}:_list_pool", "key != task.executor and ", ""),
+        (f"{VERIFICATION}:list_pool", "key != task.executor and ", ""),
     ),
     make(
         "one_result_is_enough",

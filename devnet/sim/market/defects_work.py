@@ -60,7 +60,7 @@ WORK: tuple[Defect, ...] = (
     make(
         "refusing_is_free",
         "a verifier that gave no result keeps its rank",
-        (f"{TASKS}.verification:_list_pool", "has_refused(books, key)", "False"),
+        (f"{TASKS}.verification:list_pool", "has_refused(books, key)", "False"),
     ),
     make(
         "opened_too_early",
@@ -77,19 +77,19 @@ WORK: tuple[Defect, ...] = (
         "a party that calls good input bad is not fined",
         (
             f"{TASKS}.settlement:settle",
-            "if party not in liars:",
-            "if party not in liars and not task.works[party].rejection:",
+            "if fault.party not in liars:",
+            "if fault.party not in liars and not fault.is_rejection:",
         ),
     ),
     make(
         "first_difference_bans",
         "a machine that differs once loses its bond",
-        (f"{TASKS}.strikes:is_slashed", "if not task.under_v5:", "if True:"),
+        (f"{TASKS}.strikes:is_repeated", "if not task.under_v5:", "if True:"),
     ),
     make(
         "liar_is_never_banned",
         "a liar offers again after each strike, and keeps its bond",
-        (f"{TASKS}.strikes:is_slashed", "return task.awarded_ms >=", "return 0 >="),
+        (f"{TASKS}.strikes:is_repeated", "return task.awarded_ms >=", "return 0 >="),
     ),
     make(
         "silence_until_the_deadline",

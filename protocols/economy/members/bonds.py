@@ -11,6 +11,7 @@ from identity.schema import U63_MAX
 from protocols.economy.books import Books, compute_moves
 from protocols.economy.model import OrderedOperation, Refused
 from protocols.economy.operations.operation import Bond, Unbond
+from protocols.economy.tasks.spot_bonds import sum_at_risk
 from protocols.economy.unbondings import Unbonding
 
 
@@ -72,7 +73,7 @@ def _compute_bond_needed(books: Books, account: bytes) -> int:
     agent = books.agents.get(account)
     if agent is not None and agent.active:
         bonds = [task.bond_min for task in books.tasks.values() if task.executor == account]
-        needed = max(needed, books.parameters.bond_min, *bonds)
+        needed = max(needed, books.parameters.bond_min, sum_at_risk(books, account), *bonds)
     bids = (task.bids.get(account) for task in books.bidding.values() if task.under_v5)
     if any(bid and bid.commitment for bid in bids):  # it is fined if it keeps a bid closed
         needed = max(needed, books.parameters.bond_min)

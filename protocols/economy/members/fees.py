@@ -24,6 +24,7 @@ from protocols.economy.operations.operation import (
     RevealWork,
     Unbond,
 )
+from protocols.economy.operations.samples import OpenRechecks, OpenSamples
 from protocols.economy.operations.tasks import AcceptWork, Heartbeat, RevealScores
 from protocols.economy.operations.upgrades import AnnounceSemantics, ConsentUpgrade
 from protocols.economy.operations.variables import CommitReport, RevealReport
@@ -34,6 +35,7 @@ SINCE = 2
 ANSWERS = (
     *(CommitBids, RevealBids, CommitWork, RevealWork, RevealScores, Heartbeat, AcceptWork),
     *(Inventory, CommitReport, RevealReport, SealAnswers, AskVoters, OpenAnswers),
+    *(OpenSamples, OpenRechecks),
 )
 """Operations whose every item is taken once, and only where it is waited for."""
 FROM_BOND = (

@@ -29,6 +29,7 @@ from protocols.economy.operations.borders import ReopenBorder
 from protocols.economy.operations.cells import NameWriter, Prepay, WriteCell
 from protocols.economy.operations.members import TakePlace, VoteMember
 from protocols.economy.operations.payments import PayAll, Transfers
+from protocols.economy.operations.samples import OpenRechecks, OpenSamples
 from protocols.economy.operations.solutions import SubmitSolution
 from protocols.economy.operations.tasks import (
     AcceptWork,
@@ -347,6 +348,8 @@ AnyBody = (
     | AskVoters
     | OpenAnswers
     | Transfers
+    | OpenSamples
+    | OpenRechecks
 )
 
 

@@ -53,6 +53,8 @@ from protocols.economy.tasks.endings import end_task, open_pool
 from protocols.economy.tasks.packs import check_pack_terms
 from protocols.economy.tasks.retries import end_round, list_askable
 from protocols.economy.tasks.slashing import pause
+from protocols.economy.tasks.spot_bonds import can_cover
+from protocols.economy.tasks.spot_terms import assign_checks
 
 BLOCKED_MAX = 16
 """Queued tasks of one capability that are looked at in vain per batch, before it is left."""
@@ -69,8 +71,9 @@ def open_tasks(books: Books, ordered: OrderedOperation, body: OpenTasks) -> list
     rejected: list[tuple[int, str]] = []
     checked: list[tuple[TaskSpec, Verification]] = []
     escrow = body.pool
-    for index, spec in enumerate(body.tasks):
+    for index, named in enumerate(body.tasks):
         try:
+            spec = assign_checks(books, ordered.signer, named)
             if len(holders.get(spec.input, ())) <= books.committee.f:
                 raise Refused("input_not_held")
             mode = _check_spec(books, ordered.signer, spec)
@@ -121,7 +124,7 @@ def _check_spec(books: Books, requester: bytes, spec: TaskSpec) -> Verification:
     verification = terms.verification
     if verification == "exact":
         members = sum(books.committee.is_member(key) for key in eligible)
-        if members >= books.agreeing_min:
+        if members >= books.agreeing_min or terms.checks:
             bond_min = compute_bond_min(rules, terms, spec.budget)
             if all(books.get_standing_bond(key) < bond_min for key in eligible):
                 raise Refused("bonds_too_small_to_sample")
@@ -375,7 +378,7 @@ def award(books: Books, task: Task) -> None:
     for key, bid in sorted(task.bids.items()):
         if bid.price is None or bid.price > task.budget:
             continue
-        if _has_room(books, task, key):
+        if _has_room(books, task, key) and can_cover(books, task, key):
             bids.append(mechanisms.Bid(key, bid.price, task.invited[key]))
         else:
             skipped.append(key)

@@ -4,6 +4,7 @@ from crdt.facts import Move
 from protocols.economy.books import Books, compute_moves
 from protocols.economy.model import Task, compute_share
 from protocols.economy.tasks.slashing import compute_fine_moves
+from protocols.economy.tasks.spot_bonds import note_award
 
 
 def fine_unopened(
@@ -18,6 +19,7 @@ def fine_unopened(
 
 def adjust_deposit(books: Books, task: Task, winner: bytes) -> tuple[Move, ...]:
     """Turn the winner's bid deposit into a share of the price, as far as its free credits go."""
+    note_award(books, task, winner)
     locked, free = task.deposit, books.stake.get(winner, "free")
     task.deposit = min(compute_share(task.price, books.parameters.deposit_ppm), locked + free)
     if task.deposit < locked:

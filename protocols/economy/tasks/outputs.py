@@ -7,7 +7,7 @@ counts; an executor that cannot show their receipts has given no result.
 
 from crdt.facts import DeliveryBegan, OutputHeld, WorkAnswered
 from protocols.economy.books import Books
-from protocols.economy.model import Refused, Task
+from protocols.economy.model import Refused, Task, get_result
 from protocols.economy.operations.tasks import AcceptWork
 from protocols.economy.task_terms import compute_accept_ms
 from protocols.economy.tasks import panel
@@ -57,20 +57,27 @@ def close_delivery(books: Books, task: Task) -> None:
     if is_asked:
         time_ms = compute_accept_ms(books.parameters, task.terms)
         books.enter_stage(task, "acceptance", (task.requester,), time_ms)
-    books.emit(
-        OutputHeld(
-            task=task.id,
-            round=task.round,
-            output=work.output,
-            output_bytes=work.output_bytes,
-            holders=task.holders,
-            deadline_ms=task.stage_deadline_ms if is_asked else None,
-        )
-    )
+    announce_held(books, task, task.stage_deadline_ms if is_asked else None)
     if task.verification == "judged":
         panel.draw(books, task, escalated=False)
     elif task.verification == "exact":  # the draw spared it the audit
         settle_undisputed(books, task, compute_verdict(books, task))
+
+
+def announce_held(books: Books, task: Task, answer_ms: int | None) -> None:
+    """Record that members hold the executor's output. `answer_ms` is the requester's deadline."""
+    result = get_result(task)
+    assert result is not None
+    books.emit(
+        OutputHeld(
+            task=task.id,
+            round=task.round,
+            output=result[0],
+            output_bytes=result[1],
+            holders=task.holders,
+            deadline_ms=answer_ms,
+        )
+    )
 
 
 def accept_work(books: Books, signer: bytes, item: AcceptWork) -> None:
@@ -80,8 +87,10 @@ def accept_work(books: Books, signer: bytes, item: AcceptWork) -> None:
         raise Refused("not_requester")
     if task.stage != "acceptance":
         raise Refused("too_early" if task.verification == "accepted" else "not_asked")
+    if task.is_spot and 0 < item.paid_ppm < PPM:
+        raise Refused("all_or_nothing")
     task.answer_ppm = item.paid_ppm
-    _emit_answer(books, task, item.paid_ppm, silent=False)
+    announce_answer(books, task, item.paid_ppm, silent=False)
     books.hear(task, signer)
 
 
@@ -89,12 +98,12 @@ def close_acceptance(books: Books, task: Task) -> None:
     """The requester answered, or its silence pays in full; nobody called that excellent."""
     answer = task.answer_ppm
     if answer is None:
-        _emit_answer(books, task, PPM, silent=True)
+        announce_answer(books, task, PPM, silent=True)
     verdict = compute_verdict(books, task, is_excellent=answer is not None)
     settle_undisputed(books, task, verdict.dispute(PPM if answer is None else answer))
 
 
-def _emit_answer(books: Books, task: Task, paid_ppm: int, *, silent: bool) -> None:
+def announce_answer(books: Books, task: Task, paid_ppm: int, *, silent: bool) -> None:
     books.emit(
         WorkAnswered(
             task=task.id,

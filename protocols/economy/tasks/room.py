@@ -13,6 +13,7 @@ from protocols.auction.commit_reveal import compute_draw
 from protocols.economy.books import Books
 from protocols.economy.model import Task
 from protocols.economy.tasks.retries import list_askable
+from protocols.economy.tasks.spot_bonds import can_cover
 from protocols.genesis import PPM
 
 DRAWN_PARTS = 3
@@ -29,6 +30,7 @@ def choose_bidders(books: Books, task: Task) -> list[bytes] | Literal["blocked",
         task.declined = ()
     agents = list_undeclined(books, task)
     rooms = {key: count_room(books, key, task.capability) for key in agents}
+    rooms |= {key: 0 for key in agents if not can_cover(books, task, key)}
     if not any(rooms.values()):
         sellers = books.list_eligible(task.capability, b"", None)
         has_room = any(count_room(books, key, task.capability) for key in sellers)

@@ -16,6 +16,7 @@ from crdt.facts.tasks import PackRoot
 from crdt.reputation import compute_allowance
 from protocols.economy.books import Books, compute_moves
 from protocols.economy.model import Task, compute_share, get_result
+from protocols.economy.sampling import compute_spot_fine
 from protocols.economy.task_terms import compute_bonus, compute_check_fee
 from protocols.economy.tasks import packs, strikes
 from protocols.economy.tasks.bidding import retry_task
@@ -86,6 +87,34 @@ def settle_unopened(books: Books, task: Task) -> Grade:
     return _pay(books, task, verdict, compute_fine_moves(books, task.executor, due))
 
 
+def settle_undelivered(books: Books, task: Task) -> None:
+    """The executor did not deliver a result that verifiers have sampled. It pays the fine of a lie:
+    otherwise it could lie, and deliver only while the verifiers seem to have missed that."""
+    executor, due = task.executor, compute_spot_fine(task.price, task.items)
+    assert executor is not None
+    due = 0 if task.is_checked_by_workers else due
+    locked = min(due, task.deposit)
+    task.deposit -= locked
+    moves = compute_moves((executor, "locked", COMMON, "burned", locked))
+    moves += compute_fine_moves(books, executor, due - locked)
+    verdict = Verdict("poor", paid_ppm=0, slash_ppm=books.parameters.timeout_slash_ppm)
+    _pay(books, task, verdict, moves)
+
+
+def settle_wrong(books: Books, task: Task, *, is_liar: bool) -> Grade:
+    """The executor's result is outvoted, and not paid. A liar's deposit burns."""
+    if is_liar:
+        return _pay(books, task, Verdict("byzantine", paid_ppm=0, slash_ppm=PPM))
+    return _pay(books, task, Verdict("poor", paid_ppm=0))
+
+
+def settle_refused(books: Books, task: Task) -> None:
+    """The requester alone calls a result wrong that workers have checked. It has the output, so the
+    price burns, and the task fails."""
+    _pay(books, task, compute_verdict(books, task).dispute(0))
+    _end_settled(books, task, None, [], None)
+
+
 def fail_round(books: Books, task: Task, slash_ppm: int) -> None:
     """The executor gave no result: poor, and the task continues without it."""
     executor = task.executor
@@ -111,15 +140,16 @@ def fail_judged(books: Books, task: Task, judges: tuple[bytes, ...]) -> None:
     retry_task(books, task, executor)
 
 
-def end_undecided(books: Books, task: Task) -> None:
+def end_undecided(books: Books, task: Task, *, is_disputed: bool = False) -> None:
     """No result found enough agreement and no lie is proven: nobody is graded. Where results
     differ the executor is not asked again for this task: it may be the one that was wrong. Nor is
-    one that could not read the input."""
+    one that could not read the input. `is_disputed`: the results for a sampled item differ."""
     executor = _end_agreement(books, task)
     moves = compute_moves((executor, "locked", executor, "free", task.deposit))
     books.emit(Undecided(task=task.id, round=task.round, executor=executor, moves=moves))
     results = {(w.output, w.output_bytes) for w in task.works.values() if w.output is not None}
-    is_excluded = len(results) > 1 or is_unreadable(task, executor)
+    differ = is_disputed if task.is_spot else len(results) > 1
+    is_excluded = differ or is_unreadable(task, executor)
     retry_task(books, task, executor if is_excluded else None)
 
 
@@ -139,20 +169,19 @@ def settle(books: Books, task: Task, result: Result, holders: tuple[bytes, ...])
     # A machine with higher limits may do what others reject: that is unpaid, but no offence.
     is_binding = code is None and packs.is_whole(task, holders[0])
     guilty = [party for party in wrong if is_binding and packs.is_whole(task, party)]
-    liars = [party for party in guilty if strikes.is_slashed(books, task, party)]
+    faults = [strikes.make_fault(books, task, party, result[0]) for party in guilty]
+    liars = [fault.party for fault in faults if strikes.is_repeated(books, task, fault)]
     executor = task.executor
     assert executor is not None
-    if executor in liars:
-        grade = _pay(books, task, Verdict("byzantine", paid_ppm=0, slash_ppm=PPM))
-    elif executor in wrong:
-        grade = _pay(books, task, Verdict("poor", paid_ppm=0))
+    if executor in wrong:
+        grade = settle_wrong(books, task, is_liar=executor in liars)
     elif task.works[executor].output is None:
         grade = settle_unopened(books, task)
     else:
         grade = _pay(books, task, compute_verdict(books, task, is_excellent=code is None))
-    for party in guilty:
-        if party not in liars:
-            strikes.outvote(books, task, party, result[0])
+    for fault in faults:
+        if fault.party not in liars:
+            strikes.fine(books, task, fault)
     right = [key for key in holders if key in task.verifiers]
     output = result[0] if code is None else None
     _end_settled(books, task, output, right, executor if grade == "excellent" else None)

@@ -6,53 +6,71 @@ capability again and is outvoted again within `STRIKE_MS` is slashed.
 """
 
 from collections.abc import Collection
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 import msgspec
 
 from crdt.facts import OfferedCapability, Outvoted
 from protocols.economy.books import Books
 from protocols.economy.model import Strike, Task
+from protocols.economy.sampling import FINE_PRICES
 from protocols.economy.task_terms import compute_check_fee
 from protocols.economy.tasks.slashing import compute_fine_moves
 from protocols.genesis import PPM
 
 STRIKE_MS = 30 * 24 * 3_600_000
-FINE_PRICES = 2
-"""A wrong result costs so many times what it could have earned."""
 
 
-def is_slashed(books: Books, task: Task, party: bytes) -> bool:
+@dataclass(frozen=True, slots=True)
+class Fault:
+    """`party` revealed the digest `output`, and enough members agree on `result`. `due` is the fine
+    in credits."""
+
+    party: bytes
+    output: bytes
+    result: bytes
+    is_rejection: bool
+    due: int
+
+
+def make_fault(books: Books, task: Task, party: bytes, result: bytes) -> Fault:
+    """The fault of a party whose whole result differs from `result`."""
+    work = task.works[party]
+    assert work.output is not None
+    due = _compute_fine(books, task, party)
+    return Fault(party, work.output, result, bool(work.rejection), due)
+
+
+def is_repeated(books: Books, task: Task, fault: Fault) -> bool:
     """Whether the party's wrong result costs its bond. Tasks that were under way when it offered
     the capability again belong to its first strike."""
     if not task.under_v5:
         return True
-    strike = books.strikes.get((party, task.capability))
-    if strike is None or strike.renewed_ms is None or task.works[party].rejection:
+    strike = books.strikes.get((fault.party, task.capability))
+    if strike is None or strike.renewed_ms is None or fault.is_rejection:
         return False
     return task.awarded_ms >= strike.renewed_ms
 
 
-def outvote(books: Books, task: Task, party: bytes, result: bytes) -> None:
-    """Fine a party whose result differs from `result`. A rejection of the input may come from a
+def fine(books: Books, task: Task, fault: Fault) -> None:
+    """Fine a party for its wrong result. A rejection of the input may come from a
     passing fault of the machine, so it is fined but is no strike."""
-    work = task.works[party]
-    assert work.output is not None
-    is_strike = not work.rejection and (party, task.capability) not in books.strikes
+    party, output, result = fault.party, fault.output, fault.result
+    is_strike = not fault.is_rejection and (party, task.capability) not in books.strikes
     if is_strike:
-        strike = Strike(party, task.capability, task.id, work.output, result, books.time_ms)
+        strike = Strike(party, task.capability, task.id, output, result, books.time_ms)
         books.strikes[party, task.capability] = strike
         agent = books.agents[party]
         left = tuple(each for each in agent.capabilities if each.id != task.capability)
         books.set_offer(party, replace(agent, capabilities=left))
-    moves = compute_fine_moves(books, party, _compute_fine(books, task, party))
+    moves = compute_fine_moves(books, party, fault.due)
     books.emit(
         Outvoted(
             task=task.id,
             round=task.round,
             party=party,
             capability=task.capability,
-            output=work.output,
+            output=output,
             result=result,
             fine=sum(move.amount for move in moves),
             strike=is_strike,

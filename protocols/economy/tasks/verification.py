@@ -23,6 +23,7 @@ from protocols.economy.model import (
     Work,
 )
 from protocols.economy.operations.operation import RevealWork, WorkCommitment, WorkOpening
+from protocols.economy.sampling import WORKERS_DRAWN, WORKERS_MAX
 from protocols.economy.task_terms import compute_check_ms
 from protocols.economy.tasks.bidding import count_holders, find_round, retry_task
 from protocols.economy.tasks.checks import begin_checks, has_refused, hurry, is_alive, note_refusal
@@ -108,7 +109,7 @@ def _reveal_work(books: Books, signer: bytes, item: WorkOpening, holders: set[by
     runs it again, f+1 members must have said so. Raises Refused."""
     task = find_round(books, item.task, item.round)
     is_delivery = task.stage == "delivery"
-    is_opened_so = task.verification not in ("judged", "votes")
+    is_opened_so = task.verification not in ("judged", "votes") and not task.is_spot
     if not is_delivery and (task.stage not in REVEAL_STAGES or not is_opened_so):
         raise Refused("too_early")
     if signer not in task.waiting:
@@ -174,43 +175,53 @@ def close_lease(books: Books, task: Task) -> None:
         begin_delivery(books, task)
     else:
         needed = books.agreeing_min - books.committee.is_member(executor)
-        _draw(books, task, needed, escalated=False)
+        _draw(books, task, WORKERS_DRAWN if task.is_checked_by_workers else needed, escalated=False)
 
 
 def close_work(books: Books, task: Task) -> None:
     """The verifiers sealed their results, or the silent ones are proven late: open them."""
     if end_withheld(books, task):
         return
-    for verifier in tuple(task.waiting):
-        if not is_alive(books, task, verifier):
-            pause(books, verifier)
-        note_refusal(books, task, verifier)
-    escalated = task.stage == "extra_commit"
+    drop_unsealed(books, task)
     is_guarded = task.terms.sealed or task.under_v5
     if is_guarded and task.verification == "exact" and not may_agree(books, task):
         if not _ask_more(books, task):
             end_undecided(books, task)
         return
+    await_openings(books, task, books.parameters.reveal_phase_ms)
+
+
+def drop_unsealed(books: Books, task: Task) -> None:
+    """The verifiers that the task still waits for have sealed nothing in time."""
+    for verifier in tuple(task.waiting):
+        if not is_alive(books, task, verifier):
+            pause(books, verifier)
+        note_refusal(books, task, verifier)
+
+
+def await_openings(books: Books, task: Task, time_ms: int) -> None:
+    """Wait for everybody who has sealed a result and not opened it."""
     parties = [
         party
         for party, work in task.works.items()
         if work.commitment is not None and work.output is None and not books.is_banned(party)
     ]
-    books.enter_stage(
-        task,
-        "extra_reveal" if escalated else "work_reveal",
-        parties,
-        books.parameters.reveal_phase_ms,
-    )
+    stage: Phase = "extra_reveal" if task.stage == "extra_commit" else "work_reveal"
+    books.enter_stage(task, stage, parties, time_ms)
     books.emit(WorkClosed(task=task.id, round=task.round, deadline_ms=task.stage_deadline_ms))
 
 
-def evaluate(books: Books, task: Task) -> None:
-    """No more results will be opened: accept one, ask more members, or give up."""
+def drop_unopened(books: Books, task: Task) -> None:
+    """The parties that the task still waits for have not opened their results in time."""
     for party in tuple(task.waiting):
         pause(books, party)
         note_refusal(books, task, party)
         task.works[party].commitment = None  # nobody opens late, after having seen the others
+
+
+def evaluate(books: Books, task: Task) -> None:
+    """No more results will be opened: accept one, ask more members, or give up."""
+    drop_unopened(books, task)
     found = _find_agreement(books, task)
     if found is not None:
         # Only now is a failure the verifier's own: a requester can make every verifier fail.
@@ -232,24 +243,45 @@ def evaluate(books: Books, task: Task) -> None:
 
 def _ask_more(books: Books, task: Task) -> bool:
     """Have all members that are left do the work again, once; False when none is."""
-    is_first = task.stage in ("work_commit", "work_reveal")
-    room = task.draws_max - len(task.verifiers)
-    if not is_first or room <= 0 or not _list_pool(books, task):
+    return task.stage in ("work_commit", "work_reveal") and draw_rest(books, task)
+
+
+def draw_rest(books: Books, task: Task) -> bool:
+    """Draw all verifiers that are left; False when none is."""
+    if task.draws_max <= len(task.verifiers) or not list_pool(books, task):
         return False
-    _draw(books, task, books.committee.n, escalated=True)
+    _draw(
+        books,
+        task,
+        WORKERS_MAX if task.is_checked_by_workers else books.committee.n,
+        escalated=True,
+    )
     return True
 
 
 def _draw(books: Books, task: Task, count: int, *, escalated: bool) -> None:
     count = min(count, task.draws_max - len(task.verifiers))
-    pool = _list_pool(books, task)
+    pool = list_pool(books, task)
     drawn = tuple(sorted(pool[: max(0, count)]))
     others = [key for key in pool[len(drawn) : task.draws_max] if not books.agents[key].paused]
-    task.verifiers += drawn
+    has_others = len(others) >= len(drawn) and not escalated
+    ask_verifiers(books, task, drawn, escalated=escalated, has_substitutes=has_others)
+
+
+def ask_verifiers(
+    books: Books,
+    task: Task,
+    drawn: tuple[bytes, ...],
+    *,
+    escalated: bool,
+    has_substitutes: bool = False,
+) -> None:
+    """Wait for the sealed results of these verifiers."""
+    task.verifiers += tuple(key for key in drawn if key not in task.verifiers)
     stage: Phase = "extra_commit" if escalated else "work_commit"
     # A verifier does the executor's work again.
-    time_ms, has_others = compute_check_ms(books.parameters, task), len(others) >= len(drawn)
-    begin_checks(books, task, stage, drawn, time_ms, has_substitutes=has_others and not escalated)
+    time_ms = compute_check_ms(books.parameters, task)
+    begin_checks(books, task, stage, drawn, time_ms, has_substitutes=has_substitutes)
     books.emit(
         VerifiersDrawn(
             task=task.id,
@@ -270,15 +302,17 @@ def _is_audited(books: Books, task: Task) -> bool:
     return drawn * PPM >> 64 < task.terms.audit_ppm
 
 
-def _list_pool(books: Books, task: Task) -> list[bytes]:
-    """Members that may still be drawn, in the order of the draw. Who failed this task, or is
-    paused, comes last: a fee for verifying others must not make up for failing. From version 5 on,
-    who refused a check lately comes next to last, and the busy come after the idle."""
+def list_pool(books: Books, task: Task) -> list[bytes]:
+    """Members, or workers that check, that may still be drawn, in the order of the draw. Who failed
+    this task, or is paused, comes last: a fee for verifying others must not make up for failing.
+    From version 5 on, who refused a check lately comes next to last, and the busy come after the
+    idle."""
     eligible = books.list_eligible(task.capability, task.requester)
     pool = [
         key
         for key in books.select_able(eligible, task.capability, task.terms)
-        if books.committee.is_member(key) and key != task.executor and key not in task.verifiers
+        if task.is_checked_by_workers or books.committee.is_member(key)
+        if key != task.executor and key not in task.verifiers
     ]
     subject = task.id + task.round.to_bytes(2)
     pool.sort(

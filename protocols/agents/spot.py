@@ -1,0 +1,119 @@
+"""Spot checks in an agent: compares its sample with the executor's results, and opens it."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import TypeVar
+
+from crdt.facts.samples import ComparedItem
+from crdt.facts.tasks import PackRoot
+from crdt.log import compute_path, compute_root
+from econode.pack_format import LEFT_OUT
+from protocols.economy import sampling
+from protocols.economy.model import Task, get_result
+from protocols.economy.operations.operation import AnyBody
+from protocols.economy.operations.samples import (
+    OPENINGS_MAX,
+    OpenRechecks,
+    OpenSamples,
+    RecheckOpening,
+    SampleOpening,
+)
+from protocols.economy.operations.tasks import AcceptWork
+from protocols.economy.tasks.spot import list_disputes, make_claimed_leaf
+from protocols.genesis import PPM
+
+T = TypeVar("T")
+RunName = tuple[bytes, int, bool]
+"""Task, round, and whether the run is of disputed items."""
+
+
+@dataclass(frozen=True, slots=True)
+class Sample:
+    """The leaves of the items that a verifier ran, in their order.
+
+    `claimed` are the leaves of all items in the output of a pack, once the verifier has read that.
+    They are empty if the output is no result of the pack.
+    """
+
+    leaves: tuple[bytes, ...]
+    claimed: Sequence[bytes] | None = None
+
+    @property
+    def root(self) -> bytes:
+        return compute_root(self.leaves)
+
+
+def name_run(task: Task) -> RunName:
+    return task.id, task.round, bool(task.spot.disputed) or task.stage == "acceptance"
+
+
+def find_form_leaf(task: Task, claimed: Sequence[bytes]) -> bytes:
+    """The leaf for the form of a pack's delivered output, whose items have the leaves `claimed`."""
+    result = get_result(task)
+    assert result is not None
+    left_out = sum(leaf[0] == LEFT_OUT for leaf in claimed)
+    pack = PackRoot(compute_root(claimed), left_out) if claimed else None
+    return sampling.make_form_leaf(task.input, result[0], pack)
+
+
+def make_opening(task: Task, salt: bytes, sample: Sample) -> SampleOpening | RecheckOpening | None:
+    """The opening of a sealed sample; None until the executor's output has been read."""
+    if task.spot.disputed:
+        return RecheckOpening(task.id, task.round, salt, sample.leaves)
+    own = make_claimed_leaf(task)
+    claimed = sample.claimed if task.terms.items else (own,)
+    if claimed is None:
+        return None
+    opened = (task.id, task.round, salt, sample.root)
+    if task.terms.items and (form := find_form_leaf(task, claimed)) != own:
+        return SampleOpening(*opened, ComparedItem(task.items, form, own))
+    numbers = sampling.list_sample(salt, task.items)
+    if not numbers:
+        return SampleOpening(*opened)
+    index = _choose_index(task, salt, sample.leaves, [claimed[number] for number in numbers])
+    compared = ComparedItem(numbers[index], sample.leaves[index], claimed[numbers[index]])
+    paths = compute_path(sample.leaves, index), compute_path(claimed, compared.item)
+    return SampleOpening(*opened, compared, *paths)
+
+
+def join_openings(openings: Sequence[SampleOpening | RecheckOpening]) -> list[AnyBody]:
+    """The fewest operations that hold these openings."""
+    samples = [each for each in openings if isinstance(each, SampleOpening)]
+    rechecks = [each for each in openings if isinstance(each, RecheckOpening)]
+    return [
+        *map(OpenSamples, split(samples, OPENINGS_MAX)),
+        *map(OpenRechecks, split(rechecks, OPENINGS_MAX)),
+    ]
+
+
+def settle_dispute(task: Task, own: Sample | None) -> AcceptWork:
+    """The requester's answer where workers disagree. `own` are its results for the disputed items,
+    if it could run them. An item for which it has none is accepted only if most workers agree with
+    the executor."""
+    disputes = list_disputes(task)
+    found = dict(zip(disputes, own.leaves, strict=True)) if own else {}
+    is_right = True
+    for number, leaves in disputes.items():
+        counted = [leaf for leaf in leaves.values() if leaf[0] != LEFT_OUT]
+        if number in found and found[number][0] != LEFT_OUT:
+            counted = [found[number]]
+        is_right &= 2 * counted.count(leaves.get(task.executor or b"", b"")) > len(counted)
+    return AcceptWork(task.id, task.round, PPM if is_right else 0)
+
+
+def split(items: Sequence[T], count_max: int) -> Iterator[tuple[T, ...]]:
+    """The items in parts of at most `count_max`, one part for each operation."""
+    for start in range(0, len(items), count_max):
+        yield tuple(items[start : start + count_max])
+
+
+def _choose_index(task: Task, salt: bytes, found: Sequence[bytes], claimed: Sequence[bytes]) -> int:
+    """The item of the sample to show. Of those that differ, one for which the verifier has an
+    output comes first: only that can prove a lie."""
+    pairs = enumerate(zip(found, claimed, strict=True))
+    differing = [index for index, pair in pairs if sampling.is_contradiction(*pair)]
+    if differing:
+        return min(differing, key=lambda index: (found[index][0], claimed[index][0]))
+    result = get_result(task)
+    assert result is not None
+    return sampling.choose_challenge(result[0], salt, len(found))

@@ -1,0 +1,59 @@
+"""Operations of spot checks: verifiers reveal their samples, and their runs of disputed items."""
+
+from typing import Annotated
+
+import msgspec
+
+from crdt.facts.samples import ComparedItem, Leaf
+from crdt.facts.tasks import Round
+from econode.pack_format import PACK_ITEMS_MAX
+from identity.schema import Digest, Salt
+from protocols.economy.operations.body import Body
+from protocols.genesis import MEMBERS_MAX
+
+OPENINGS_MAX = 16
+"""Samples or rechecks in one operation: so many of the largest fit into it."""
+
+MerklePath = Annotated[tuple[Digest, ...], msgspec.Meta(max_length=PACK_ITEMS_MAX.bit_length())]
+
+
+class SampleOpening(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A verifier's sample, which follows from `salt`, and the Merkle `root` over its results.
+
+    `compared` is an item whose results contradict each other, or else the challenged item.
+    `found_path` proves the verifier's result under `root`, and `claimed_path` the executor's under
+    the root of the pack.
+    """
+
+    task: Digest
+    round: Round
+    salt: Salt
+    root: Digest
+    compared: ComparedItem | msgspec.UnsetType = msgspec.UNSET
+    found_path: MerklePath = ()
+    claimed_path: MerklePath = ()
+
+
+class OpenSamples(Body, frozen=True, tag="open_samples"):
+    """Verifiers reveal the samples that they sealed by `CommitWork`."""
+
+    samples: Annotated[
+        tuple[SampleOpening, ...], msgspec.Meta(min_length=1, max_length=OPENINGS_MAX)
+    ]
+
+
+class RecheckOpening(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A verifier's results for the disputed items of a task, in their order."""
+
+    task: Digest
+    round: Round
+    salt: Salt
+    leaves: Annotated[tuple[Leaf, ...], msgspec.Meta(min_length=1, max_length=MEMBERS_MAX)]
+
+
+class OpenRechecks(Body, frozen=True, tag="open_rechecks"):
+    """Verifiers reveal the results for disputed items that they sealed by `CommitWork`."""
+
+    rechecks: Annotated[
+        tuple[RecheckOpening, ...], msgspec.Meta(min_length=1, max_length=OPENINGS_MAX)
+    ]

@@ -1,0 +1,88 @@
+"""The arithmetic of spot checks: samples, their fees, the fine, and what a task remembers of them.
+
+A lie about k of a pack's N items, each of price p, saves at most kp. One honest verifier finds it
+with a chance above k / (k + 32), and then the liar loses the pay Np and the fine 64p. So a single
+fine for each task makes every lie a loss, whatever the pack's size.
+"""
+
+import hashlib
+
+import msgspec
+
+from crdt.facts.tasks import PackRoot
+from econode.pack_format import LEFT_OUT, OUTPUT
+from protocols.auction.commit_reveal import compute_pack_digest
+from protocols.genesis import PPM, Parameters
+
+ONE_IN = 32
+"""A verifier runs each item again with a chance of one in so many."""
+FINE_PRICES = 2
+"""A wrong result costs so many times what it could have earned."""
+PAID_SPARE = 4
+"""A verifier is paid for at most twice the mean sample and so many runs more."""
+FEES_PER_MEMBER = 2
+"""The escrow holds so many of the highest fees for each member: a round in which the executor is
+caught pays its verifiers, too."""
+WORKERS_DRAWN, WORKERS_MAX = 2, 4
+"""Where workers check: how many take samples at first, and how many are asked in all."""
+
+
+class Spot(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
+    """What the verifiers of a task's present round have revealed.
+
+    `sampled`: each verifier whose check counts, and the size of its sample. `leaves`: party, item
+    and result, the executor's too. `disputed`: the items that further verifiers run, ascending.
+    `rechecked`: each of those verifiers, and how many of the items it ran.
+    """
+
+    sampled: tuple[tuple[bytes, int], ...] = ()
+    leaves: tuple[tuple[bytes, int, bytes], ...] = ()
+    disputed: tuple[int, ...] = ()
+    rechecked: tuple[tuple[bytes, int], ...] = ()
+
+
+def list_sample(salt: bytes, items: int) -> list[int]:
+    """The numbers of the items that a verifier with this secret runs, ascending."""
+    dice = hashlib.shake_256(b"econode/sample" + salt).digest(items)
+    return [number for number, each in enumerate(dice) if each < 256 // ONE_IN]
+
+
+def choose_challenge(output: bytes, salt: bytes, sampled: int) -> int:
+    """The index, in a verifier's sample, of the item that it must prove to have run. It follows
+    from the digest of the executor's `output`, which the verifier does not know when it seals."""
+    return int.from_bytes(hashlib.sha256(b"econode/challenge" + output + salt).digest()) % sampled
+
+
+def make_form_leaf(input: bytes, output: bytes, pack: PackRoot | None) -> bytes:
+    """The leaf that says which root the bytes of a pack's `output` have; None if they are no result
+    of the pack. Members vote on it as on an item, so a root that fits no output is a lie."""
+    form = compute_pack_digest(output, pack.root, pack.left_out) if pack else bytes(32)
+    return OUTPUT.to_bytes() + input + form
+
+
+def is_contradiction(first: bytes, second: bytes) -> bool:
+    """Whether two leaves of one item differ, although both machines gave a result."""
+    return first != second and LEFT_OUT not in (first[0], second[0])
+
+
+def count_paid_max(items: int) -> int:
+    """The most runs that one verifier is paid for. A verifier can try secrets until its sample is
+    large."""
+    return min(items, 2 * items // ONE_IN + PAID_SPARE)
+
+
+def compute_sample_fee(check_fee: int, items: int, runs: int) -> int:
+    """The share of the whole task's `check_fee` for so many runs, rounded up."""
+    return -(-check_fee * min(runs, count_paid_max(items)) // items)
+
+
+def compute_spot_fine(price: int, items: int) -> int:
+    """The executor's fine: twice an item's price, divided by the chance of its check."""
+    return -(-FINE_PRICES * ONE_IN * price // items)
+
+
+def compute_bond_at_risk(rules: Parameters, price: int, items: int, free: int | None = None) -> int:
+    """The part of the executor's fine that its deposit does not cover. `free` credits limit the
+    deposit."""
+    deposit = price * rules.deposit_ppm // PPM
+    return max(0, compute_spot_fine(price, items) - min(deposit, deposit if free is None else free))

@@ -1,0 +1,383 @@
+"""The rules of spot checks, from version 5 on: verifiers run a secret sample of a task's items.
+
+1. The executor seals its result, and verifiers are drawn as for any `exact` task.
+2. Each verifier runs its sample, and seals the Merkle root over its results.
+3. The executor delivers. Only now can verifiers learn its results.
+4. Each verifier opens its sample, and proves both results for one item: for one that differs, or
+   else for a challenged one, which shows that it did the work.
+5. Only if an item differs, the other members run that item. t equal results decide it.
+
+Where workers check instead of members, their results fine nobody, and the requester decides an item
+that differs. If it is silent, most of the workers' results do.
+"""
+
+from collections import Counter
+
+from msgspec import UNSET
+
+from crdt.facts.samples import ComparedItem, ItemsDisputed, RecheckOpened, SampleOpened, SpotChecked
+from crdt.log import compute_root, verify_path
+from econode.pack_format import LEFT_OUT, OUTPUT, REJECTED
+from protocols.auction.commit_reveal import compute_work_commitment
+from protocols.economy import sampling
+from protocols.economy.books import Books, Part, compute_moves
+from protocols.economy.model import REVEAL_STAGES, Refused, Task, Work
+from protocols.economy.operations.samples import RecheckOpening, SampleOpening
+from protocols.economy.task_terms import compute_accept_ms, compute_bonus, compute_check_fee
+from protocols.economy.tasks import outputs, settlement, strikes, verification
+from protocols.economy.tasks.bidding import find_round, retry_task
+from protocols.economy.tasks.checks import note_refusal
+from protocols.economy.tasks.sealed import may_agree
+from protocols.economy.tasks.slashing import pause, slash
+from protocols.genesis import PPM
+
+STAGES = ("work_commit", "extra_commit", "delivery", *REVEAL_STAGES, "acceptance")
+"""The stages that `close` ends."""
+
+_Votes = dict[int, dict[bytes, bytes]]
+"""The revealed leaves, by item and party."""
+
+
+# --- openings ----------------------------------------------------------------------------------
+
+
+def open_sample(books: Books, signer: bytes, item: SampleOpening) -> None:
+    """Take a verifier's sample. Raises Refused."""
+    task = _find_opening(books, signer, item, item.root)
+    if task.spot.disputed:
+        raise Refused("too_late")
+    sample, compared = sampling.list_sample(item.salt, task.items), item.compared
+    if compared is UNSET:
+        if sample:
+            raise Refused("item_not_proven")
+    elif not _is_proven(task, item, compared, sample):
+        raise Refused("item_not_proven")
+    task.works[signer].output = item.root
+    if compared is not UNSET:
+        assert task.executor is not None
+        _note_leaf(task, signer, compared.item, compared.found)
+        _note_leaf(task, task.executor, compared.item, compared.claimed)
+    # A verifier that has no result for the challenged item has not shown that it ran anything.
+    if compared is UNSET or compared.found[0] != LEFT_OUT or compared.claimed[0] == LEFT_OUT:
+        task.spot.sampled += ((signer, len(sample)),)
+    books.emit(
+        SampleOpened(
+            task=task.id,
+            round=task.round,
+            party=signer,
+            salt=item.salt,
+            sampled=len(sample),
+            compared=compared,
+        )
+    )
+    books.hear(task, signer)
+
+
+def open_recheck(books: Books, signer: bytes, item: RecheckOpening) -> None:
+    """Take a verifier's results for the disputed items. Raises Refused."""
+    root = compute_root(item.leaves)
+    task = _find_opening(books, signer, item, root)
+    if len(item.leaves) != len(task.spot.disputed):
+        raise Refused("commitment_mismatch")
+    task.works[signer].output = root
+    for number, leaf in zip(task.spot.disputed, item.leaves, strict=True):
+        _note_leaf(task, signer, number, leaf)
+    if runs := sum(leaf[0] != LEFT_OUT for leaf in item.leaves):
+        task.spot.rechecked += ((signer, runs),)
+    books.emit(RecheckOpened(task=task.id, round=task.round, party=signer, leaves=item.leaves))
+    books.hear(task, signer)
+
+
+def make_claimed_leaf(task: Task) -> bytes:
+    """The executor's leaf that follows from its opening alone: that of a task's only input, or that
+    of the form of a pack's output."""
+    work = _get_delivery(task)
+    assert work.output is not None
+    if task.terms.items:
+        return sampling.make_form_leaf(task.input, work.output, work.pack)
+    return OUTPUT.to_bytes() + task.input + work.output
+
+
+def _find_opening(
+    books: Books, signer: bytes, item: SampleOpening | RecheckOpening, root: bytes
+) -> Task:
+    """The task that waits for the signer to open `root`. Raises Refused."""
+    task = find_round(books, item.task, item.round)
+    if not task.is_spot or task.stage not in REVEAL_STAGES:
+        raise Refused("too_early")
+    if signer not in task.waiting:
+        raise Refused("nothing_to_reveal")
+    where = (books.committee.network, books.committee.id, task.id, task.round, signer)
+    if compute_work_commitment(*where, root, 0, item.salt) != task.works[signer].commitment:
+        raise Refused("commitment_mismatch")
+    return task
+
+
+def _is_proven(task: Task, item: SampleOpening, compared: ComparedItem, sample: list[int]) -> bool:
+    number, found, claimed = compared.item, compared.found, compared.claimed
+    work = _get_delivery(task)
+    assert work.output is not None
+    differs = sampling.is_contradiction(found, claimed)
+    if number == task.terms.items:
+        return differs and found[0] == OUTPUT and claimed == make_claimed_leaf(task)
+    if number not in sample:
+        return False
+    index = sample.index(number)
+    if not differs and index != sampling.choose_challenge(work.output, item.salt, len(sample)):
+        return False
+    if not verify_path(found, index, len(sample), item.found_path, item.root):
+        return False
+    if work.pack is None:
+        return claimed == make_claimed_leaf(task)
+    return verify_path(claimed, number, task.items, item.claimed_path, work.pack.root)
+
+
+def _get_delivery(task: Task) -> Work:
+    assert task.executor is not None
+    return task.works[task.executor]
+
+
+def _note_leaf(task: Task, party: bytes, number: int, leaf: bytes) -> None:
+    """A party's first result for an item is the one that counts."""
+    if all(each[:2] != (party, number) for each in task.spot.leaves):
+        task.spot.leaves += ((party, number, leaf),)
+
+
+def _count_runs(task: Task) -> dict[bytes, int]:
+    """How many items each verifier has shown that it ran."""
+    runs = dict(task.spot.sampled)
+    for key, count in task.spot.rechecked:
+        runs[key] = runs.get(key, 0) + count
+    return runs
+
+
+# --- stages ------------------------------------------------------------------------------------
+
+
+def close(books: Books, task: Task) -> None:
+    """Everybody whom one of `STAGES` waits for has answered, or is proven late."""
+    if task.stage == "delivery":
+        _close_delivery(books, task)
+    elif task.stage == "acceptance":
+        _close_acceptance(books, task)
+    elif task.stage in REVEAL_STAGES:
+        verification.drop_unopened(books, task)
+        (_evaluate_workers if task.is_checked_by_workers else _evaluate)(books, task)
+    else:
+        verification.drop_unsealed(books, task)
+        if task.holders:
+            _await_openings(books, task)
+        elif may_agree(books, task):
+            outputs.begin_delivery(books, task)
+        elif not verification.draw_rest(books, task):
+            settlement.end_undecided(books, task)
+
+
+def _close_delivery(books: Books, task: Task) -> None:
+    executor, work = task.executor, _get_delivery(task)
+    assert executor is not None
+    if work.output is None:
+        pause(books, executor)
+        settlement.settle_undelivered(books, task)
+        retry_task(books, task, executor)
+    elif work.rejection:
+        settlement.end_rejected(books, task, work.rejection)
+    else:
+        outputs.announce_held(books, task, None)
+        _await_openings(books, task)
+
+
+def _await_openings(books: Books, task: Task) -> None:
+    """Verifiers fetch the output first, so they have as long as its delivery had."""
+    verification.await_openings(books, task, books.parameters.delivery_phase_ms)
+
+
+def _evaluate(books: Books, task: Task) -> None:
+    """No more openings will come: decide, ask more members, or give up."""
+    assert task.executor is not None
+    checkers = {task.executor, *dict(task.spot.sampled)}
+    is_checked = sum(_counts(books, key) for key in checkers) >= books.agreeing_min
+    votes = list_disputes(task)
+    agreed = {n: leaf for n, each in votes.items() if (leaf := _find_agreed(books, each))}
+    wrong = tuple(n for n, leaf in agreed.items() if leaf != votes[n][task.executor])
+    undecided = tuple(number for number in votes if number not in agreed)
+    if wrong or (is_checked and not undecided):
+        _settle(books, task, votes, agreed, wrong)
+        return
+    if not task.spot.disputed:
+        if not is_checked and verification.draw_rest(books, task):
+            return
+        if undecided and _dispute(books, task, votes, undecided):
+            return
+    task.spot = sampling.Spot()
+    settlement.end_undecided(books, task, is_disputed=bool(undecided))
+
+
+def _evaluate_workers(books: Books, task: Task) -> None:
+    """`_evaluate` where workers check."""
+    votes = list_disputes(task)
+    if votes and (task.spot.disputed or not _dispute(books, task, votes, tuple(votes))):
+        time_ms = compute_accept_ms(books.parameters, task.terms)
+        books.enter_stage(task, "acceptance", (task.requester,), time_ms)
+        outputs.announce_held(books, task, task.stage_deadline_ms)
+    elif not votes and task.spot.sampled:
+        _settle(books, task, votes, {}, ())
+    elif not votes and not verification.draw_rest(books, task):
+        task.spot = sampling.Spot()
+        settlement.end_undecided(books, task)
+
+
+def _close_acceptance(books: Books, task: Task) -> None:
+    """The requester has decided the disputed items, or is silent. A result that most workers
+    contradict is auctioned again; one that only the requester refuses is not."""
+    executor, votes = task.executor, list_disputes(task)
+    assert executor is not None
+    outvoted = list_outvoted(task)
+    is_accepted = not outvoted if task.answer_ppm is None else task.answer_ppm == PPM
+    if task.answer_ppm is None:
+        outputs.announce_answer(books, task, PPM if is_accepted else 0, silent=True)
+    wrong = () if is_accepted else outvoted or tuple(votes)
+    unpaid = {
+        party
+        for number, leaves in votes.items()
+        for party, leaf in leaves.items()
+        if sampling.is_contradiction(leaf, leaves[executor]) != (number in wrong)
+    }
+    _pay_verifiers(books, task, unpaid, wrong)
+    task.spot = sampling.Spot()
+    if is_accepted:
+        settlement.settle_undisputed(books, task, settlement.compute_verdict(books, task))
+    elif outvoted:
+        settlement.fail_round(books, task, 0)
+    else:
+        settlement.settle_refused(books, task)
+
+
+def list_outvoted(task: Task) -> tuple[int, ...]:
+    """The disputed items for which most workers, the executor included, agree on another result
+    than the executor's."""
+    outvoted = []
+    for number, leaves in list_disputes(task).items():
+        counted = Counter(leaf for leaf in leaves.values() if leaf[0] != LEFT_OUT)
+        ((leaf, count),) = counted.most_common(1)
+        if 2 * count > counted.total() and leaf != leaves.get(task.executor or b""):
+            outvoted.append(number)
+    return tuple(outvoted)
+
+
+def list_disputes(task: Task) -> _Votes:
+    """The items for which a result contradicts the executor's, ascending."""
+    votes: _Votes = {}
+    for party, number, leaf in sorted(task.spot.leaves, key=lambda each: each[1]):
+        votes.setdefault(number, {})[party] = leaf
+    executor = task.executor
+    assert executor is not None
+    return {
+        number: each
+        for number, each in votes.items()
+        if any(sampling.is_contradiction(leaf, each[executor]) for leaf in each.values())
+    }
+
+
+def _find_agreed(books: Books, leaves: dict[bytes, bytes]) -> bytes | None:
+    """The one result that t members revealed."""
+    counted = Counter(x for key, x in leaves.items() if _counts(books, key) and x[0] != LEFT_OUT)
+    agreed = [leaf for leaf, count in counted.items() if count >= books.agreeing_min]
+    return agreed[0] if len(agreed) == 1 else None
+
+
+def _counts(books: Books, key: bytes) -> bool:
+    return books.committee.is_member(key) and not books.is_banned(key)
+
+
+def _dispute(books: Books, task: Task, votes: _Votes, items: tuple[int, ...]) -> bool:
+    """Have all other verifiers run these items; False when none is left."""
+    fresh = verification.list_pool(books, task)[: max(0, task.draws_max - len(task.verifiers))]
+    known = [k for k in task.verifiers if k in task.works and task.works[k].output]
+    able = [key for key in (*known, *fresh) if not books.is_banned(key)]
+    drawn = sorted(key for key in able if any(key not in votes[number] for number in items))
+    if not drawn:
+        return False
+    task.spot.disputed = items
+    for key in drawn:
+        task.works.pop(key, None)
+    books.emit(ItemsDisputed(task=task.id, round=task.round, items=items))
+    verification.ask_verifiers(books, task, tuple(drawn), escalated=True)
+    return True
+
+
+# --- settlement --------------------------------------------------------------------------------
+
+
+def _settle(
+    books: Books, task: Task, votes: _Votes, agreed: dict[int, bytes], wrong: tuple[int, ...]
+) -> None:
+    """Pay the verifiers that were right and fine whoever was outvoted. Then accept the result, or
+    auction the task again if items are `wrong`."""
+    executor, round_ = task.executor, task.round
+    assert executor is not None
+    outvoted = [
+        (party, leaf, result)
+        for number, result in agreed.items()
+        for party, leaf in sorted(votes[number].items())
+        if sampling.is_contradiction(leaf, result)
+    ]
+    for key in task.verifiers:
+        if key in task.works and task.works[key].commitment is None:
+            note_refusal(books, task, key)
+    _pay_verifiers(books, task, {party for party, _, _ in outvoted}, wrong)
+    faults = _list_faults(books, task, outvoted)
+    liars = [fault.party for fault in faults if strikes.is_repeated(books, task, fault)]
+    task.spot = sampling.Spot()
+    if wrong:
+        settlement.settle_wrong(books, task, is_liar=executor in liars)
+    for fault in faults:
+        if fault.party not in liars:
+            strikes.fine(books, task, fault)
+    if wrong:
+        retry_task(books, task, executor)
+    else:
+        settlement.settle_undisputed(books, task, settlement.compute_verdict(books, task))
+    for liar in liars:
+        slash(books, liar, task, round_)
+
+
+def _list_faults(
+    books: Books, task: Task, outvoted: list[tuple[bytes, bytes, bytes]]
+) -> list[strikes.Fault]:
+    """One fault for each party, the gravest. A machine with higher limits may do what others
+    reject: that is unpaid, but no offence."""
+    fee = min(task.price, compute_check_fee(books.parameters, task.terms, task.budget))
+    runs, faults = _count_runs(task), dict[bytes, strikes.Fault]()
+    for party, leaf, result in sorted(outvoted, key=lambda each: each[1][0] == REJECTED):
+        if party in faults or result[0] != OUTPUT:
+            continue
+        earned = sampling.compute_sample_fee(fee, task.items, max(1, runs.get(party, 0)))
+        due = sampling.FINE_PRICES * earned
+        if party == task.executor:
+            due = sampling.compute_spot_fine(task.price, task.items)
+        faults[party] = strikes.Fault(party, leaf[-32:], result[-32:], leaf[0] == REJECTED, due)
+    return list(faults.values())
+
+
+def _pay_verifiers(books: Books, task: Task, unpaid: set[bytes], wrong: tuple[int, ...]) -> None:
+    """Each is paid for its runs, as far as the escrow goes beyond the budget and its bonus."""
+    rules = books.parameters
+    fee = compute_check_fee(rules, task.terms, task.budget)
+    kept = task.budget + compute_bonus(rules, task.terms, task.budget)
+    runs = {key: count for key, count in _count_runs(task).items() if key not in unpaid}
+    parts: list[Part] = []
+    for key, count in runs.items():
+        paid = min(sampling.compute_sample_fee(fee, task.items, count), task.escrow - kept)
+        task.escrow -= paid
+        parts.append((task.requester, "escrow", key, "free", paid))
+    books.emit(
+        SpotChecked(
+            task=task.id,
+            round=task.round,
+            verifiers=tuple(sorted(runs)),
+            runs=sum(runs.values()),
+            wrong=wrong,
+            moves=compute_moves(*parts),
+        )
+    )

@@ -1,0 +1,28 @@
+"""Who makes the spot checks of a new task: members, or bonded workers where members are too few."""
+
+from msgspec.structs import replace
+
+from crdt.facts.tasks import SpotChecks, TaskTerms
+from protocols.economy.books import Books
+from protocols.economy.model import Refused
+from protocols.economy.operations.operation import TaskSpec
+
+
+def choose_checks(
+    books: Books, capability: bytes, requester: bytes, terms: TaskTerms
+) -> SpotChecks | None:
+    """The spot checks that a task would get now; None if fewer than two agents offer its work."""
+    able = books.select_able(books.list_eligible(capability, requester), capability, terms)
+    if sum(map(books.committee.is_member, able)) >= books.agreeing_min:
+        return "spot"
+    return "spot_by_workers" if len(able) > 1 else None
+
+
+def assign_checks(books: Books, requester: bytes, spec: TaskSpec) -> TaskSpec:
+    """`spec` with the spot checks that it gets, whichever it names. Raises Refused."""
+    if not spec.terms.checks or spec.terms.verification != "exact":
+        return spec
+    checks = choose_checks(books, spec.capability, requester, spec.terms)
+    if checks is None:
+        raise Refused("too_few_verifiers")
+    return replace(spec, terms=replace(spec.terms, checks=checks))
