@@ -21,6 +21,7 @@ class TaskRow(msgspec.Struct, frozen=True):
     key and one byte each, and `score` is the median of a panel that came to one. Where agents vote,
     they are percentages: with how many of an agent's answers others agree, and how sure all are.
     With more than one of `items` the task is a pack, and its amounts are those of all items.
+    `spot_checks` is `checks` of its terms, if they have any; its output shows once it has passed.
     """
 
     task: bytes
@@ -47,6 +48,7 @@ class TaskRow(msgspec.Struct, frozen=True):
     scores: bytes
     score: int | None
     items: int = 1
+    spot_checks: str = ""
 
     @property
     def item_bytes(self) -> int:
@@ -115,7 +117,9 @@ def fold_task(row: TaskRow | None, fact: Fact, time_ms: int) -> TaskRow | None:
             return replace(row, state="opened", reason=row.reason or few)
         case facts.Progressed(progress_ppm=progress_ppm):
             return replace(row, progress_ppm=progress_ppm)
-        case facts.OutputHeld(output=output, output_bytes=size, holders=holders):
+        case facts.OutputHeld(output=output, output_bytes=size, holders=holders) if (
+            not row.spot_checks
+        ):
             state = "verifying" if fact.deadline_ms is None else "delivered"
             held = b"".join(holders)
             return replace(row, state=state, output=output, output_bytes=size, holders=held)
@@ -198,6 +202,7 @@ def _open_row(fact: facts.TaskOpened, time_ms: int) -> TaskRow:
         scores=b"",
         score=None,
         items=fact.terms.items or 1,
+        spot_checks=fact.terms.checks or "",
     )
 
 

@@ -40,6 +40,10 @@ class Result(bytes):
             1,000,000 if there was no vote.
         checked: Whether other agents verified the result. False for verification `"accepted"`, and
             for an `"exact"` result that was not drawn for an audit.
+        checks: The checks that the result had. `"all"`: members ran it again. `"spot"`: members ran
+            a sample of one in 32 inputs again, probably not this one. `"spot_by_workers"`: workers
+            did, and a lie would have cost no fine. `"none"`: it was not drawn for an audit.
+            Otherwise the verification: `"judged"`, `"accepted"` or `"votes"`.
     """
 
     task: str
@@ -47,6 +51,7 @@ class Result(bytes):
     executor: str
     sure_ppm: int
     checked: bool
+    checks: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,6 +88,7 @@ class OpenTask:
     price: int = 0
     sure_ppm: int = _PPM
     is_checked: bool = False
+    checks: str = "all"
     is_answered: bool = False
     refused: set[int] = field(default_factory=set)
     """The numbers, within the task, of the results that `accept` refused."""
@@ -94,9 +100,14 @@ class OpenTask:
         self.state = found["state"]
         self.executor, self.price = found["executor"] or "", found["price"] or 0
         self.is_checked = bool(found["verifiers"] or found.get("checked"))
+        self.note_terms(found["verification"], found.get("checks"))
         self.is_answered &= found["state"] == "delivered"
         if found["verification"] == "votes" and found["score"] is not None:
             self.sure_ppm = 10_000 * found["score"]
+
+    def note_terms(self, verification: str, checks: str | None) -> None:
+        """Remember how the result is checked. Older nodes name no `checks`."""
+        self.checks = checks or ("all" if verification == "exact" else verification)
 
     async def answer(self, caller: Caller, accept: Accept | None) -> None:
         """Pay for an unverified result, except for what the `accept` callback refuses."""
@@ -163,6 +174,7 @@ class OpenTask:
         result = Result(output)
         result.task, result.executor, result.price = task, self.executor, price
         result.sure_ppm, result.checked = self.sure_ppm, self.is_checked
+        result.checks = "none" if self.checks == "all" and not self.is_checked else self.checks
         return result
 
     async def _pay(self, caller: Caller, paid_ppm: int) -> None:

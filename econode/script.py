@@ -31,6 +31,7 @@ class ScriptResult:
         fuel: The number of execution steps that the program used.
         task: The task's id.
         price: The price of the task, in credits.
+        checks: The checks that the result had; see `Result`.
     """
 
     exit_code: int
@@ -40,6 +41,7 @@ class ScriptResult:
     fuel: int
     task: str
     price: int
+    checks: str = "all"
 
 
 def pack(
@@ -81,6 +83,7 @@ def unpack(result: "Result") -> ScriptResult:
         fuel=answer["fuel"],
         task=result.task,
         price=result.price,
+        checks=result.checks,
     )
 
 

@@ -77,6 +77,9 @@ class Terms(TypedDict, total=False):
             network's `bonus_ppm`.
         pool: Extra credits that are split among the excellent results of one request. Default: 0.
         check_fee: The credits paid to each verifier or judge. Default: the node chooses.
+        checks: Whether the verifiers of an `"exact"` result run `"all"` inputs again, or each a
+            `"spot"` sample of one in 32. Spot checks make a lie a loss, but prove no single result.
+            Default: `"all"`.
     """
 
     budget: int | None
@@ -100,6 +103,7 @@ class Terms(TypedDict, total=False):
     bonus_ppm: int
     pool: int
     check_fee: int
+    checks: Literal["all", "spot"]
 
 
 def name_limits(budget: int | None, seconds: float | None) -> dict[str, int]:
@@ -283,6 +287,8 @@ async def _listen(
             if opened is None:
                 continue
             match fact["kind"]:
+                case "task_opened":
+                    opened.note_terms(fact["verification"], fact["terms"].get("checks"))
                 case "awarded":
                     opened.executor, opened.price = fact["winner"], fact["price"]
                     opened.is_checked = False

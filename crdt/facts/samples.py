@@ -6,7 +6,7 @@ import msgspec
 
 from crdt.subjects import RoundFact
 from econode.pack_format import PACK_ITEMS_MAX
-from identity.schema import Amount, Key, Salt
+from identity.schema import Amount, Key, Salt, TimeMs
 
 LEAF_BYTES = 65
 
@@ -39,9 +39,13 @@ class SampleOpened(RoundFact, frozen=True, tag="sample_opened"):
 
 class ItemsDisputed(RoundFact, frozen=True, tag="items_disputed"):
     """Records that verifiers and the executor have different results for these items of a task, so
-    that further verifiers must run them."""
+    that further verifiers must run them.
+
+    With `deadline_ms` the requester decides them instead, until that time.
+    """
 
     items: tuple[ItemNumber, ...]
+    deadline_ms: TimeMs | msgspec.UnsetType = msgspec.UNSET
 
 
 class RecheckOpened(RoundFact, frozen=True, tag="recheck_opened"):

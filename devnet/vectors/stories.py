@@ -2,6 +2,8 @@
 
 from collections.abc import Callable
 
+from msgspec.structs import replace
+
 from crdt.facts import Awarded, VerifiersDrawn
 from devnet.vectors.places import digest
 from devnet.vectors.village import CAPABILITY, FAIL, OFFERED, REJECT, RUNNING, SERVICE, Village
@@ -262,6 +264,21 @@ def reserved_cells() -> Village:
     return village
 
 
+def spot_checks() -> Village:
+    """Version 5: a verifier samples a pack of 96 items, and the executor's result is accepted. In a
+    second pack the executor lies: the disputed item is run again, and the executor is fined."""
+    village = Village(semantics=5)
+    offer = Offer((replace(OFFERED, packs=True),))
+    village.act(*((name, offer) for name in ("m1", "m2", "m3")))
+    for says in (RIGHT, WRONG):
+        village.open_task(96 * 150, items=96, checks="spot", check_fee=96 * 110)
+        village.play(_say(village, RIGHT), until="awarded")
+        (task,) = village.chain.state.tasks()
+        executor = next(name for name, key in village.keys.items() if key.public == task.executor)
+        village.play(_say(village, RIGHT, **{executor: says}))
+    return village
+
+
 STORIES: dict[str, Callable[[], Village]] = {
     "commit-reveal": commit_reveal,
     "silent-bidder": silent_bidder,
@@ -282,5 +299,6 @@ LATER_STORIES: dict[str, Callable[[], Village]] = {
     "rejected-input": rejected_input,
     "strikes": strikes,
     "reserved-cells": reserved_cells,
+    "spot-checks": spot_checks,
 }
 """By newer versions of the rules: told as traces alone, so that other vectors stay as they are."""

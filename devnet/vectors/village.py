@@ -7,12 +7,15 @@ from typing import Any
 import msgspec
 
 from crdt.facts import Fact, OfferedCapability
-from crdt.facts.tasks import TaskTerms, Verification
+from crdt.facts.tasks import PackRoot, TaskTerms, Verification
+from crdt.log import compute_root
 from devnet.vectors.cases import StepCase
 from devnet.vectors.places import CLIENT, CREATED_MS, MEMBERS, Seal, digest, make_key
+from econode.pack_format import OUTPUT, make_leaf
 from identity import keys, schema
 from identity.keys import PrivateKey
 from protocols.agents.plan import Failure, Findings, Outcome, Output, Planner, Rejection
+from protocols.agents.spot import Sample, name_run
 from protocols.agents.strategies import Cost, cost_plus
 from protocols.agents.workload import Load
 from protocols.economy.chain import Chain
@@ -69,6 +72,8 @@ class Village:
         self.chain = Chain(self.genesis, self.committee, partial(check_receipt, self.committee))
         self.time_ms = CREATED_MS
         self.steps: list[tuple[StepCase, tuple[Fact, ...]]] = []
+        self._outputs: dict[bytes, list[bytes]] = {}
+        """The leaves of packs' outputs, by digest."""
         costs = {CAPABILITY: Cost(base=100), SERVICE: Cost(base=100)}
         self._planners = {
             name: Planner(self.committee, self.keys[name].public, digest(name), cost_plus, costs)
@@ -167,9 +172,21 @@ class Village:
         outcomes = {task.task: outcome for task in state.tasks() if said != RUNNING}
         receipts = dict.fromkeys(outcomes, self._sign_receipts(digest(said)))
         loads = dict.fromkeys((CAPABILITY, SERVICE), Load(workers=1))
-        planner, findings = self._planners[name], Findings(receipts=receipts, loads=loads)
+        planner, samples = self._planners[name], {}
+        for duty in (each for each in self.list_duties(name) if each.items > 1):
+            leaves = self._outputs[digest(said)] = _make_leaves(said, duty.items)
+            root = PackRoot(compute_root(leaves), 0)
+            outcomes[duty.task] = Output(digest(said), OUTPUT_BYTES, root)
+            found = tuple(leaves[number] for number in planner.list_sampled(state, duty))
+            run = name_run(state.books.tasks[duty.task])
+            samples[run] = Sample(found, self._outputs.get(duty.output))
+        findings = Findings(receipts=receipts, loads=loads, samples=samples)
         planned = planner.plan_operations(state, outcomes, findings=findings)
         return [(name, body) for body in planned]
+
+
+def _make_leaves(said: str, items: int) -> list[bytes]:
+    return [make_leaf(b"%d" % n, (OUTPUT, f"{said} {n}".encode())) for n in range(items)]
 
 
 def list_tags(facts: Iterable[Fact]) -> list[str]:

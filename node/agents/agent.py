@@ -24,6 +24,7 @@ from node.agents.offers import make_cost as make_cost
 from node.agents.outputs import Outputs
 from node.agents.pack_runs import find_sealed_pack, run_pack
 from node.agents.runs import Runs
+from node.agents.spot_checks import SpotChecker
 from node.consensus.listeners import Woken
 from node.logger.lines import about
 from node.monitoring.spans import TellRun
@@ -99,6 +100,7 @@ class Agent(Woken):
             tell_run,
             self._planner.is_paid_enough,
         )
+        self._checker = SpotChecker(place, self._planner, lambda: self._news.set(), tell_run)
         node.executor.health.on_change.append(lambda: self._news.set())
 
     def on_executed(self, executed: Executed) -> None:
@@ -124,6 +126,7 @@ class Agent(Woken):
                         self._news = trio.Event()  # what follows sees the runs that ended
                     self._offer()
                     self._finder.start(nursery, self._outcomes)
+                    self._checker.start(nursery, STOPPED if self._has_given_up else None)
                     self._submit()
 
     def give_up(self) -> None:
@@ -265,7 +268,7 @@ class Agent(Woken):
             self._outcomes,
             account.get_pending(),
             held,
-            replace(found, away=away, loads=loads),
+            replace(found, away=away, loads=loads, samples=self._checker.samples),
         ):
             if account.try_submit(body) is None:
                 return

@@ -82,7 +82,7 @@ class Runs:
         state = self._place.chain.state
         get_left_s = partial(compute_left_s, state, duty)
         # A result that is computed again, to open its seal, is waited for as long as it is wanted.
-        can_fail = duty.kind in ("work", "judge", "answer")
+        can_fail = duty.kind in ("work", "judge", "answer", "sample", "accept")
         left_s = max(0.0, get_left_s()) if can_fail else inf
         with trio.move_on_after(left_s - min(REPORT_SECONDS, left_s / 4)):
             return await repeat(

@@ -104,15 +104,15 @@ def read_offers(path: Path, committee: bytes, capability: bytes, count_max: int)
 def read_checked_tasks(
     path: Path, committee: bytes, capability: bytes, count_max: int
 ) -> list[TaskRow]:
-    """The capability's tasks whose results verifiers confirmed, newest first, among the ENDINGS_MAX
-    tasks that ended last."""
+    """The capability's tasks whose results verifiers confirmed in full, newest first, among the
+    ENDINGS_MAX tasks that ended last."""
     with open_readonly(path) as connection:
         found = connection.execute(
             "SELECT t.* FROM (SELECT task, position FROM records INDEXED BY records_by_kind "
             "WHERE committee = ?1 AND kind = 'task_ended' ORDER BY position DESC, item DESC "
             "LIMIT ?2) r CROSS JOIN tasks t ON t.committee = ?1 AND t.task = r.task "
             "WHERE t.capability = ?3 AND t.state = 'settled' AND t.verification = 'exact' "
-            "AND length(t.verifiers) > 0 AND t.output IS NOT NULL "
+            "AND length(t.verifiers) > 0 AND t.output IS NOT NULL AND t.spot_checks = '' "
             "ORDER BY r.position DESC LIMIT ?4",
             (committee, ENDINGS_MAX, capability, count_max),
         ).fetchall()

@@ -109,7 +109,10 @@ LEDGER = Schema(
         2: [_ANSWERS],
         3: [_EPOCH_ENDS, _FORMATIONS, *_LOG_STARTS],
         4: [_GRAPHS],
-        5: ["ALTER TABLE tasks ADD COLUMN items INTEGER NOT NULL DEFAULT 1"],
+        5: [
+            "ALTER TABLE tasks ADD COLUMN items INTEGER NOT NULL DEFAULT 1",
+            "ALTER TABLE tasks ADD COLUMN spot_checks TEXT NOT NULL DEFAULT ''",
+        ],
     },
 )
 

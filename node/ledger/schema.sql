@@ -203,6 +203,7 @@ CREATE TABLE tasks (
     scores BLOB NOT NULL,
     score INTEGER,
     items INTEGER NOT NULL DEFAULT 1,
+    spot_checks TEXT NOT NULL DEFAULT '',
     PRIMARY KEY (committee, task)
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX tasks_by_state ON tasks (committee, state);

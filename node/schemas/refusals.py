@@ -48,7 +48,10 @@ _EXPLAINED = {
     ),
     "too_few_verifiers": (
         "fewer than max(2, f+1) other members offer that capability, so results cannot be verified",
-        "ask more members to offer it ([[capability]] in their config.toml)",
+        (
+            "ask more members to offer it ([[capability]] in their config.toml); if at least two"
+            " other agents do, they can check each other with --checks spot"
+        ),
     ),
     "duration_too_short": (
         "the deadline leaves no time for an auction and the work",

@@ -25,7 +25,7 @@ from node.schemas.log import Gap as Gap
 from node.schemas.log import LogEntry as LogEntry
 from node.schemas.log import LogPage as LogPage
 from node.schemas.log import choose_gaps as choose_gaps
-from node.schemas.task_options import PLAIN, TaskOptions, TaskScore
+from node.schemas.task_options import PLAIN, Checks, TaskOptions, TaskScore
 from node.schemas.task_options import TaskAnswer as TaskAnswer
 from node.schemas.task_options import TaskState as TaskState
 from node.schemas.views import Reputation as Reputation
@@ -293,7 +293,7 @@ class Task(Answer, frozen=True):
     score: int | None = None
     """The judges' median score."""
     waiting: str = ""
-    """Why the task has not started yet; empty if it is not waiting."""
+    """Why the task has not started yet, or which checks its result waits for; else empty."""
     waiting_until_ms: int | None = None
     """When the wait ends, if known."""
     paid: int | None = None
@@ -305,6 +305,10 @@ class Task(Answer, frozen=True):
     """The number of inputs if the task is a pack. `ID.NUMBER` names one of them, counted from 0."""
     left_out: bool = False
     """True for an input of a pack that got no result and cost nothing; submit it alone."""
+    checks: Checks = "all"
+    """The checks of its result. "all": members run every input again. "spot": they run a sample.
+    "spot_by_workers": workers run a sample, and nobody is fined. "none": an audit spared it. Else
+    the `verification`."""
 
 
 class TaskPage(Answer, frozen=True):

@@ -30,6 +30,7 @@ TaskState = Literal[
     "failed",
     "cancelled",
 ]
+Checks = Literal["all", "spot", "spot_by_workers", "none", "judged", "accepted", "votes"]
 VERIFICATIONS: tuple[Verification, ...] = get_args(Verification)
 VOTES_DEFAULT = 5
 _Amount = Annotated[int, msgspec.Meta(ge=0, le=U63_MAX)]
@@ -41,7 +42,8 @@ class TaskOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_on
     Durations are milliseconds of agreed time; 0 means the network's default. `verification` None
     uses the method with which the capability is offered. Most other fields match the network's
     `TaskTerms`. `pool` credits are split among the request's tasks that are graded excellent. The
-    node chooses `mechanism` and `check_fee` if they are None.
+    node chooses `mechanism` and `check_fee` if they are None. `checks`: verifiers of an `exact`
+    task run "all" inputs again, or each a "spot" sample of one in 32.
 
     For voting, `votes` is the number of voters (None: five, or as many as there are), and
     `votes_max` the limit if the outcome is unclear (None: add no voters). The input has
@@ -69,6 +71,7 @@ class TaskOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_on
     sure_ppm: Annotated[int, msgspec.Meta(ge=0, le=PPM)] = SURE_PPM
     voters: Annotated[tuple[str, ...], msgspec.Meta(max_length=SEATS_MAX)] = ()
     check_fee: _Amount | None = None
+    checks: Literal["all", "spot"] = "all"
 
     def get_verification(self) -> Verification | None:
         return self.verification or ("votes" if self.votes or self.voters else None)
@@ -103,6 +106,7 @@ class TaskOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_on
             bonus_ppm=self.bonus_ppm,
             votes=votes or msgspec.UNSET,
             check_fee=msgspec.UNSET if self.check_fee is None else self.check_fee,
+            checks="spot" if self.checks == "spot" else msgspec.UNSET,
         )
 
 

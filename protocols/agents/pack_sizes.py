@@ -9,6 +9,7 @@ from dataclasses import dataclass
 
 from crdt.facts import TaskOpened, TaskTerms
 from econode.pack_format import PACK_BYTES_MAX, PACK_ITEMS_MAX, PACK_ITEMS_MIN, compute_item_bytes
+from protocols.economy.sampling import count_items_min
 from protocols.economy.semantics import WORK_SINCE
 from protocols.economy.state import EconomyState
 from protocols.economy.task_terms import compute_escrow
@@ -20,6 +21,9 @@ GROWTH = 16
 """A pack has at most so many times the items whose run time is known."""
 DEADLINE_PARTS = 8
 """A pack runs for at most this part of the time until its deadline."""
+SPOT_PACKS_HELD, SPOT_RUN_US_MAX = 2, 4 * RUN_US
+"""With spot checks a pack grows until every seller's bond covers so many at once, unless it would
+then run longer than this."""
 
 
 @dataclass(slots=True)
@@ -60,8 +64,10 @@ def choose_pack_size(
     eligible = books.list_eligible(opened.capability, opened.requester, terms.verification)
     able = books.select_able(eligible, opened.capability, TaskTerms(items=PACK_ITEMS_MIN))
     able = [key for key in able if not books.agents[key].paused]
-    checkers = sum(map(state.committee.is_member, able))
-    if not able or (terms.verification == "exact" and checkers < books.agreeing_min):
+    is_checked = sum(map(state.committee.is_member, able)) >= books.agreeing_min
+    if terms.checks == "spot_by_workers":
+        is_checked = len(able) > 1
+    if not able or (terms.verification == "exact" and not is_checked):
         return PackSize(1, 0, "too few agents run packs")
     most = state.parameters.awards_active_max
     slots = sum(min(books.agents[key].slots.get(opened.capability, 1), most) for key in able)
@@ -69,14 +75,21 @@ def choose_pack_size(
     if not timed:
         return PackSize(1, slots, "no run time is known yet", is_measuring=True)
     escrow = compute_escrow(state.parameters, state.committee.n, opened.budget, terms)
-    bounds = _list_bounds(timed, left, slots)
+    fewest = 1
+    if terms.checks == "spot":
+        bond = min(map(books.get_standing_bond, able)) // SPOT_PACKS_HELD
+        fewest = count_items_min(state.parameters, -(-opened.budget // last.items), bond)
+    bounds = _list_bounds(timed, left, slots, fewest)
     bounds["the free credits"] = credits * last.items // max(1, escrow) // min(slots, 2 * len(able))
     why = min(bounds, key=bounds.__getitem__)
     items = bounds[why] if bounds[why] >= PACK_ITEMS_MIN else 1
     return PackSize(items, slots, f"limited by {why}")
 
 
-def _list_bounds(timed: Sequence[Measured], left: int | None, slots: int) -> dict[str, int]:
+def _list_bounds(
+    timed: Sequence[Measured], left: int | None, slots: int, fewest: int
+) -> dict[str, int]:
+    """`fewest`: smaller packs need larger bonds than some sellers have."""
     count = sum(each.items for each in timed)
     item_us = max(1, sum(each.run_us for each in timed) // count)
     item_bytes = max(
@@ -92,4 +105,7 @@ def _list_bounds(timed: Sequence[Measured], left: int | None, slots: int) -> dic
     }
     if left is not None:
         bounds["the inputs that are left"] = max(-(-left // slots), RUN_US_MIN // item_us)
+    if fewest * item_us <= SPOT_RUN_US_MAX:
+        for name in bounds.keys() & {"the run time", "the inputs that are left"}:
+            bounds[name] = max(bounds[name], fewest)
     return bounds

@@ -19,6 +19,7 @@ from identity.schema import U63_MAX
 from protocols.agents import leases
 from protocols.agents.strategies import Cost, compute_ask
 from protocols.economy.model import compute_share
+from protocols.economy.sampling import compute_spot_fine
 from protocols.economy.semantics import WORK_SINCE
 from protocols.economy.state import EconomyState
 from protocols.economy.task_terms import DURATION_MS_MAX, compute_escrow, compute_key_ms
@@ -105,6 +106,8 @@ def make_quote(state: EconomyState, supply: Supply, wanted: Wanted) -> Quote:
     rules, semantics, terms = state.parameters, state.committee.semantics, wanted.terms
     asks = supply.list_asks(wanted.input_bytes, terms.lease_ms)
     budget = wanted.budget or choose_budget(supply, wanted.input_bytes, terms)
+    if terms.checks:
+        budget = _fit_least_bond(state, asks, budget)
     duration_ms = wanted.duration_ms or choose_duration_ms(state, terms)
     terms = replace(terms, mechanism=wanted.mechanism or choose_mechanism(state, supply))
     terms = add_check_fee(state, supply, wanted.input_bytes, terms, state.committee.f)
@@ -170,6 +173,13 @@ def choose_budget(supply: Supply, input_bytes: int, terms: TaskTerms) -> int:
     return min(asks[:2][-1] * 3 // 2, U63_MAX)
 
 
+def _fit_least_bond(state: EconomyState, asks: Sequence[int], budget: int) -> int:
+    """Lower the budget of a task with spot checks to what the least bond covers, but not below the
+    second lowest ask: only agents whose bonds cover the fine are invited."""
+    covered = state.parameters.bond_min // compute_spot_fine(1, 1)
+    return min(budget, max(covered, *asks[:2])) if asks else budget
+
+
 def add_check_fee(
     state: EconomyState, supply: Supply, input_bytes: int, terms: TaskTerms, spares: int = 0
 ) -> TaskTerms:
@@ -180,7 +190,8 @@ def add_check_fee(
         return terms
     needed = state.books.agreeing_min
     members = sum(each.is_member for each in supply.sellers)
-    only_members = terms.verification == "exact" and (members >= needed or not terms.or_judged)
+    is_open = terms.or_judged or bool(terms.checks)
+    only_members = terms.verification == "exact" and (members >= needed or not is_open)
     checkers = [each for each in supply.sellers if each.is_member or not only_members]
     asks = supply.list_asks(input_bytes, terms.lease_ms, only_members=only_members)
     fee = _cover(Supply(checkers, supply.recent), asks, needed, input_bytes, terms)

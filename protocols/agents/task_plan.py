@@ -5,14 +5,17 @@ Messages are counted for a run in which nothing fails and everybody answers in t
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from crdt.facts import TaskTerms, Verification
 from crdt.facts.votes import VoteTerms
+from protocols.agents.check_choices import STAGES as STAGES
+from protocols.agents.check_choices import Choice, list_choices
 from protocols.agents.quotes import Quote
 from protocols.economy.market_model import Market
 from protocols.economy.model import compute_share
 from protocols.economy.operations.operation import ITEMS_MAX
+from protocols.economy.sampling import WORKERS_DRAWN
 from protocols.economy.semantics import WORK_SINCE
 from protocols.economy.state import EconomyState
 from protocols.economy.task_terms import (
@@ -24,12 +27,8 @@ from protocols.economy.task_terms import (
 from protocols.genesis import Parameters
 from protocols.votes.answers import find_fault
 
-STAGES = 6
-"""Batches of a task at least: opening, sealed bids, their opening, the sealed result, the sealed
-ones of the verifiers, the opening of all results."""
-
 VOTE_STAGES = 3
-"""The same where agents vote: opening, sealed answers, their opening."""
+"""Batches of a task at least, where agents vote: opening, sealed answers, their opening."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,6 +67,7 @@ class TaskPlan:
       "terms" where agents are drawn to vote (`kind` "draw"). `check_fee`: what each verifier or
       judge is paid.
     - `shortest_ms`: the least duration that is taken; `round_ms_max`: how long one round can take.
+    - `choices`: what each way of checking an `exact` task means; `checks` names the planned one.
     - `obstacles`: why it would be refused now, as reasons in docs/protocol-operations.md.
     """
 
@@ -93,6 +93,8 @@ class TaskPlan:
     check_fee: int | None = None
     verifiers_min: int | None = None
     verifiers_max: int | None = None
+    checks: str = "all"
+    choices: tuple[Choice, ...] = ()
 
 
 def make_demand(capability: bytes, count: int, quote: Quote) -> Demand:
@@ -111,6 +113,29 @@ def plan_tasks(
     where no asks are known."""
     if demand.votes is not None:
         return _plan_votes(state, requester, demand, demand.votes)
+    plan = _plan_auctions(state, requester, demand, recent_prices)
+    if demand.verification != "exact" or state.committee.semantics < WORK_SINCE:
+        return plan
+    terms = demand.terms or TaskTerms()
+    tasks = (demand.capability, requester, terms, demand.budget, demand.count)
+    choices = list_choices(state.books, *tasks)
+    if not terms.checks:
+        return replace(plan, choices=choices)
+    spot = choices[-1]
+    others = [reason for reason in plan.obstacles if reason != "too_few_verifiers"]
+    obstacles = (*filter(None, [spot.obstacle]), *others)
+    why = tuple(spot.promise if "equal results" in line else line for line in plan.why)
+    plan = replace(plan, checks=spot.checks, choices=choices, obstacles=obstacles, why=why)
+    if spot.checks == "spot":
+        return plan
+    drawn = min(WORKERS_DRAWN, len(plan.bidders) - 1)
+    plan = replace(plan, verifiers=drawn, verifiers_eligible=len(plan.bidders))
+    return replace(plan, verifiers_min=drawn, verifiers_max=drawn)
+
+
+def _plan_auctions(
+    state: EconomyState, requester: bytes, demand: Demand, recent_prices: Sequence[int]
+) -> TaskPlan:
     market = state.get_market(demand.capability)
     rules, committee = state.parameters, state.committee
     bidders = list_bidders(state, demand.capability, requester)

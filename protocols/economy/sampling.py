@@ -6,11 +6,12 @@ fine for each task makes every lie a loss, whatever the pack's size.
 """
 
 import hashlib
+from bisect import bisect_left
 
 import msgspec
 
 from crdt.facts.tasks import PackRoot
-from econode.pack_format import LEFT_OUT, OUTPUT
+from econode.pack_format import LEFT_OUT, OUTPUT, PACK_ITEMS_MAX
 from protocols.auction.commit_reveal import compute_pack_digest
 from protocols.genesis import PPM, Parameters
 
@@ -86,3 +87,13 @@ def compute_bond_at_risk(rules: Parameters, price: int, items: int, free: int | 
     deposit."""
     deposit = price * rules.deposit_ppm // PPM
     return max(0, compute_spot_fine(price, items) - min(deposit, deposit if free is None else free))
+
+
+def count_items_min(rules: Parameters, item_budget: int, bond: int) -> int:
+    """The fewest items of a task whose fine this bond covers; above PACK_ITEMS_MAX if there is no
+    such task. Every larger pack fits, too: the fine stays the same, and the deposit grows."""
+
+    def is_covered(items: int) -> bool:
+        return compute_bond_at_risk(rules, item_budget * items, items) <= bond
+
+    return 1 + bisect_left(range(1, PACK_ITEMS_MAX + 1), True, key=is_covered)

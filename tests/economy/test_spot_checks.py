@@ -249,7 +249,7 @@ def test_a_bond_covers_the_fines_of_all_tasks_that_its_agent_holds():
     town.buy(1, 5)
     town.until(facts.DeliveryBegan)
     assert town.list_winners().count("w1") == 2
-    town.run(town.sign("w1", Unbond(700)))
+    town.run(town.sign("w1", Unbond(900)))
     assert list_reasons(town) == ["bond_needed"]
 
 

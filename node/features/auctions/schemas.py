@@ -231,6 +231,22 @@ class TaskPlanOrder(Answer, frozen=True, forbid_unknown_fields=True):
     input_bytes: Amount = 0
 
 
+class ChecksChoice(Answer, frozen=True):
+    """What one value of the option `checks` promises, costs and takes for some planned tasks."""
+
+    checks: str
+    """One of "all", "spot", and "spot_by_workers" where too few members offer the work."""
+    promise: str
+    fees: int
+    """The expected check fees of all tasks, in credits, if no executor is a member."""
+    runs_ppm: int
+    """How often verifiers then run an input again, on average, in millionths."""
+    batches: int
+    """The batches that a task takes at least."""
+    obstacle: str
+    """The reason for which this choice would be refused now; empty if there is none."""
+
+
 class TaskPlan(Answer, frozen=True):
     """An estimate of what some tasks would cost and how they would be auctioned, made before they
     are submitted.
@@ -276,3 +292,7 @@ class TaskPlan(Answer, frozen=True):
     member."""
     verifiers_max: int | None = None
     """The number paid per result if the executor may be any of the bidders."""
+    checks: str = "all"
+    """The `checks` of the choice that was planned."""
+    choices: tuple[ChecksChoice, ...] = ()
+    """The ways to check such tasks, if results are verified as exact."""

@@ -256,6 +256,9 @@ class AuctionService:
                 "duration_ms": quote.duration_ms,
                 "asks": quote.asks,
                 "recent": tuple(supply.recent),
+                "choices": tuple(
+                    schemas.ChecksChoice(**dataclasses.asdict(each)) for each in plan.choices
+                ),
             }
         )
 

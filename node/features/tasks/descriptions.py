@@ -1,12 +1,14 @@
 """Converts a task's record in the node's database into the form that the HTTP API returns."""
 
+from typing import cast
+
 from crdt.facts.market import PPM
 from crdt.tasks import TaskRow
 from identity.keys import compute_peer_id
 from node.features.tasks.waits import NO_BID, Waits, explain_unsold
 from node.problem import Problem
 from node.schemas.service import Task
-from node.schemas.task_options import TaskScore
+from node.schemas.task_options import Checks, TaskScore
 
 
 def describe_task(row: TaskRow, waits: Waits) -> Task:
@@ -44,7 +46,14 @@ def describe_task(row: TaskRow, waits: Waits) -> Task:
         waiting_until_ms=until_ms,
         checked=None if row.output is None else bool(row.verifiers) or row.verification == "votes",
         items=row.items if row.items > 1 else None,
+        checks=_name_checks(row),
     )
+
+
+def _name_checks(row: TaskRow) -> Checks:
+    if row.spot_checks or row.verification != "exact":
+        return cast(Checks, row.spot_checks or row.verification)
+    return "none" if row.output is not None and not row.verifiers else "all"
 
 
 def explain_no_result(task: Task) -> Problem:

@@ -60,8 +60,26 @@ EXPLAINED = {
         "omit --verification, or use the method that `econode directory show` lists",
     ),
     "bonds_too_small_to_sample": (
-        "no agent's bond is large enough for such a low verification rate",
-        "raise --audit-ppm to verify results more often",
+        (
+            "no agent's bond covers the fine for a result that is checked so rarely; with spot"
+            " checks that is 64 times the budget of one input"
+        ),
+        "use --checks all or a higher --audit-ppm, or have agents bond more",
+    ),
+    "terms_not_for_spot_checks": (
+        (
+            "spot checks are for results that are verified as exact, without --sealed, --or-judged"
+            " and --audit-ppm"
+        ),
+        "leave those options out, or use --checks all",
+    ),
+    "item_not_proven": (
+        "a verifier's opening does not prove the item of its sample that it has to show",
+        "install the same release as the members",
+    ),
+    "all_or_nothing": (
+        "a result that is disputed in a spot check is accepted or refused as a whole",
+        "pay the whole price, or nothing",
     ),
     "terms_only_for_exact": (
         "--or-judged and --audit-ppm are for results that are verified as exact",

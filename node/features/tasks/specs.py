@@ -24,6 +24,7 @@ from protocols.agents.task_plan import list_bidders
 from protocols.economy.operations.operation import TaskSpec
 from protocols.economy.semantics import SEALED_SINCE, WORK_SINCE
 from protocols.economy.tasks.packs import is_packable
+from protocols.genesis import PPM
 
 
 async def make_specs(place: Place, wanted: TaskBatch | FundingRequest) -> list[TaskSpec]:
@@ -59,6 +60,8 @@ async def _make_spec(
     size, terms = store.size(digest), read_terms(place, chosen, wanted.options)
     if await is_sealed_here(place, digest):
         require_rules(place, SEALED_SINCE, "inputs can be encrypted")
+        if terms.checks:
+            raise explain_reason("terms_not_for_spot_checks")
         terms = msgspec.structs.replace(terms, sealed=True)
     item_bytes = compute_item_bytes(size, task.items or 1)
     named = Wanted(item_bytes, terms, wanted.budget, wanted.duration_ms, wanted.options.mechanism)
@@ -89,6 +92,10 @@ def read_terms(place: Place, chosen: Chosen, options: TaskOptions) -> TaskTerms:
     """The terms that `options` name. Raises Problem."""
     if options.check_fee is not None:
         require_rules(place, WORK_SINCE, "a task may name its check fee")
+    if options.checks == "spot":
+        require_rules(place, WORK_SINCE, "a task may ask for spot checks")
+        if chosen.verification != "exact" or options.or_judged or options.audit_ppm < PPM:
+            raise explain_reason("terms_not_for_spot_checks")
     return options.make_terms(chosen.verification, make_votes(place, chosen, options))
 
 

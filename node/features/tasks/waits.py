@@ -80,6 +80,8 @@ class Waits:
 
     def explain(self, row: TaskRow) -> tuple[str, int | None]:
         """What a task waits for and until when, where that is known; "" for one that does not."""
+        if row.state == "verifying" and row.verification == "exact":
+            return self._explain_checks(row), None
         if row.state not in ("opened", "bidding"):
             return "", None
         self._read()
@@ -93,7 +95,16 @@ class Waits:
         asks = self.list_asks(row)
         if asks and row.budget < asks[0]:
             return f"its budget of {row.budget} is below the lowest ask, {asks[0]}", None
-        return ("every agent that offers it is busy" if row.state == "opened" else ""), None
+        busy = "every agent that offers it is busy"
+        if row.spot_checks == "spot":
+            busy += ", or has too small a bond for the fine of a spot check"
+        return (busy if row.state == "opened" else ""), None
+
+    def _explain_checks(self, row: TaskRow) -> str:
+        task = self._chain.state.books.tasks.get(row.task)
+        if task is not None and (task.spot.disputed or task.stage == "acceptance"):
+            return "a spot check differs from its result, and that input is run again"
+        return f"its result waits for {'spot checks' if row.spot_checks else 'its checks'}"
 
     def list_asks(self, row: TaskRow) -> list[int]:
         """The prices that agents ask now for the task's input, ascending."""

@@ -21,12 +21,14 @@ _STATES: dict[Stage, str] = {
 def make_task_row(task: Task) -> TaskRow:
     """The row of a task between two batches."""
     has_agreement = task.executor is not None
-    result = get_result(task) if task.holders else None
+    holders = () if task.is_spot else task.holders
+    result = get_result(task) if holders else None
+    is_settling = task.is_spot and task.stage == "acceptance"
     return TaskRow(
         task=task.id,
         requester=task.requester,
         capability=task.capability,
-        state=_STATES.get(task.stage, "verifying"),
+        state="verifying" if is_settling else _STATES.get(task.stage, "verifying"),
         round=task.round,
         budget=task.budget,
         winner=task.executor,
@@ -39,7 +41,7 @@ def make_task_row(task: Task) -> TaskRow:
         input_bytes=task.input_bytes,
         deadline_ms=task.deadline_ms,
         verifiers=b"".join(task.verifiers),
-        holders=b"".join(task.holders),
+        holders=b"".join(holders),
         output_bytes=result[1] if result else 0,
         reason="",
         verification=task.verification,
@@ -51,4 +53,5 @@ def make_task_row(task: Task) -> TaskRow:
         ),
         score=None,
         items=task.items,
+        spot_checks=task.terms.checks or "",
     )

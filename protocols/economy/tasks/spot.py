@@ -219,7 +219,10 @@ def _evaluate_workers(books: Books, task: Task) -> None:
     if votes and (task.spot.disputed or not _dispute(books, task, votes, tuple(votes))):
         time_ms = compute_accept_ms(books.parameters, task.terms)
         books.enter_stage(task, "acceptance", (task.requester,), time_ms)
-        outputs.announce_held(books, task, task.stage_deadline_ms)
+        due_ms = task.stage_deadline_ms
+        books.emit(
+            ItemsDisputed(task=task.id, round=task.round, items=(*votes,), deadline_ms=due_ms)
+        )
     elif not votes and task.spot.sampled:
         _settle(books, task, votes, {}, ())
     elif not votes and not verification.draw_rest(books, task):

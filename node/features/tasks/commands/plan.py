@@ -18,6 +18,7 @@ from node.features.tasks.commands.inputs import find_files
 from node.features.tasks.commands.verdicts import (
     HOW_CHECKED,
     BudgetOption,
+    ChecksOption,
     DeadlineOption,
     QuestionsOption,
     VotersOption,
@@ -28,7 +29,7 @@ from node.features.tasks.commands.verdicts import (
 from node.text.amounts import tell_range
 
 if TYPE_CHECKING:
-    from node.features.auctions.schemas import TaskPlan
+    from node.features.auctions.schemas import ChecksChoice, TaskPlan
 
 BUDGET_DEFAULT, BUDGET_MAX = 100, (1 << 63) - 1
 """For programs that import them. The node chooses the budget now."""
@@ -50,6 +51,7 @@ def plan(
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
     json: JsonOption = False,
+    checks: ChecksOption = "all",
 ) -> None:
     """Preview the auction and cost of `task submit`, without submitting anything.
 
@@ -61,7 +63,7 @@ def plan(
     """
     duration_ms = read_deadline(deadline)
     size = 0 if file is None else find_files([file], None, 0, json)[0].stat().st_size
-    options = make_options({}, votes=votes, voters=voters or (), questions=questions)
+    options = make_options({}, votes=votes, voters=voters or (), questions=questions, checks=checks)
     with open_client(home, committee) as client:
         found = client.auctions.plan_tasks(capability, count, budget, duration_ms, options, size)
     show(found, json, lambda: _render(found))
@@ -88,6 +90,7 @@ def _render(plan: "TaskPlan") -> list[str]:
         *(("why" if number == 0 else "", line) for number, line in enumerate(plan.why)),
         ("bidders", len(plan.bidders)),
         ("verifiers", _tell_verifiers(plan)),
+        *(_tell_choice(plan, each) for each in plan.choices),
         ("asks", tell_range(plan.asks) or "unknown"),
         ("recent awards", tell_range(plan.recent) or "none"),
         ("budget", f"{plan.budget} each"),
@@ -108,6 +111,15 @@ def _render(plan: "TaskPlan") -> list[str]:
     return render_pairs([*pairs, *_list_obstacles(plan)])
 
 
+def _tell_choice(plan: "TaskPlan", choice: "ChecksChoice") -> tuple[str, str]:
+    name = f"--checks {choice.checks.partition('_')[0]}"
+    if choice.obstacle:
+        return name, f"refused now: {choice.obstacle.replace('_', ' ')}"
+    runs = f"{choice.runs_ppm / 1_000_000:.2g} further runs and {choice.batches} batches"
+    costs = f"{choice.fees} credits of check fees in all; for each task up to {runs}"
+    return name, f"{'(chosen) ' * (choice.checks == plan.checks)}{choice.promise}; {costs}"
+
+
 def _count_paid(plan: "TaskPlan") -> tuple[int, int]:
     """The least and the most verifiers or judges that are paid for a result."""
     if plan.verifiers_min is None or plan.verifiers_max is None:
@@ -122,10 +134,13 @@ def _tell_verifiers(plan: "TaskPlan") -> str:
 
 
 def _tell_total(plan: "TaskPlan") -> str:
+    from protocols.economy.sampling import ONE_IN
+
     if plan.price is None:
         return "unknown"
-    each = [plan.price + paid * (plan.check_fee or 0) for paid in _count_paid(plan)]
-    total = " to ".join(str(plan.count * cost + plan.fees) for cost in sorted(set(each)))
+    fees = plan.count * (plan.check_fee or 0) // (1 if plan.checks == "all" else ONE_IN)
+    each = {plan.count * plan.price + paid * fees + plan.fees for paid in _count_paid(plan)}
+    total = " to ".join(map(str, sorted(each)))
     if plan.kind == "draw":
         return f"{total} credits with fees"
     return f"{total} credits with checks and fees; excellent results get a bonus beyond that"

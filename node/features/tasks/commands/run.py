@@ -16,7 +16,13 @@ from node.commands.common import (
     show_bytes,
 )
 from node.commands.reading import App, parse_duration
-from node.features.tasks.commands.verdicts import AMOUNT_MAX, DeadlineOption, SealedOption
+from node.features.tasks.commands.verdicts import (
+    AMOUNT_MAX,
+    ChecksOption,
+    DeadlineOption,
+    SealedOption,
+    make_options,
+)
 from node.features.tasks.commands.wait import tell_goes_on, tell_unsure
 from node.problem import Problem
 
@@ -87,6 +93,7 @@ def run(
     sealed: SealedOption = False,
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
+    checks: ChecksOption = "all",
 ) -> None:
     """Run Python or WebAssembly on the network.
 
@@ -108,7 +115,7 @@ def run(
     source = _read_script(script)
     given = b"" if data is None else _read(data)
     held = {path.name: _read(path) for path in files or ()}
-    capability, terms = choose_terms(source, fuel, _make_terms(budget, deadline, sealed))
+    capability, terms = choose_terms(source, fuel, _make_terms(budget, deadline, sealed, checks))
     try:
         check_names(files or (), "--file")
         with econode.connect(open_home(home).path, committee=committee) as node:
@@ -142,9 +149,11 @@ def _have_run(node: "Node", capability: str, request: bytes, terms: "Terms") -> 
         raise
 
 
-def _make_terms(budget: int | None, deadline: str | None, sealed: bool) -> "Terms":
+def _make_terms(budget: int | None, deadline: str | None, sealed: bool, checks: str) -> "Terms":
     """The node chooses what is left out."""
     terms: Terms = {"sealed": sealed}
+    if checks != "all":
+        terms["checks"] = make_options({}, checks=checks).checks
     if budget is not None:
         terms["budget"] = budget
     if deadline is not None:

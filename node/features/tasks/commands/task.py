@@ -53,6 +53,7 @@ from node.features.tasks.commands.verdicts import (
     BudgetOption,
     CapabilityOption,
     CheckFeeOption,
+    ChecksOption,
     DeadlineOption,
     FolderOption,
     ForceOption,
@@ -133,6 +134,7 @@ def submit(
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
     json: JsonOption = False,
+    checks: ChecksOption = "all",
 ) -> None:
     """Submit one task per input file, or a graph: a job of dependent tasks.
 
@@ -153,10 +155,10 @@ def submit(
     if capability is None:
         raise typer.BadParameter("give --capability NAME, or --graph FILE")
     times = {"lease": lease, "grace": grace, "heartbeat": heartbeat, "accept": answer_within}
-    checks = {"verification": verification, "or_judged": or_judged, "audit_ppm": audit_ppm}
+    how = {"verification": verification, "or_judged": or_judged, "audit_ppm": audit_ppm}
     parties = {"panel": panel, "votes": votes, "voters": voters or (), "questions": questions}
     pay = {"mechanism": mechanism, "pool": bonus_pool, "check_fee": check_fee}
-    options = make_options(times, **checks, **parties, **pay)
+    options = make_options(times, **how, **parties, **pay, checks=checks)
     terms = Terms(capability, budget, read_deadline(deadline), options, funded_by, sealed)
     place = _Files(inputs or [], folder, skip, out, force)
     _run(terms, place, wait, committee, home, json)

@@ -118,6 +118,13 @@ VerificationOption = Annotated[
         show_default=False,
     ),
 ]
+ChecksOption = Annotated[
+    str,
+    typer.Option(
+        metavar="WHICH",
+        help="all: verifiers run every input again. spot: each runs one in 32, and a lie is fined.",
+    ),
+]
 OrJudgedOption = Annotated[
     bool,
     typer.Option("--or-judged", help="If too few members can verify it, have a panel judge it."),

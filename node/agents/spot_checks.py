@@ -1,0 +1,147 @@
+"""An agent's runs for spot checks: its samples, disputed items, and reading the executor's output.
+
+Nothing is kept that a restart could lose: a sample follows from the agent's key, and is run again.
+"""
+
+import logging
+from collections.abc import Callable, Sequence
+from functools import partial
+
+import trio
+
+from econode.pack_format import (
+    LEFT_OUT,
+    OUTPUT,
+    REJECTED,
+    InvalidPack,
+    ItemResult,
+    decode_items,
+    decode_results,
+)
+from node.agents.runs import Runs
+from node.logger.lines import about
+from node.monitoring.spans import TellRun
+from node.place import Place
+from node.replication.blob_store import StoreFull
+from node.replication.blobs import BlobUnavailable
+from node.work.executor import Failed
+from protocols.agents.packs import list_leaves
+from protocols.agents.plan import Failure, Planner
+from protocols.agents.spot import RunName, Sample, find_form_leaf, name_run
+from protocols.economy.model import Duty, Task
+
+logger = logging.getLogger("econode.agent")
+
+SAMPLES_MAX = 64
+"""Samples that run, or wait for a worker, at once."""
+_NO_RESULT: ItemResult = (LEFT_OUT, b"")
+
+
+class SpotChecker:
+    """Does the duties of spot checks for one agent. `wake` is called when `samples` has changed."""
+
+    def __init__(
+        self, place: Place, planner: Planner, wake: Callable[[], None], tell_run: TellRun
+    ) -> None:
+        self.samples: dict[RunName, Sample | Failure] = {}
+        self._place, self._planner = place, planner
+        self._runs = Runs(place, tell_run, wake, SAMPLES_MAX)
+
+    def start(self, nursery: trio.Nursery, given_up: Failure | None = None) -> None:
+        """Begin what the duties ask for, and forget what is over. A node that stops reports
+        `given_up` for each sample that it has not sealed."""
+        state = self._place.chain.state
+        tasks = state.books.tasks
+        self.samples = {
+            name: found
+            for name, found in self.samples.items()
+            if name[0] in tasks and tasks[name[0]].round == name[1]
+        }
+        duties = list(filter(self._is_unfinished, state.duties(self._planner.me)))
+        self._runs.drop_others(duties)
+        for duty in duties:
+            task = tasks[duty.task]
+            keep = partial(self._keep, name_run(task))
+            if given_up is not None and duty.kind == "sample":
+                keep(duty, given_up)
+            else:
+                self._runs.start(nursery, duty, partial(self._check, task), keep)
+
+    def _is_unfinished(self, duty: Duty) -> bool:
+        state = self._place.chain.state
+        task = state.books.tasks[duty.task]
+        if not task.is_spot or duty.kind not in ("sample", "open_sample", "accept"):
+            return False
+        found = self.samples.get(name_run(task))
+        if found is None:
+            return duty.kind != "sample" or not self._planner.find_refusal(state, duty)
+        return isinstance(found, Sample) and found.claimed is None and _compares(task, duty)
+
+    def _keep(self, name: RunName, duty: Duty, found: Sample | Failure) -> None:
+        self.samples[name] = found
+
+    async def _check(self, task: Task, duty: Duty) -> tuple[Sample | Failure, bool]:
+        """What the duty's runs gave, and whether they failed for a passing reason."""
+        numbers = self._planner.list_sampled(self._place.chain.state, duty)
+        known, has_form = self.samples.get(name_run(task)), task.items in numbers
+        reads_output = has_form or _compares(task, duty)
+        if not numbers and not reads_output:
+            return Sample(()), False
+        try:
+            items = await self._fetch_items(duty)
+            claimed = await self._read_output(duty, items) if reads_output else None
+        except (BlobUnavailable, StoreFull) as error:
+            _warn(duty, str(error))
+            return Failure("blob"), True
+        if isinstance(known, Sample):
+            return Sample(known.leaves, claimed), False
+        form = [find_form_leaf(task, claimed or ())] if has_form else []
+        chosen = [items[number] if items else b"" for number in numbers if number < task.items]
+        results = await self._run(duty, chosen) if items and chosen else [_NO_RESULT] * len(chosen)
+        if isinstance(results, Failed):
+            if duty.kind != "accept":
+                _warn(duty, f"{results.reason}: {results.detail}")
+                return Failure(results.reason.value), results.is_passing
+            results = [_NO_RESULT] * len(chosen)  # a buyer need not have the capability
+        leaves = await trio.to_thread.run_sync(list_leaves, chosen, results)
+        return Sample((*leaves, *form), claimed), False
+
+    async def _fetch_items(self, duty: Duty) -> list[bytes]:
+        """The task's inputs; none if it is no valid pack. Raises BlobUnavailable or StoreFull."""
+        members = [key for key in self._place.committee.members if key != self._planner.me]
+        data = await self._place.node.blobs.fetch(duty.input, duty.input_bytes, members)
+        try:
+            return decode_items(data, duty.items) if duty.items > 1 else [data]
+        except InvalidPack:
+            return []
+
+    async def _read_output(self, duty: Duty, items: Sequence[bytes]) -> list[bytes]:
+        """The leaves of a pack's delivered output; none if that is no result of the pack. Raises
+        BlobUnavailable or StoreFull."""
+        holders = [key for key in duty.holders if key != self._planner.me]
+        data = await self._place.node.blobs.fetch(duty.output, duty.output_bytes, holders)
+        try:
+            results = decode_results(data, duty.items)
+        except InvalidPack:
+            return []
+        return await trio.to_thread.run_sync(list_leaves, items, results) if items else []
+
+    async def _run(self, duty: Duty, items: list[bytes]) -> list[ItemResult] | Failed:
+        executor = self._place.node.executor
+        if duty.items > 1:
+            done = await executor.execute_items(duty.capability, items, duty.task, duty.lease_ms)
+            return done if isinstance(done, Failed) else done.results
+        outcome = await executor.execute(duty.capability, items[0], duty.task, duty.lease_ms)
+        if not isinstance(outcome, Failed):
+            return [(OUTPUT, outcome.output)]
+        return outcome if outcome.rejection is None else [(REJECTED, outcome.rejection.encode())]
+
+
+def _compares(task: Task, duty: Duty) -> bool:
+    """Whether the duty needs the results of all items in the executor's output."""
+    return duty.kind == "open_sample" and duty.items > 1 and not task.spot.disputed
+
+
+def _warn(duty: Duty, why: str) -> None:
+    extra = about("work_failed_here", task=duty.task)
+    logger.warning("task %s, spot check: %s", duty.task.hex()[:8], why, extra=extra)

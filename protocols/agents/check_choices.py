@@ -1,0 +1,59 @@
+"""What checking all inputs and spot checks each promise, cost and take, for a buyer's plan."""
+
+from dataclasses import dataclass
+
+from msgspec.structs import replace
+
+from crdt.facts import TaskTerms
+from protocols.economy.books import Books
+from protocols.economy.sampling import ONE_IN, WORKERS_DRAWN, compute_spot_fine
+from protocols.economy.task_terms import compute_bond_min, compute_check_fee
+from protocols.economy.tasks.spot_terms import choose_checks
+from protocols.genesis import PPM
+
+STAGES = 6
+"""Batches of a task at least: opening, sealed bids, their opening, the sealed result, the sealed
+ones of the verifiers, the opening of all results. Spot checks add the delivery."""
+
+
+@dataclass(frozen=True, slots=True)
+class Choice:
+    """One way of checking. `fees` are the expected check fees of all planned tasks, and `runs_ppm`
+    how often an input is run again, both where the executor is no member. `obstacle` is the reason
+    for which the choice would be refused, or empty."""
+
+    checks: str
+    promise: str
+    fees: int
+    runs_ppm: int
+    batches: int
+    obstacle: str
+
+
+def list_choices(
+    books: Books, capability: bytes, requester: bytes, terms: TaskTerms, budget: int, count: int
+) -> tuple[Choice, Choice]:
+    """Checking all and spot checks, for `count` tasks with one input each."""
+    rules, needed = books.parameters, books.agreeing_min
+    fees = count * compute_check_fee(rules, terms, budget)
+    checks = choose_checks(books, capability, requester, terms)
+    promise = f"every result is right: {needed} members agree on it"
+    obstacle = "" if checks == "spot" else "too_few_verifiers"
+    every = Choice("all", promise, needed * fees, needed * PPM, STAGES, obstacle)
+    eligible = books.list_eligible(capability, requester)
+    if checks == "spot_by_workers":
+        needed, obstacle = min(WORKERS_DRAWN, len(eligible) - 1), ""
+        promise = (
+            f"too few members offer the work, so workers each run one input in {ONE_IN} again; "
+            "nobody is fined, and this node settles a dispute"
+        )
+    else:
+        bond_min = compute_bond_min(rules, replace(terms, checks="spot"), budget)
+        if not obstacle and all(books.get_standing_bond(key) < bond_min for key in eligible):
+            obstacle = "bonds_too_small_to_sample"
+        promise = (
+            f"a lie is a loss, but no single result is proven: verifiers each run one input in "
+            f"{ONE_IN} again, and a wrong one costs {compute_spot_fine(1, 1)} times its price"
+        )
+    costs = (-(-needed * fees // ONE_IN), needed * PPM // ONE_IN, STAGES + 1)
+    return every, Choice(checks or "spot", promise, *costs, obstacle)
