@@ -100,14 +100,11 @@ class OpenTask:
         self.state = found["state"]
         self.executor, self.price = found["executor"] or "", found["price"] or 0
         self.is_checked = bool(found["verifiers"] or found.get("checked"))
-        self.note_terms(found["verification"], found.get("checks"))
+        usual = "all" if found["verification"] == "exact" else found["verification"]
+        self.checks = found.get("checks", usual)  # older nodes name none
         self.is_answered &= found["state"] == "delivered"
         if found["verification"] == "votes" and found["score"] is not None:
             self.sure_ppm = 10_000 * found["score"]
-
-    def note_terms(self, verification: str, checks: str | None) -> None:
-        """Remember how the result is checked. Older nodes name no `checks`."""
-        self.checks = checks or ("all" if verification == "exact" else verification)
 
     async def answer(self, caller: Caller, accept: Accept | None) -> None:
         """Pay for an unverified result, except for what the `accept` callback refuses."""

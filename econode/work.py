@@ -287,8 +287,12 @@ async def _listen(
             if opened is None:
                 continue
             match fact["kind"]:
-                case "task_opened":
-                    opened.note_terms(fact["verification"], fact["terms"].get("checks"))
+                case "spot_checked":
+                    opened.checks = fact["checks"]
+                case "judged":
+                    opened.checks = "judged"
+                case "work_answered":
+                    opened.checks = "accepted"  # unless `spot_checked` follows
                 case "awarded":
                     opened.executor, opened.price = fact["winner"], fact["price"]
                     opened.is_checked = False
@@ -297,6 +301,7 @@ async def _listen(
                 case "answers_counted":
                     opened.price = sum(seat["paid"] for seat in fact["seats"])
                     opened.sure_ppm, opened.is_checked = fact["sure_ppm"], True
+                    opened.checks = "votes"
                 case "output_held" if fact["deadline_ms"] is not None:
                     await opened.answer(caller, accept)
                 case "task_ended":

@@ -4,6 +4,7 @@ from typing import Annotated
 
 import msgspec
 
+from crdt.facts.tasks import SpotChecks
 from crdt.subjects import RoundFact
 from econode.pack_format import PACK_ITEMS_MAX
 from identity.schema import Amount, Key, Salt, TimeMs
@@ -64,6 +65,7 @@ class SpotChecked(RoundFact, frozen=True, tag="spot_checked"):
     discarded.
     """
 
+    checks: SpotChecks
     verifiers: tuple[Key, ...]
     runs: Amount
     wrong: tuple[ItemNumber, ...]

@@ -31,6 +31,7 @@ from protocols.economy.operations.operation import (
     RevealBids,
     RevealWork,
 )
+from protocols.economy.operations.samples import OpenRechecks, OpenSamples
 from protocols.economy.operations.tasks import GiveKeys, Heartbeat, RevealScores
 from protocols.economy.operations.votes import AskVoters, OpenAnswers, SealAnswers
 from protocols.pbft.pool import Request
@@ -153,6 +154,10 @@ def _list_subjects(request: Request, committee: Committee) -> dict[str, Any]:
             items = body.keys
         case SealAnswers() | OpenAnswers():
             items = body.votes
+        case OpenSamples():
+            items = body.samples
+        case OpenRechecks():
+            items = body.rechecks
         case AskVoters():
             items = body.asked
     if items:

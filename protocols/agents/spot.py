@@ -64,16 +64,37 @@ def make_opening(task: Task, salt: bytes, sample: Sample) -> SampleOpening | Rec
     claimed = sample.claimed if task.terms.items else (own,)
     if claimed is None:
         return None
-    opened = (task.id, task.round, salt, sample.root)
     if task.terms.items and (form := find_form_leaf(task, claimed)) != own:
-        return SampleOpening(*opened, ComparedItem(task.items, form, own))
+        return SampleOpening(
+            task.id, task.round, salt, sample.root, ComparedItem(task.items, form, own)
+        )
+    return open_sample(task, salt, sample.leaves, claimed)
+
+
+def open_sample(
+    task: Task,
+    salt: bytes,
+    found: Sequence[bytes],
+    claimed: Sequence[bytes],
+    *,
+    disputes: bool = True,
+) -> SampleOpening:
+    """The opening of a sample with the leaves `found`. It shows an item that differs from the
+    executor's leaves `claimed` if there is one and it `disputes`, else the challenged item."""
+    opened, result = (task.id, task.round, salt, compute_root(found)), get_result(task)
     numbers = sampling.list_sample(salt, task.items)
     if not numbers:
         return SampleOpening(*opened)
-    index = _choose_index(task, salt, sample.leaves, [claimed[number] for number in numbers])
-    compared = ComparedItem(numbers[index], sample.leaves[index], claimed[numbers[index]])
-    paths = compute_path(sample.leaves, index), compute_path(claimed, compared.item)
-    return SampleOpening(*opened, compared, *paths)
+    assert result is not None
+    pairs = [(leaf, claimed[number]) for leaf, number in zip(found, numbers, strict=True)]
+    differing = [
+        at for at, pair in enumerate(pairs) if disputes and sampling.is_contradiction(*pair)
+    ]
+    challenged = sampling.choose_challenge(result[0], salt, len(found))
+    # Outputs come before rejections: only an output of the verifier can prove a lie.
+    index = min(differing, key=lambda at: (pairs[at][0][0], pairs[at][1][0]), default=challenged)
+    paths = compute_path(found, index), compute_path(claimed, numbers[index])
+    return SampleOpening(*opened, ComparedItem(numbers[index], *pairs[index]), *paths)
 
 
 def join_openings(openings: Sequence[SampleOpening | RecheckOpening]) -> list[AnyBody]:
@@ -105,15 +126,3 @@ def split(items: Sequence[T], count_max: int) -> Iterator[tuple[T, ...]]:
     """The items in parts of at most `count_max`, one part for each operation."""
     for start in range(0, len(items), count_max):
         yield tuple(items[start : start + count_max])
-
-
-def _choose_index(task: Task, salt: bytes, found: Sequence[bytes], claimed: Sequence[bytes]) -> int:
-    """The item of the sample to show. Of those that differ, one for which the verifier has an
-    output comes first: only that can prove a lie."""
-    pairs = enumerate(zip(found, claimed, strict=True))
-    differing = [index for index, pair in pairs if sampling.is_contradiction(*pair)]
-    if differing:
-        return min(differing, key=lambda index: (found[index][0], claimed[index][0]))
-    result = get_result(task)
-    assert result is not None
-    return sampling.choose_challenge(result[0], salt, len(found))

@@ -24,8 +24,9 @@ PAID_SPARE = 4
 FEES_PER_MEMBER = 2
 """The escrow holds so many of the highest fees for each member: a round in which the executor is
 caught pays its verifiers, too."""
-WORKERS_DRAWN, WORKERS_MAX = 2, 4
-"""Where workers check: how many take samples at first, and how many are asked in all."""
+WORKERS_DRAWN = 2
+WORKERS_MAX = 4
+"""Where workers check, so many are asked in all. `WORKERS_DRAWN` take samples at first."""
 
 
 class Spot(msgspec.Struct, array_like=True, forbid_unknown_fields=True):

@@ -47,6 +47,12 @@ from protocols.economy.operations.operation import (
     WorkOpening,
 )
 from protocols.economy.operations.payments import PayAll, Payment, Transfers
+from protocols.economy.operations.samples import (
+    OpenRechecks,
+    OpenSamples,
+    RecheckOpening,
+    SampleOpening,
+)
 from protocols.economy.operations.tasks import (
     AcceptWork,
     Beat,
@@ -271,6 +277,10 @@ def bodies(world: World) -> st.SearchStrategy[Any]:
             lambda item: SealAnswers((item, item))
         ),
         st.builds(AnswersOpening, task, round_, salt).map(lambda item: OpenAnswers((item,))),
+        st.builds(SampleOpening, task, round_, salt, some).map(lambda item: OpenSamples((item,))),
+        st.builds(RecheckOpening, task, round_, salt, st.just((bytes(65),))).map(
+            lambda item: OpenRechecks((item,))
+        ),
         st.builds(AskedVoters, task, round_, st.integers(0, 4)).map(lambda i: AskVoters((i,))),
         st.builds(Held, task, round_, st.sampled_from(PHASES), st.tuples(key, key)).map(
             lambda item: Inventory((item,))

@@ -4,9 +4,10 @@ import pytest
 
 import econode
 from econode.pack_format import decode_results, encode_items
+from identity.keys import PrivateKey
 from node.home.config import Capability
 from tests.system.conftest import count_offers
-from tests.system.network import Network, wait_until
+from tests.system.network import Network, RealNode, choose_ports, wait_until
 
 WORK = """\
 from pathlib import Path
@@ -27,15 +28,26 @@ def offer(name, price):
 def market(tmp_path_factory):
     """Members 0 to 3 and the workers 4 and 5. Node 0 buys. Worker 4 is the cheapest; only the
     workers offer `rare`, which the buyer can run, too."""
-    network = Network(tmp_path_factory.mktemp("spot"), 4, others=2)
+    folder, secrets = tmp_path_factory.mktemp("spot"), [PrivateKey.generate() for _ in range(2)]
+    network = Network(folder, 4, accounts=secrets)
+    for secret, port in zip(secrets, choose_ports(2), strict=True):
+        worker = RealNode(folder / f"worker-{port}")
+        worker.home.make_folder()
+        worker.home.write_key(secret, None)
+        worker.home.write_token()
+        worker.home.write_genesis(network.genesis)
+        network.nodes.append(worker)
+        network.addresses.append(f"/ip4/127.0.0.1/tcp/{port}")
     for number, node in enumerate(network.nodes):
         (node.home.path / "spotted.py").write_text(WORK)
         price = 2 if number == 4 else 4
         offered = [offer("twice", price)] if number else []
         network.configure(node, {}, offered + [offer("rare", price)] * (number in (0, 4, 5)))
     try:
-        network.start()
+        for node in network.nodes:
+            node.start()
         for node in network.nodes[4:]:
+            wait_until(lambda node=node: node.count_connected() >= 4, "links to the members")
             node.client.bond(1_000)
         wait_until(lambda: count_offers(network) == 8, "all capabilities offered")
         plan = network.nodes[0].client.auctions.plan_tasks
@@ -64,8 +76,8 @@ def count_runs(market):
     return sum(path.stat().st_size for path in paths if path.exists())
 
 
-def submit_pack(buyer, capability):
-    digest = buyer.ask("PUT", "/v1/blobs", content=encode_items(ITEMS))["digest"]
+def submit_pack(market, buyer, capability):
+    (digest,) = market.nodes[0].client.put_blobs([encode_items(ITEMS)], False)
     task = {"capability": capability, "input": digest, "items": len(ITEMS)}
     body = {"tasks": [task], "options": {"checks": "spot"}}
     return buyer.ask("POST", "/v1/tasks", body=body)["tasks"][0]
@@ -97,25 +109,26 @@ def test_the_commands_plan_and_submit_spot_checks(market, tmp_path):
     assert "--checks all refused now: too few verifiers --checks spot too few members" in rare
     (tmp_path / "input").write_text("ab")
     words = ("task", "submit", "--capability", "twice", "--input", str(tmp_path / "input"))
-    assert "abab" in node.econode(*words, "--checks", "spot", "--wait").out
+    task = node.econode(*words, "--checks", "spot", "--wait").out.splitlines()[1].split()[0]
+    assert (node.client.task(task).state, node.client.task(task).checks) == ("settled", "spot")
     refused = node.econode(*words, "--checks", "spot", "--sealed")
     assert (refused.code, "--checks all" in " ".join(refused.err.split())) == (1, True)
 
 
-def test_workers_check_what_members_do_not_offer(buyer):
-    result = buyer.wait(submit_pack(buyer, "rare"))
+def test_workers_check_what_members_do_not_offer(market, buyer):
+    result = buyer.wait(submit_pack(market, buyer, "rare"))
     assert read_outputs(result) == [2 * item for item in ITEMS]
     assert result.checks == "spot_by_workers"
 
 
-def test_the_buyers_node_refuses_a_workers_lie_and_nobody_is_fined(buyer, liar):
+def test_the_buyers_node_refuses_a_workers_lie_and_nobody_is_fined(market, buyer, liar):
     with pytest.raises(econode.TaskFailed, match="spot checks found a wrong result"):
-        buyer.wait(submit_pack(buyer, "rare"))
+        buyer.wait(submit_pack(market, buyer, "rare"))
     assert not any("fined" in each for each in liar.client.status().warnings)
 
 
-def test_a_lying_worker_is_fined_and_the_buyer_gets_the_right_results(buyer, liar):
-    result = buyer.wait(submit_pack(buyer, "twice"))
+def test_a_lying_worker_is_fined_and_the_buyer_gets_the_right_results(market, buyer, liar):
+    result = buyer.wait(submit_pack(market, buyer, "twice"))
     assert read_outputs(result) == [2 * item for item in ITEMS]
     assert (result.checks, result.executor == liar.peer_id) == ("spot", False)
     wait_until(lambda: any("outvoted" in x for x in liar.client.status().warnings), "the fine")

@@ -34,6 +34,13 @@ def market(
         ),
     ] = False,
     json: JsonOption = False,
+    packs: Annotated[
+        bool,
+        typer.Option(
+            "--packs",
+            help="Run markets of packs with spot checks instead, each with every attack.",
+        ),
+    ] = False,
 ) -> None:
     """Test whether cheating pays in the market, with cheats of every kind and independent judges.
 
@@ -45,8 +52,14 @@ def market(
     Example:
       econode sim market --seeds 1000 --jobs 2
       econode sim market --replay 17
+      econode sim market --packs --seeds 1000 --jobs 2
     """
-
+    if packs:
+        if defects or replay is not None:
+            raise typer.BadParameter(
+                "--packs takes neither --defects nor --replay; use --start SEED --seeds 1"
+            )
+        _run_packs(start, seeds, jobs, json)
     if replay is not None:
         _replay(replay, json)
     if defects:
@@ -62,6 +75,27 @@ def market(
         report = run_market_seeds(start, seeds, jobs, advance)
     show(report, json, lambda: _render(report))
     raise typer.Exit(1 if report.violations else 0)
+
+
+def _run_packs(start: int, seeds: int, jobs: int, as_json: bool) -> None:
+    from devnet.sim.market.packs.trial import run_pack_seeds
+
+    with open_progress("seeds", seeds, as_json) as advance:
+        report = run_pack_seeds(start, seeds, jobs, advance)
+    pairs = [
+        ("seeds", f"{seeds} from {start}"),
+        ("violations", len(report.violations)),
+        ("clear gain on average", ", ".join(report.gaining) or "no attack"),
+        ("verifiers' runs for an item", f"{report.runs_per_item:.3f}"),
+    ]
+    heads = ["attack", "gain, mean", "error", "without lost business", "error"]
+    rows = [
+        (each.name, *map(round, (each.gain, each.gain_error, each.balance, each.balance_error)))
+        for each in report.attacks
+    ]
+    lines = [*render_pairs(pairs), "", *render_table(heads, rows), *report.violations]
+    show(report, as_json, lambda: lines)
+    raise typer.Exit(1 if report.violations or report.gaining else 0)
 
 
 def _replay(seed: int, as_json: bool) -> None:

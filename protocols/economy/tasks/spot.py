@@ -378,6 +378,7 @@ def _pay_verifiers(books: Books, task: Task, unpaid: set[bytes], wrong: tuple[in
         SpotChecked(
             task=task.id,
             round=task.round,
+            checks="spot_by_workers" if task.is_checked_by_workers else "spot",
             verifiers=tuple(sorted(runs)),
             runs=sum(runs.values()),
             wrong=wrong,

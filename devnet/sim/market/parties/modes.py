@@ -53,6 +53,8 @@ def choose_errand_terms(party: "Party", errand: Errand, capability: bytes) -> Ta
     terms = make_terms(errand.mode, plan.n, errand.audit_ppm, plan.seats)
     if errand.check_fee is not None and state.committee.semantics >= WORK_SINCE:
         terms = replace(terms, check_fee=errand.check_fee)
+    terms = replace(terms, items=errand.items) if errand.items > 1 else terms
+    terms = replace(terms, checks="spot") if errand.is_spot else terms
     if plan.is_plain:
         return terms
     blob = make_input(errand.number)
@@ -87,7 +89,8 @@ def make_findings(
         elif duty.kind == "beat" and _is_beat_due(party, world, duty):
             beats[duty.task] = 0
     answers = voting.find_answers(party, world, duties)
-    return Findings(scores, receipts, beats, answers=answers, loads=party.get_loads(world, duties))
+    loads, samples = party.get_loads(world, duties), party.find_samples(world, duties)
+    return Findings(scores, receipts, beats, answers=answers, loads=loads, samples=samples)
 
 
 def _is_beat_due(party: "Party", world: "MarketWorld", duty: Duty) -> bool:

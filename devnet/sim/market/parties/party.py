@@ -2,7 +2,7 @@
 
 import hashlib
 import random
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, get_args
@@ -23,6 +23,7 @@ from devnet.sim.market.parties.plan import make_input as make_input
 from identity import cbor
 from identity.errors import InvalidSchema
 from protocols.agents.plan import Failure, Outcome, Output, Planner, Rejection, plan_offer
+from protocols.agents.spot import RunName, Sample
 from protocols.agents.strategies import STRATEGIES, Cost, Costs
 from protocols.agents.workload import Load
 from protocols.economy.auction_model import AuctionView
@@ -101,6 +102,7 @@ class Party:
     """
 
     is_honest = True
+    offered = OFFER
     minds_load = True
     """Whether it bids only for what its workers can finish."""
 
@@ -169,6 +171,12 @@ class Party:
         if is_exact and self.drifts_on(duty.input):
             return make_output(duty.input + self.key)
         return make_output(duty.input)
+
+    def find_samples(
+        self, world: "MarketWorld", duties: Sequence[Duty]
+    ) -> Mapping[RunName, Sample | Failure]:
+        """Its findings in spot checks, which only worlds of packs have."""
+        return {}
 
     def alter(self, world: "MarketWorld", bodies: list[AnyBody]) -> list[AnyBody]:
         """What it submits instead of the planner's proposal."""
@@ -268,7 +276,7 @@ class Party:
             bodies += goods.plan_handovers(self, world)
             bodies += tuning.plan_terms(self, world)
         if self.wants_offer():
-            offer = plan_offer(world.state, self.key, OFFER, self.pending)
+            offer = plan_offer(world.state, self.key, self.offered, self.pending)
             bodies += [offer] if offer is not None else []
         duties = world.state.duties(self.key)
         is_selling = world.plan.sales or world.plan.tunings

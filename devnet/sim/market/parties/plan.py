@@ -71,6 +71,8 @@ class Errand(msgspec.Struct, frozen=True):
     flaw: Flaw | None = None
     lease_ms: int = 0
     heartbeat_ms: int = 0
+    items: int = 1
+    is_spot: bool = False
 
 
 class Trader(msgspec.Struct, frozen=True):

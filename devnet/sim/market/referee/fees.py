@@ -8,7 +8,15 @@ from protocols.economy.model import OrderedOperation
 
 FREE_ANSWERS = frozenset(
     {
-        *("commit_bids", "reveal_bids", "commit_work", "reveal_work", "reveal_scores"),
+        *(
+            "commit_bids",
+            "reveal_bids",
+            "commit_work",
+            "reveal_work",
+            "open_samples",
+            "open_rechecks",
+            "reveal_scores",
+        ),
         *("heartbeat", "accept_work", "inventory", "commit_report", "reveal_report"),
         *("seal_answers", "ask_voters", "open_answers"),
     }

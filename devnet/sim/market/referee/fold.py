@@ -32,6 +32,7 @@ from crdt.facts import (
     Settled,
     Slashed,
     Snapshot,
+    SpotChecked,
     TaskEnded,
     TaskOpened,
     TermBegan,
@@ -114,6 +115,8 @@ class Job:
     """The longest time between two heartbeats; 0: it needs none."""
     failures: int = 0
     """Rounds that ended without a result, and count."""
+    items: int = 1
+    is_spot: bool = False
     is_decided: bool = False
     rejection: str | None = None
     is_checked: bool = False
@@ -310,6 +313,8 @@ class LogFold:
             under_v5=under_v5,
             fee=share if terms.check_fee is UNSET else terms.check_fee,
             lease_ms=terms.lease_ms,
+            items=terms.items or 1,
+            is_spot=bool(terms.checks),
             beat_ms=terms.heartbeat_ms or (self.rules.work_phase_ms if under_v5 else 0),
         )
 
@@ -367,6 +372,9 @@ class LogFold:
     def _on_answerscounted(self, fact: AnswersCounted) -> None:
         self._pay(fact)
 
+    def _on_spotchecked(self, fact: SpotChecked) -> None:
+        self._pay(fact)
+
     def _on_agreementcancelled(self, fact: AgreementCancelled) -> None:
         self._pay(fact)
         self._end_agreement(fact.task, fact.round)
@@ -386,7 +394,9 @@ class LogFold:
             raise Breach("A5 escrow ends once", "a task ends twice")
         self.ended[fact.task] = fact.outcome
 
-    def _pay(self, fact: Settled | TaskEnded | AgreementCancelled | AnswersCounted) -> None:
+    def _pay(
+        self, fact: Settled | TaskEnded | AgreementCancelled | AnswersCounted | SpotChecked
+    ) -> None:
         job = self.jobs[fact.task]
         for move in fact.moves:
             if move.source_bucket == "escrow":

@@ -54,7 +54,7 @@ class Results:
         self._answers: dict[Place, int] = {}
         self._spared: set[Place] = set()
         """Rounds of `exact` tasks whose results nobody ran again."""
-        self._shows: dict[tuple[bytes, int, bytes], list[tuple[bytes, int, bytes]]] = {}
+        self._shows: dict[tuple[bytes, int, bytes], list[tuple[bytes, bytes, int, bytes]]] = {}
         self._failed: dict[bytes, set[bytes]] = {}
         """Agents that failed a task, by task."""
         self._times: dict[Place, int] = {}
@@ -71,7 +71,11 @@ class Results:
         """Remember what an ordered operation reveals, with its salts, which facts do not have."""
         if isinstance(body, RevealWork):
             for work in body.works:
-                said = (work.output, work.output_bytes, work.salt)
+                sealed = work.output
+                if work.pack:
+                    pack = ["econode/pack", work.output, work.pack.root, work.pack.left_out]
+                    sealed = digest_of(cbor.encode(pack))
+                said = (work.output, sealed, work.output_bytes, work.salt)
                 self._shows.setdefault((work.task, work.round, signer), []).append(said)
         elif isinstance(body, RevealScores):
             for item in body.scores:
@@ -209,9 +213,9 @@ class Results:
         """The revealed value is what was sealed, and the seal contains the party's own key."""
         committee, seals = self.world.committee, self._seals.get((fact.task, fact.round), {})
         shown = self._shown.setdefault((fact.task, fact.round), {})
-        for output, size, salt in self._shows.get((fact.task, fact.round, fact.party), ()):
+        for output, sealed, size, salt in self._shows.get((fact.task, fact.round, fact.party), ()):
             who = [fact.task, fact.round, fact.party]
-            content = ["econode/work", committee.network, committee.id, *who, output, size, salt]
+            content = ["econode/work", committee.network, committee.id, *who, sealed, size, salt]
             seal = hashlib.sha256(cbor.encode(content)).digest()
             if output == fact.output and seal == seals.get(fact.party):
                 shown[fact.party] = (fact.output, fact.output_bytes)

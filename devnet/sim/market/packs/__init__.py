@@ -1,0 +1,1 @@
+"""Markets of packs, with all checks and with spot checks, and the cheats that those invite."""

@@ -1,0 +1,40 @@
+"""The simulated market of packs: every cheat on spot checks loses, and the referee sees defects."""
+
+import pytest
+
+from devnet.sim.defects.patch import applied, make
+from devnet.sim.market.packs.trial import (
+    PACK_ATTACKS,
+    PackWorld,
+    make_plan,
+    run_pack_seeds,
+)
+
+ATTACKS = {attack.name: attack for attack in PACK_ATTACKS}
+SPOT = "protocols.economy.tasks.spot"
+
+
+def test_every_attack_on_packs_loses_and_verifiers_run_little():
+    report = run_pack_seeds(0, 2, 1, lambda _: None)
+    assert (report.violations, report.gaining) == ((), ())
+    assert [each.name for each in report.attacks if each.gain >= 0 or each.balance >= 0] == []
+    assert 0.02 < report.runs_per_item < 0.1
+
+
+@pytest.mark.parametrize(
+    ("attack", "edit"),
+    [
+        ("fake_100", (f"{SPOT}:_evaluate", "votes = list_disputes(task)", "votes = {}")),
+        ("fake_100", (f"{SPOT}:_list_faults", "if party == task.executor:", "if False:")),
+        ("lazy_verifier", (f"{SPOT}:_pay_verifiers", " if key not in unpaid", "")),
+        (
+            "fake_10_deliver_if_missed",
+            ("protocols.economy.tasks.settlement:settle_undelivered", "else due", "else 0"),
+        ),
+    ],
+    ids=["disputes are ignored", "a small fine", "laziness is paid", "withholding is free"],
+)
+def test_the_referee_finds_defects_of_spot_checks(attack, edit):
+    with applied(make("defect", "", edit)):
+        worlds = (PackWorld(make_plan(seed), ATTACKS[attack]).run() for seed in range(4))
+        assert any(world.referee.violations for world in worlds)
