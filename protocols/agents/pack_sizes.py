@@ -83,7 +83,7 @@ def choose_pack_size(
     bounds["the free credits"] = credits * last.items // max(1, escrow) // min(slots, 2 * len(able))
     why = min(bounds, key=bounds.__getitem__)
     items = bounds[why] if bounds[why] >= PACK_ITEMS_MIN else 1
-    return PackSize(items, slots, f"limited by {why}")
+    return PackSize(items, slots, f"limited by {why}", 4 * len(timed) < 3 * len(earlier))
 
 
 def _list_bounds(
@@ -91,7 +91,7 @@ def _list_bounds(
 ) -> dict[str, int]:
     """`fewest`: smaller packs need larger bonds than some sellers have."""
     count = sum(each.items for each in timed)
-    item_us = max(1, sum(each.run_us for each in timed) // count)
+    item_us = max(1, _estimate_us(timed))
     item_bytes = max(
         compute_item_bytes(max(each.opened.input_bytes, each.output_bytes), each.items)
         for each in timed
@@ -109,3 +109,12 @@ def _list_bounds(
         for name in bounds.keys() & {"the run time", "the inputs that are left"}:
             bounds[name] = max(bounds[name], fewest)
     return bounds
+
+
+def _estimate_us(timed: Sequence[Measured]) -> int:
+    """The run time of one item. A single run may include the start of its worker, so packs tell
+    more, and else the median."""
+    packs = [each for each in timed if each.items > 1]
+    if packs:
+        return sum(each.run_us for each in packs) // sum(each.items for each in packs)
+    return sorted(each.run_us for each in timed)[len(timed) // 2]
