@@ -7,6 +7,7 @@ import trio
 from node.agents.agent import Agent
 from node.agents.offers import Offers, is_busy
 from node.place import Place
+from protocols.economy.tasks.spot_bonds import owes_delivery
 
 FINISH_SECONDS = 0.7
 """Runs that end within this time still count."""
@@ -38,7 +39,8 @@ def _is_needed(place: Place) -> bool:
     state, me = place.chain.state, place.node.key.public
     if state.is_banned(me):
         return False
-    has_duty = any(duty.kind != "inventory" for duty in state.duties(me))
+    owes = owes_delivery(state.books, me)
+    has_duty = owes or any(duty.kind != "inventory" for duty in state.duties(me))
     tasks = state.books.tasks.values()
     return has_duty or state.get_offer(me) is not None or any(is_busy(t, me) for t in tasks)
 

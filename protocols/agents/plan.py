@@ -175,7 +175,12 @@ class Planner:
         scores = _drop_none(self._open_score(duty, findings) for duty in open_)
         votes = self._plan_votes(open_, findings)
         commits = [CommitWork(part) for part in _split(works)]
-        done = said.union(list_said_in((*votes, *commits)))
+        deliveries = [
+            RevealWork((opening,), findings.receipts[opening.task])
+            for opening in _drop_none(self._deliver(duty, outcomes, findings) for duty in open_)
+        ]
+        opened = [*(RevealWork(part) for part in _split(shows)), *deliveries]
+        done = said.union(list_said_in((*votes, *commits, *opened)))
         beats = _drop_none(_plan_beat(duty, done, findings) for duty in open_)
         bids = self._seal_bids(state, duties, said, findings)
         held = list(held)
@@ -183,11 +188,7 @@ class Planner:
         items += self._take_auction_inventory(state, pending, held)
         return [
             *(RevealBids(part) for part in _split(reveals)),
-            *(RevealWork(part) for part in _split(shows)),
-            *(
-                RevealWork((opening,), findings.receipts[opening.task])
-                for opening in _drop_none(self._deliver(duty, outcomes, findings) for duty in open_)
-            ),
+            *opened,
             *(RevealScores(part) for part in _split(scores)),
             *self._open_samples(state, open_, findings),
             *self._settle_disputes(state, open_, findings),
@@ -341,7 +342,7 @@ class Planner:
         found = findings.samples.get(spot.name_run(task))
         if isinstance(found, spot.Sample):
             return WorkCommitment(task.id, task.round, self._compute_sample_seal(task, found), None)
-        return found and WorkCommitment(task.id, task.round, None, found.reason)
+        return None if found is None else WorkCommitment(task.id, task.round, None, found.reason)
 
     def _compute_sample_seal(self, task: Task, sample: spot.Sample) -> bytes:
         where = (self.committee.network, self.committee.id, task.id, task.round, self.me)
@@ -538,7 +539,8 @@ def _count_sealed(state: EconomyState, me: bytes) -> Counter[bytes]:
 def _plan_beat(duty: Duty, done: set[Said], findings: Findings) -> Beat | None:
     """A heartbeat, unless the result is submitted instead: one after it would be refused."""
     is_due = duty.kind == "beat" and duty.task in findings.beats
-    if not is_due or ("work", duty.task, duty.round) in done:
+    answer = "reveal_work" if duty.phase == "delivery" else "work"
+    if not is_due or (answer, duty.task, duty.round) in done:
         return None
     return Beat(duty.task, duty.round, findings.beats[duty.task])
 

@@ -174,10 +174,13 @@ def choose_budget(supply: Supply, input_bytes: int, terms: TaskTerms) -> int:
 
 
 def _fit_least_bond(state: EconomyState, asks: Sequence[int], budget: int) -> int:
-    """Lower the budget of a task with spot checks to what the least bond covers, but not below the
-    second lowest ask: only agents whose bonds cover the fine are invited."""
+    """Lower the budget of a task with spot checks, since only agents whose bonds cover its fine are
+    invited: to what the least bond covers if two asks fit that, else to the usual budget."""
+    if not asks:
+        return budget
     covered = state.parameters.bond_min // compute_spot_fine(1, 1)
-    return min(budget, max(covered, *asks[:2])) if asks else budget
+    second = asks[:2][-1]
+    return min(budget, covered if second <= covered else second * 3 // 2)
 
 
 def add_check_fee(

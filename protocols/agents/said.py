@@ -45,7 +45,7 @@ ANSWERS: dict[Phase, tuple[str, ...]] = {
     "extra_commit": ("work", "beat"),
     "work_reveal": ("reveal_work", "reveal_score"),
     "extra_reveal": ("reveal_work", "reveal_score"),
-    "delivery": ("reveal_work",),
+    "delivery": ("reveal_work", "beat"),
     "acceptance": ("accept",),
     "asking": ("ask",),
 }

@@ -16,7 +16,6 @@ from protocols.committee import Committee
 from protocols.economy.cells.store import Cells
 from protocols.economy.market_model import Market, Variable
 from protocols.economy.model import (
-    COMMIT_STAGES,
     Agent,
     Announced,
     Border,
@@ -383,7 +382,7 @@ def _list_kinds(task: Task, me: bytes) -> list[DutyKind]:
     can_read = not task.terms.sealed or me in task.keys
     kinds = [kind] if can_read or kind not in _READING else []
     if task.under_v5:
-        is_beating = can_read and task.stage in COMMIT_STAGES
+        is_beating = can_read and task.needs_beats
     else:
         is_beating = task.stage == "lease" and task.terms.heartbeat_ms > 0
     return [*kinds, "beat"] if is_beating else kinds

@@ -316,8 +316,13 @@ class Task:
         """When the present stage's answers are due, however many heartbeats come before."""
         if self.stage == "lease":
             return self.lease_ms + self.terms.grace_ms
-        is_checking = self.under_v5 and self.stage in COMMIT_STAGES
-        return self.checks_ms if is_checking else self.stage_deadline_ms
+        return self.checks_ms if self.needs_beats else self.stage_deadline_ms
+
+    @property
+    def needs_beats(self) -> bool:
+        """Whether version 5 asks for heartbeats in the present stage."""
+        is_delivering = self.is_spot and self.stage == "delivery"
+        return is_delivering or (self.under_v5 and self.stage in COMMIT_STAGES)
 
 
 def get_result(task: Task) -> tuple[bytes, int] | None:

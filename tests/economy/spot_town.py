@@ -25,13 +25,14 @@ def make_leaf(number, word="right", status=OUTPUT):
 
 class SpotTown(Town):
     """`results[name](number)` is an agent's leaf for an item. `delivered` replaces the leaves that
-    the executor's output holds. Agents in `mute` submit no operation of the kind given there."""
+    the executor's output holds. Agents in `mute` submit no operation of the kind given there,
+    and `slow` ones have no receipts for their outputs yet."""
 
     def __init__(self, sellers=("m1", "m2", "m3", "m4"), **more):
         super().__init__((), run_ms=0, **more)
         self.offered = OfferedCapability(CAPABILITY, "stats", "1", packs=True)
         self.results, self.mute, self.ran, self.delivered = {}, {}, {}, None
-        self.outputs, self.unable = {}, set()
+        self.outputs, self.unable, self.slow = {}, set(), set()
         self.ask("alice", PRICE)
         self.queues["alice"] = []
         self.ask("m4", PRICE // 2 if "m4" in sellers else PRICE)
@@ -67,7 +68,9 @@ class SpotTown(Town):
                 )
             elif duty.kind in ("sample", "open_sample", "accept"):
                 samples[spot.name_run(task)] = self.sample(name, task, duty)
-        findings = replace(self.find(name, ""), receipts=receipts, samples=samples)
+        findings = replace(
+            self.find(name, ""), receipts={} if name in self.slow else receipts, samples=samples
+        )
         bodies = planner.plan_operations(self.state, outcomes, findings=findings)
         return [body for body in bodies if not isinstance(body, self.mute.get(name, ()))]
 

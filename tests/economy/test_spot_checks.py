@@ -26,7 +26,7 @@ from protocols.economy.operations.samples import (
     OpenSamples,
     RecheckOpening,
 )
-from protocols.economy.operations.tasks import AcceptWork
+from protocols.economy.operations.tasks import AcceptWork, Heartbeat
 from protocols.economy.semantics import check_operation
 from protocols.genesis import MEMBERS_MAX
 from tests.economy.spot_town import PRICE, SpotTown, make_leaf
@@ -140,11 +140,24 @@ def test_an_output_that_does_not_fit_its_root_is_a_lie(delivered):
 @pytest.mark.parametrize("items", [1, 320])
 def test_a_result_that_is_not_delivered_costs_as_much_as_one_that_is_caught(items):
     town = SpotTown()
-    town.mute["m4"] = RevealWork
+    town.mute["m4"] = RevealWork | Heartbeat
     town.buy(items)
     town.until(wait_ms=1_000)
     assert town.outcomes() == ["settled"]
     assert town.gain("m4") <= -town.compute_fine()
+
+
+@pytest.mark.parametrize(("minutes", "grade"), [(5, "excellent"), (65, "poor")])
+def test_heartbeats_extend_a_slow_delivery_for_an_hour(minutes, grade):
+    town = SpotTown(work_phase_ms=60_000)
+    town.slow.add("m4")
+    town.buy(duration_ms=10**8)
+    town.until(facts.DeliveryBegan)
+    for _ in range(6 * minutes):
+        town.step(10_000)
+    town.slow.clear()
+    town.until()
+    assert (town.of(facts.Settled)[0].grade, bool(town.burned())) == (grade, grade == "poor")
 
 
 def find_first_verifier(**more):

@@ -49,7 +49,7 @@ def test_the_budget_falls_to_what_the_least_bond_covers_as_far_as_the_asks_allow
     for ask in (4, 12, 40):
         supply = Supply([Seller(bytes([n]) * 32, True, Cost(ask)) for n in range(3)])
         budgets.append(make_quote(state, supply, Wanted(0, SPOT)).budget)
-    assert budgets == [6, 15, 42]
+    assert budgets == [6, 15, 60]
 
 
 def test_a_plan_compares_both_choices():

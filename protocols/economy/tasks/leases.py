@@ -5,7 +5,7 @@ from protocols.economy.books import Books, Part, compute_moves
 from protocols.economy.model import OrderedOperation, Refused, Task, compute_share
 from protocols.economy.operations.tasks import Beat, CancelTask
 from protocols.economy.task_terms import compute_beat_ms, compute_lease_ms
-from protocols.economy.tasks import checks
+from protocols.economy.tasks import checks, outputs
 from protocols.economy.tasks.bidding import find_round, return_deposits
 from protocols.economy.tasks.checks import BEATS_PER_INTERVAL_MAX
 from protocols.economy.tasks.endings import end_task
@@ -22,6 +22,9 @@ def hear_beat(books: Books, signer: bytes, item: Beat) -> None:
     end_ms = task.lease_ms + task.terms.grace_ms
     if signer != task.executor:
         raise Refused("not_executor")
+    if task.is_spot and task.stage == "delivery":
+        outputs.extend_delivery(books, task)
+        return
     if task.stage != "lease" or books.time_ms >= end_ms:
         raise Refused("too_late")
     if not interval_ms:

@@ -5,13 +5,14 @@ f+1 members that signed for the output include an honest one, so it cannot be wi
 counts; an executor that cannot show their receipts has given no result.
 """
 
-from crdt.facts import DeliveryBegan, OutputHeld, WorkAnswered
+from crdt.facts import DeliveryBegan, OutputHeld, Progressed, WorkAnswered
 from protocols.economy.books import Books
 from protocols.economy.model import Refused, Task, get_result
 from protocols.economy.operations.tasks import AcceptWork
-from protocols.economy.task_terms import compute_accept_ms
+from protocols.economy.task_terms import compute_accept_ms, compute_beat_ms
 from protocols.economy.tasks import panel
 from protocols.economy.tasks.bidding import find_round, retry_task
+from protocols.economy.tasks.checks import BEATS_PER_INTERVAL_MAX
 from protocols.economy.tasks.settlement import (
     compute_verdict,
     end_rejected,
@@ -21,17 +22,46 @@ from protocols.economy.tasks.settlement import (
 from protocols.economy.tasks.slashing import pause, revoke_lease
 from protocols.genesis import PPM
 
+DELIVERY_MS_MAX = 3_600_000
+"""How long heartbeats can extend the delivery of a spot-checked result."""
+
 
 def begin_delivery(books: Books, task: Task) -> None:
     """The executor sealed its result: now it opens it with receipts."""
     assert task.executor is not None
     time_ms = books.parameters.delivery_phase_ms
+    if task.is_spot:
+        time_ms = max(time_ms, compute_beat_ms(books.parameters, task))
+        task.beat_ms, task.checks_ms = books.time_ms, books.time_ms + max(time_ms, DELIVERY_MS_MAX)
     books.enter_stage(task, "delivery", (task.executor,), time_ms)
     books.emit(
         DeliveryBegan(
             task=task.id,
             round=task.round,
             seed=books.seed,
+            deadline_ms=task.stage_deadline_ms,
+        )
+    )
+
+
+def extend_delivery(books: Books, task: Task) -> None:
+    """Take a heartbeat of an executor that delivers a spot-checked result. A missed delivery is
+    fined, and the requester's input may have made the output large. Raises Refused."""
+    assert task.executor is not None
+    if books.time_ms >= task.checks_ms:
+        raise Refused("too_late")
+    interval_ms = compute_beat_ms(books.parameters, task)
+    if books.time_ms < task.beat_ms + interval_ms // BEATS_PER_INTERVAL_MAX:
+        raise Refused("too_early")
+    task.beat_ms, time_ms = books.time_ms, max(interval_ms, books.parameters.delivery_phase_ms)
+    books.enter_stage(
+        task, "delivery", (task.executor,), min(time_ms, task.checks_ms - task.beat_ms)
+    )
+    books.emit(
+        Progressed(
+            task=task.id,
+            round=task.round,
+            progress_ppm=task.progress_ppm,
             deadline_ms=task.stage_deadline_ms,
         )
     )

@@ -22,6 +22,12 @@ def sum_at_risk(books: Books, key: bytes) -> int:
     )
 
 
+def owes_delivery(books: Books, key: bytes) -> bool:
+    """Whether the agent has sealed a result that it would be fined for not delivering."""
+    held = _list_held(books, key) if key in books.agents else ()
+    return any(task.stage != "lease" and not task.holders for task in held)
+
+
 def note_award(books: Books, task: Task, winner: bytes) -> None:
     if task.is_spot:
         held = {each.id for each in _list_held(books, winner)}

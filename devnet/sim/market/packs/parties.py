@@ -154,6 +154,9 @@ class BoldFaker(Faker):
 class ShyFaker(Faker10):
     """Learns the samples once they are sealed, and delivers only if they miss its lies."""
 
+    def beats(self, world: "MarketWorld", duty: Duty) -> bool:
+        return duty.phase != "delivery"
+
     def find_outcome(self, world: "MarketWorld", duty: Duty) -> Outcome | None:
         task = world.state.books.tasks[duty.task]
         if duty.kind == "deliver":
