@@ -2,11 +2,20 @@
 
 from collections.abc import Callable
 
-from msgspec.structs import replace
+import msgspec
 
 from crdt.facts import Awarded, VerifiersDrawn
 from devnet.vectors.places import digest
-from devnet.vectors.village import CAPABILITY, FAIL, OFFERED, REJECT, RUNNING, SERVICE, Village
+from devnet.vectors.village import (
+    CAPABILITY,
+    FAIL,
+    OFFERED,
+    PACK,
+    REJECT,
+    RUNNING,
+    SERVICE,
+    Village,
+)
 from identity.sealing import BOX_BYTES
 from protocols.economy.operations.cells import NameWriter, Prepay, WriteCell
 from protocols.economy.operations.operation import (
@@ -234,6 +243,18 @@ def rejected_input() -> Village:
     return village
 
 
+def packs() -> Village:
+    """Version 5: a pack of the items "one", "two" and "three" goes to agents that announce packs.
+    The first gives "ONE", the second a KeyError; the third is left out, and is not paid."""
+    village = Village(semantics=5)
+    village.offer()
+    packing = Offer((msgspec.structs.replace(OFFERED, packs=True),))
+    village.act(("m1", packing), ("m2", packing))
+    village.open_task(items=3, check_fee=330)
+    village.play(_say(village, PACK))
+    return village
+
+
 def strikes() -> Village:
     """Version 5: a first wrong result costs a fine and the offer. The agent offers again, is
     outvoted again, and loses its bond."""
@@ -268,7 +289,7 @@ def spot_checks() -> Village:
     """Version 5: a verifier samples a pack of 96 items, and the executor's result is accepted. In a
     second pack the executor lies: the disputed item is run again, and the executor is fined."""
     village = Village(semantics=5)
-    offer = Offer((replace(OFFERED, packs=True),))
+    offer = Offer((msgspec.structs.replace(OFFERED, packs=True),))
     village.act(*((name, offer) for name in ("m1", "m2", "m3")))
     for says in (RIGHT, WRONG):
         village.open_task(96 * 150, items=96, checks="spot", check_fee=96 * 110)
@@ -297,6 +318,7 @@ LATER_STORIES: dict[str, Callable[[], Village]] = {
     "sealed-input": sealed_input,
     "long-work": long_work,
     "rejected-input": rejected_input,
+    "packs": packs,
     "strikes": strikes,
     "reserved-cells": reserved_cells,
     "spot-checks": spot_checks,

@@ -1,6 +1,7 @@
 """A small committee with real keys on the program's real chain. Its batches become vectors."""
 
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -11,9 +12,10 @@ from crdt.facts.tasks import PackRoot, TaskTerms, Verification
 from crdt.log import compute_root
 from devnet.vectors.cases import StepCase
 from devnet.vectors.places import CLIENT, CREATED_MS, MEMBERS, Seal, digest, make_key
-from econode.pack_format import OUTPUT, make_leaf
+from econode.pack_format import LEFT_OUT, OUTPUT, REJECTED, make_leaf
 from identity import keys, schema
 from identity.keys import PrivateKey
+from protocols.agents.packs import finish_pack
 from protocols.agents.plan import Failure, Findings, Outcome, Output, Planner, Rejection
 from protocols.agents.spot import Sample, name_run
 from protocols.agents.strategies import Cost, cost_plus
@@ -45,6 +47,8 @@ OUTPUT_BYTES = 7
 BATCH_MS = 10
 FAIL, REJECT, RUNNING = "fail", "reject", "running"
 """What an agent may report instead of an output: a failure, a rejection, or nothing yet."""
+PACK = "pack"
+"""The result of a pack of three items: an output, a rejection, and one that is left out."""
 BATCHES_MAX = 200
 
 
@@ -167,13 +171,15 @@ class Village:
 
     def _plan(self, name: str, said: str) -> list[tuple[str, Body]]:
         others: dict[str, Outcome] = {FAIL: Failure("crashed"), REJECT: Rejection("KeyError")}
+        results = [(OUTPUT, b"ONE"), (REJECTED, b"KeyError"), (LEFT_OUT, b"")]
+        others[PACK] = replace(finish_pack([b"one", b"two", b"three"], results)[1], run_us=1_500)
         outcome = others.get(said) or Output(digest(said), OUTPUT_BYTES)
         state = self.chain.state
         outcomes = {task.task: outcome for task in state.tasks() if said != RUNNING}
         receipts = dict.fromkeys(outcomes, self._sign_receipts(digest(said)))
         loads = dict.fromkeys((CAPABILITY, SERVICE), Load(workers=1))
         planner, samples = self._planners[name], {}
-        for duty in (each for each in self.list_duties(name) if each.items > 1):
+        for duty in (d for d in self.list_duties(name) if state.books.tasks[d.task].is_spot):
             leaves = self._outputs[digest(said)] = _make_leaves(said, duty.items)
             root = PackRoot(compute_root(leaves), 0)
             outcomes[duty.task] = Output(digest(said), OUTPUT_BYTES, root)
