@@ -11,7 +11,8 @@ class TaskOptions(TypedDict):
     Durations are milliseconds of agreed time; 0 means the network's default. `verification` None
     uses the method with which the capability is offered. Most other fields match the network's
     `TaskTerms`. `pool` credits are split among the request's tasks that are graded excellent. The
-    node chooses `mechanism` and `check_fee` if they are None.
+    node chooses `mechanism` and `check_fee` if they are None. `checks`: verifiers of an `exact`
+    task run "all" inputs again, or each a "spot" sample of one in 32.
 
     For voting, `votes` is the number of voters (None: five, or as many as there are), and
     `votes_max` the limit if the outcome is unclear (None: add no voters). The input has
@@ -38,6 +39,7 @@ class TaskOptions(TypedDict):
     sure_ppm: NotRequired[int]
     voters: NotRequired[list[str]]
     check_fee: NotRequired[int | None]
+    checks: NotRequired[Literal["all", "spot"]]
 
 
 class AskPlan(TypedDict):
@@ -370,6 +372,7 @@ class Task(TypedDict):
     checked: bool | None
     items: int | None
     left_out: bool
+    checks: Literal["accepted", "all", "judged", "none", "spot", "spot_by_workers", "votes"]
 
 
 class TaskLog(TypedDict):
@@ -403,6 +406,17 @@ class TaskLog(TypedDict):
     running: bool
     progress_ppm: int
     failure: str
+
+
+class ChecksChoice(TypedDict):
+    """What one value of the option `checks` promises, costs and takes for some planned tasks."""
+
+    checks: str
+    promise: str
+    fees: int
+    runs_ppm: int
+    batches: int
+    obstacle: str
 
 
 class TaskPlan(TypedDict):
@@ -441,3 +455,5 @@ class TaskPlan(TypedDict):
     check_fee: int | None
     verifiers_min: int | None
     verifiers_max: int | None
+    checks: str
+    choices: list[ChecksChoice]
