@@ -21,6 +21,7 @@ class TaskRow(msgspec.Struct, frozen=True):
     key and one byte each, and `score` is the median of a panel that came to one. Where agents vote,
     they are percentages: with how many of an agent's answers others agree, and how sure all are.
     With more than one of `items` the task is a pack, and its amounts are those of all items.
+    `spot_checks` is `checks` of its terms, if they have any; its output shows once it has passed.
     """
 
     task: bytes
@@ -47,6 +48,7 @@ class TaskRow(msgspec.Struct, frozen=True):
     scores: bytes
     score: int | None
     items: int = 1
+    spot_checks: str = ""
 
     @property
     def item_bytes(self) -> int:
@@ -115,7 +117,9 @@ def fold_task(row: TaskRow | None, fact: Fact, time_ms: int) -> TaskRow | None:
             return replace(row, state="opened", reason=row.reason or few)
         case facts.Progressed(progress_ppm=progress_ppm):
             return replace(row, progress_ppm=progress_ppm)
-        case facts.OutputHeld(output=output, output_bytes=size, holders=holders):
+        case facts.OutputHeld(output=output, output_bytes=size, holders=holders) if (
+            not row.spot_checks
+        ):
             state = "verifying" if fact.deadline_ms is None else "delivered"
             held = b"".join(holders)
             return replace(row, state=state, output=output, output_bytes=size, holders=held)
@@ -129,10 +133,13 @@ def fold_task(row: TaskRow | None, fact: Fact, time_ms: int) -> TaskRow | None:
             return replace(row, reason=f"the executor's capability failed: {reason}")
         case facts.WorkFailed(reason=reason) if row.verification == "votes":
             return replace(row, reason=f"too few agents gave answers; the last one: {reason}")
+        case facts.SpotChecked(wrong=(_, *_)):
+            return replace(row, reason="spot checks found a wrong result")
         case facts.KeyWithheld():
             return replace(row, reason="its requester gave agents no key to the sealed input")
         case facts.VerifiersDrawn(verifiers=drawn, round=number):
-            all_drawn = row.verifiers + b"".join(drawn)
+            # A verifier of a sample is drawn again for a disputed item.
+            all_drawn = row.verifiers + b"".join(key for key in drawn if key not in row.verifiers)
             return replace(row, state="verifying", round=number, verifiers=all_drawn)
         case facts.AnswersCounted(seats=seats, sure_ppm=sure_ppm):
             shares = (seat.party + bytes([seat.agreed_ppm // _PERCENT_PPM]) for seat in seats)
@@ -195,6 +202,7 @@ def _open_row(fact: facts.TaskOpened, time_ms: int) -> TaskRow:
         scores=b"",
         score=None,
         items=fact.terms.items or 1,
+        spot_checks=fact.terms.checks or "",
     )
 
 

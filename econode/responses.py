@@ -39,6 +39,7 @@ class TaskOptions(TypedDict):
     sure_ppm: NotRequired[int]
     voters: NotRequired[list[str]]
     check_fee: NotRequired[int | None]
+    checks: NotRequired[Literal["all", "spot"]]
 
 
 class AskPlan(TypedDict):
@@ -371,6 +372,7 @@ class Task(TypedDict):
     checked: bool | None
     items: int | None
     left_out: bool
+    checks: Literal["accepted", "all", "judged", "none", "spot", "spot_by_workers", "votes"]
 
 
 class TaskLog(TypedDict):
@@ -404,6 +406,17 @@ class TaskLog(TypedDict):
     running: bool
     progress_ppm: int
     failure: str
+
+
+class ChecksChoice(TypedDict):
+    """What one value of the option `checks` promises, costs and takes for some planned tasks."""
+
+    checks: str
+    promise: str
+    fees: int
+    runs_ppm: int
+    batches: int
+    obstacle: str
 
 
 class TaskPlan(TypedDict):
@@ -442,3 +455,5 @@ class TaskPlan(TypedDict):
     check_fee: int | None
     verifiers_min: int | None
     verifiers_max: int | None
+    checks: str
+    choices: list[ChecksChoice]

@@ -64,7 +64,10 @@ _EXPLAINED = {
             " running it again; max(2, f+1) are needed, where f is the number of faulty members"
             " tolerated"
         ),
-        "ask more members to offer it ([[capability]] in their config.toml)",
+        (
+            "ask more members to offer it ([[capability]] in their config.toml); if at least two"
+            " other agents do, they can check each other with --checks spot"
+        ),
     ),
     "duration_too_short": (
         "the deadline leaves no time for an auction and the work",

@@ -30,6 +30,7 @@ TaskState = Literal[
     "failed",
     "cancelled",
 ]
+Checks = Literal["all", "spot", "spot_by_workers", "none", "judged", "accepted", "votes"]
 VERIFICATIONS: tuple[Verification, ...] = get_args(Verification)
 VOTES_DEFAULT = 5
 _Amount = Annotated[int, msgspec.Meta(ge=0, le=U63_MAX)]
@@ -41,7 +42,8 @@ class TaskOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_on
     Durations are milliseconds; 0 means the network's default. If `verification` is None, results
     are checked by the method that the sellers offer. Most other fields are explained under `Terms`
     in the Python reference. `pool` credits are split among the request's tasks that are graded
-    excellent. The node chooses `mechanism` and `check_fee` if they are None.
+    excellent. The node chooses `mechanism` and `check_fee` if they are None. `checks`: verifiers of
+    an `exact` task run "all" inputs again, or each a "spot" sample of one in 32.
 
     If several nodes run the task and vote on its result, `votes` is the number of voters (None:
     five, or as many as there are), and `votes_max` the limit if the outcome is unclear (None: add
@@ -70,6 +72,7 @@ class TaskOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_on
     sure_ppm: Annotated[int, msgspec.Meta(ge=0, le=PPM)] = SURE_PPM
     voters: Annotated[tuple[str, ...], msgspec.Meta(max_length=SEATS_MAX)] = ()
     check_fee: _Amount | None = None
+    checks: Literal["all", "spot"] = "all"
 
     def get_verification(self) -> Verification | None:
         return self.verification or ("votes" if self.votes or self.voters else None)
@@ -104,6 +107,7 @@ class TaskOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_on
             bonus_ppm=self.bonus_ppm,
             votes=votes or msgspec.UNSET,
             check_fee=msgspec.UNSET if self.check_fee is None else self.check_fee,
+            checks="spot" if self.checks == "spot" else msgspec.UNSET,
         )
 
 

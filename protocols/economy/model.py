@@ -12,6 +12,7 @@ from crdt.facts.tasks import PackRoot
 from identity import cbor
 from identity.errors import EconodeError
 from protocols.economy.operations.operation import Operation
+from protocols.economy.sampling import Spot
 from protocols.economy.semantics import FIRST, WORK_SINCE
 from protocols.genesis import PPM
 
@@ -30,6 +31,8 @@ DutyKind = Literal[
     "open_answer",
     "ask",
     "inventory",
+    "sample",
+    "open_sample",
 ]
 
 COMMIT_STAGES: tuple[Stage, ...] = ("lease", "work_commit", "extra_commit")
@@ -154,6 +157,8 @@ class Agent:
     """By capability, as its newest bid said; see `room.py`."""
     refused_ms: int | None = None
     """When it last gave no result as a verifier."""
+    spot_tasks: tuple[bytes, ...] = field(default=(), compare=False)
+    """An index of its spot-checked agreements, with some that have ended; see `spot_bonds.py`."""
 
 
 @dataclass(slots=True)
@@ -281,6 +286,7 @@ class Task:
     """When the results of those who were drawn last are due; see `checks.py`."""
     beats: dict[bytes, int] = field(default_factory=dict)
     """When each of them was heard last."""
+    spot: Spot = field(default_factory=Spot)
 
     @property
     def under_v5(self) -> bool:
@@ -292,6 +298,15 @@ class Task:
         return self.terms.items or 1
 
     @property
+    def is_spot(self) -> bool:
+        """Whether verifiers run only a sample of the items; see `spot.py`."""
+        return bool(self.terms.checks)
+
+    @property
+    def is_checked_by_workers(self) -> bool:
+        return self.terms.checks == "spot_by_workers"
+
+    @property
     def has_open_lease(self) -> bool:
         """Whether a run may last until the deadline."""
         return self.under_v5 and not self.terms.lease_ms
@@ -301,8 +316,13 @@ class Task:
         """When the present stage's answers are due, however many heartbeats come before."""
         if self.stage == "lease":
             return self.lease_ms + self.terms.grace_ms
-        is_checking = self.under_v5 and self.stage in COMMIT_STAGES
-        return self.checks_ms if is_checking else self.stage_deadline_ms
+        return self.checks_ms if self.needs_beats else self.stage_deadline_ms
+
+    @property
+    def needs_beats(self) -> bool:
+        """Whether version 5 asks for heartbeats in the present stage."""
+        is_delivering = self.is_spot and self.stage == "delivery"
+        return is_delivering or (self.under_v5 and self.stage in COMMIT_STAGES)
 
 
 def get_result(task: Task) -> tuple[bytes, int] | None:
@@ -361,7 +381,8 @@ class Duty:
     f+1 members that hold it. judge: score `output`, then seal the score. accept: the requester may
     say what the output is worth. answer: run the capability and seal its answers, for `budget`
     credits. open_answer: open them. ask: the requester may have more agents vote. inventory: say
-    whose statements for the overdue `phase` you hold.
+    whose statements for the overdue `phase` you hold. sample: run a sample of the items, or the
+    disputed ones, and seal their results. open_sample: open them.
     `deposit` is what a bid locks.
     """
 

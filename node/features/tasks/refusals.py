@@ -79,10 +79,25 @@ EXPLAINED = {
     ),
     "bonds_too_small_to_sample": (
         (
-            "results may be verified this rarely only if the node that runs the task has a large"
-            " bond (security deposit) to lose, and no node's bond is large enough"
+            "no seller's bond (security deposit) covers the fine for a result that is checked so"
+            " rarely; with spot checks that is 64 times the budget of one input"
         ),
-        "raise --audit-ppm to verify results more often",
+        "use --checks all or a higher --audit-ppm, or have sellers bond more",
+    ),
+    "terms_not_for_spot_checks": (
+        (
+            "spot checks are for results that are verified as exact, without --sealed, --or-judged"
+            " and --audit-ppm"
+        ),
+        "leave those options out, or use --checks all",
+    ),
+    "item_not_proven": (
+        "a verifier's opening does not prove the item of its sample that it has to show",
+        "install the same release as the members",
+    ),
+    "all_or_nothing": (
+        "a result that is disputed in a spot check is accepted or refused as a whole",
+        "pay the whole price, or nothing",
     ),
     "terms_only_for_exact": (
         (

@@ -1,0 +1,42 @@
+"""The simulated market of packs: every cheat on spot checks loses, and the referee sees defects."""
+
+import pytest
+
+from devnet.sim.defects.patch import applied, make
+from devnet.sim.market.packs.trial import (
+    PACK_ATTACKS,
+    PackWorld,
+    make_plan,
+    run_pack_seeds,
+)
+
+ATTACKS = {attack.name: attack for attack in PACK_ATTACKS}
+SPOT = "protocols.economy.tasks.spot"
+
+
+def test_attacks_on_packs_break_no_rule_and_blatant_ones_lose_at_once():
+    """Small lies lose only on average: `econode sim market --packs` runs enough seeds for that."""
+    report = run_pack_seeds(0, 2, 1, lambda _: None)
+    assert report.violations == ()
+    losing = {each.name for each in report.attacks if each.gain < 0 and each.balance < 0}
+    assert losing >= {"fake_100", "fake_1_despite_all_checks", "lazy_verifier"}
+    assert 0.02 < report.runs_per_item < 0.1
+
+
+@pytest.mark.parametrize(
+    ("attack", "edit"),
+    [
+        ("fake_100", (f"{SPOT}:_evaluate", "votes = list_disputes(task)", "votes = {}")),
+        ("fake_100", (f"{SPOT}:_list_faults", "if party == task.executor:", "if False:")),
+        ("lazy_verifier", (f"{SPOT}:_pay_verifiers", " if key not in unpaid", "")),
+        (
+            "fake_10_deliver_if_missed",
+            ("protocols.economy.tasks.settlement:settle_undelivered", "else due", "else 0"),
+        ),
+    ],
+    ids=["disputes are ignored", "a small fine", "laziness is paid", "withholding is free"],
+)
+def test_the_referee_finds_defects_of_spot_checks(attack, edit):
+    with applied(make("defect", "", edit)):
+        worlds = (PackWorld(make_plan(seed), ATTACKS[attack]).run() for seed in range(4))
+        assert any(world.referee.violations for world in worlds)
