@@ -32,6 +32,11 @@ RETRY_PARTS = 8
 """Inputs that a pack gave no result for are submitted again in so many tasks, or each alone if one
 request holds them."""
 MUST_WAIT = "must-wait"
+TOO_MUCH = (
+    *("insufficient-credits", "too-dear", "limit-reached"),
+    *("not-offered", "too-few-verifiers", "bonds-too-small-to-sample"),
+)
+"""Refusals of a pack that smaller tasks may not meet. Each says that nothing was opened."""
 T = TypeVar("T")
 
 
@@ -119,8 +124,7 @@ class Feeder(Generic[T]):
     def _note_refusal(self, refused: Refused, part: list[Parcel[T]]) -> list[Parcel[T]] | None:
         if refused.type == MUST_WAIT:
             return None
-        # Smaller tasks may fit the credits, the bonds or the sellers. A time-out is no refusal.
-        if refused.status < 500 and any(len(parcel.inputs) > 1 for parcel in part):
+        if refused.type in TOO_MUCH and any(len(parcel.inputs) > 1 for parcel in part):
             for parcel in [self._stored.popleft() for _ in part]:
                 if len(parcel.inputs) > 1:
                     self.put_back(parcel.inputs)

@@ -2,12 +2,14 @@
 
 import re
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from os import PathLike
 from typing import Any
 
 from econode.batches import Item
 from econode.caller import Caller
+from econode.calling import make_code
 from econode.errors import InputRejected, Refused, TaskFailed
 from econode.pack_format import (
     LEFT_OUT,
@@ -121,7 +123,9 @@ class OpenTask:
 
     async def end(self, caller: Caller) -> Result:
         """Fetch the result of a task that has ended. Raises TaskFailed if it has none."""
-        if self.refused or self.is_invalid:
+        if self.is_invalid:
+            raise TaskFailed(self.task, "the seller delivered no valid result, and was not paid")
+        if self.refused:
             raise TaskFailed(self.task, _NOT_ACCEPTED)
         if self.state != "settled":
             found = await caller.ask_json("GET", f"/v1/tasks/{self.task}")
@@ -131,11 +135,11 @@ class OpenTask:
     async def end_all(self, caller: Caller) -> tuple[list[Done], list[Item[Input]]]:
         """Fetch the outcomes of a batch's task that has ended. Also returns the inputs of a pack
         that have no outcome and were not paid for."""
-        if len(self.inputs) > 1 and (self.state == "failed" or self.is_invalid):
+        if len(self.inputs) > 1 and self.state == "failed":
             return [], list(self.inputs)
         outcome: Result | TaskFailed
         try:
-            if len(self.inputs) > 1 and self.state == "settled":
+            if len(self.inputs) > 1 and self.state == "settled" and not self.is_invalid:
                 return await self._unpack(caller)
             outcome = await self.end(caller)
         except TaskFailed as failed:
@@ -148,7 +152,8 @@ class OpenTask:
         results, reasons = await self._fetch_items(caller), {}
         if any(status not in (OUTPUT, LEFT_OUT) for status, _ in results):
             path = f"/v1/tasks/{self.task}/rejections"
-            reasons = (await caller.ask_json("GET", path))["reasons"]
+            with suppress(Refused):  # the codes in the result say the most
+                reasons = (await caller.ask_json("GET", path))["reasons"]
         outcomes, left_out = [], []
         for at, (item, (status, payload)) in enumerate(zip(self.inputs, results, strict=True)):
             name = f"{self.task}.{at}"
@@ -157,7 +162,10 @@ class OpenTask:
                 left_out.append(item)
                 continue
             if status != OUTPUT:
-                outcome = _explain(name, reasons[str(at)], "failed")
+                told = reasons.get(str(at)) or REJECTED + make_code(
+                    payload.decode(errors="replace")
+                )
+                outcome = _explain(name, told, "failed")
             elif at in self.refused:
                 outcome = TaskFailed(name, _NOT_ACCEPTED)
             else:

@@ -21,9 +21,11 @@ LIKE_MAX = 16
 MEASURE_S_MAX, LOOK_S = 2.0, 0.05
 """How long a batch waits for a first run time before it goes on without packs, and how often it
 asks for one."""
-GROWTH = 8
-"""A batch of unknown length has at most so many times its finished inputs in progress: whoever
-stops reading the results pays for those."""
+GROWTH = 16
+"""A batch has at most so many times its finished inputs in progress: whoever stops reading the
+results pays for those."""
+EARLY_SHARE = 3
+"""While that bound holds, the inputs go into this part of the packs that the sellers could hold."""
 SIZE_PATH = "/v1/packs/size"
 
 
@@ -71,18 +73,16 @@ class Packer:
         return self._fit(tasks, items) or (None if tasks else Room(1))
 
     def _fit(self, tasks: int, items: int) -> Room | None:
-        size, most = self._items, self._ahead
-        if most is None and self._total is None:
-            most = max(AHEAD, GROWTH * self._ended)
-        if most is not None and self._slots:
-            size = min(size, most // self._slots)
+        most, packs = self._ahead, self._slots
+        if most is None:
+            most, packs = max(AHEAD, GROWTH * self._ended), self._slots // EARLY_SHARE
+        size = min(self._items, most // max(1, packs))
         if size < PACK_ITEMS_MIN:
             ahead = AHEAD if self._ahead is None else self._ahead
             busy = tasks if self._ahead is None else items
             return Room(max(1, ahead - busy)) if busy <= ahead // 2 else None
-        count = self._slots - tasks
-        count = count if most is None else min(count, (most - items) // size)
-        return Room(count, size) if count >= max(1, self._slots // 4) else None
+        count = min(self._slots - tasks, (most - items) // size)
+        return Room(count, size) if count >= max(1, packs // 2) else None
 
     async def _ask(self, left: int | None) -> None:
         until_s = time.monotonic() + (0 if self._has_waited else MEASURE_S_MAX)

@@ -89,10 +89,14 @@ class TaskTerms(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only
 
 class PackRoot(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Sums up the result of a pack, which is a task with many inputs (items): the Merkle root over
-    the items' results, and how many items were left out because the machine gave no result."""
+    the items' results, and how many items were left out because the machine gave no result.
+
+    `gaps`, if any item is rejected or left out: a digest of which ones, and why.
+    """
 
     root: Digest
     left_out: Annotated[int, msgspec.Meta(ge=0, le=PACK_ITEMS_MAX)]
+    gaps: Digest | msgspec.UnsetType = msgspec.UNSET
 
 
 class OfferedCapability(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

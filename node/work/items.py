@@ -10,6 +10,8 @@ from protocols.economy.operations.operation import BLOB_BYTES_MAX
 
 FIRST_ITEMS, GROWTH = 64, 4
 """A worker gets so many items at once, and later so many times what it ran in its last turn."""
+FAILURES_MAX = 8
+"""After so many items without a result the rest is left out: such runs are dear, and unpaid."""
 _DETAIL_CHARS_MAX = 300
 _PPM = 1_000_000
 
@@ -34,7 +36,7 @@ async def run_items(
     """Run all items. Items whose outputs no longer fit into one blob are left out. Raises RunFailed
     if the capability cannot be reached, since that is no item's fault."""
     done, room = ItemsRun(), BLOB_BYTES_MAX - count_result_overhead(len(items))
-    at_once, alone = FIRST_ITEMS, 0
+    at_once, alone, failures = FIRST_ITEMS, 0, 0
     while (start := len(done.results)) < len(items):
         if alone:
             ran = [await run_one(items[start])]
@@ -44,8 +46,8 @@ async def run_items(
             alone, at_once = 0 if ran else at_once, max(FIRST_ITEMS, GROWTH * len(ran))
         for number, each in enumerate(ran, start):
             result = (OUTPUT, each) if isinstance(each, bytes) else _note(done, number, each, log)
-            room -= len(result[1])
-            if room < 0:
+            room, failures = room - len(result[1]), failures + (result[0] == LEFT_OUT)
+            if room < 0 or failures > FAILURES_MAX:
                 done.results += [(LEFT_OUT, b"")] * (len(items) - number)
                 return done
             done.results.append(result)

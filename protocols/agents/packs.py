@@ -3,10 +3,9 @@
 import hashlib
 from collections.abc import Sequence
 
-from crdt.facts.tasks import PackRoot
-from crdt.log import compute_root
-from econode.pack_format import LEFT_OUT, ItemResult, encode_results, make_leaf
+from econode.pack_format import ItemResult, encode_results, make_leaf
 from protocols.agents.plan import Output
+from protocols.economy.tasks.packs import sum_up
 
 
 def list_leaves(items: Sequence[bytes], results: Sequence[ItemResult]) -> list[bytes]:
@@ -17,6 +16,5 @@ def list_leaves(items: Sequence[bytes], results: Sequence[ItemResult]) -> list[b
 def finish_pack(items: Sequence[bytes], results: Sequence[ItemResult]) -> tuple[bytes, Output]:
     """The bytes of a pack's result, and their digest and root."""
     data = encode_results(results)
-    left_out = sum(status == LEFT_OUT for status, _ in results)
-    root = PackRoot(compute_root(list_leaves(items, results)), left_out)
+    root = sum_up(list_leaves(items, results))
     return data, Output(hashlib.sha256(data).digest(), len(data), root)

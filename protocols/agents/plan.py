@@ -431,7 +431,7 @@ class Planner:
         salt = self.derive_salt(duty.task, duty.round, "work")
         committee, digest = self.committee, output.digest
         if isinstance(output, Output) and output.pack:
-            digest = compute_pack_digest(digest, output.pack.root, output.pack.left_out)
+            digest = compute_pack_digest(digest, output.pack)
         return compute_work_commitment(
             committee.network,
             committee.id,

@@ -5,7 +5,6 @@ from dataclasses import dataclass
 from typing import TypeVar
 
 from crdt.facts.samples import ComparedItem
-from crdt.facts.tasks import PackRoot
 from crdt.log import compute_path, compute_root
 from econode.pack_format import LEFT_OUT
 from protocols.economy import sampling
@@ -19,6 +18,7 @@ from protocols.economy.operations.samples import (
     SampleOpening,
 )
 from protocols.economy.operations.tasks import AcceptWork
+from protocols.economy.tasks.packs import sum_up
 from protocols.economy.tasks.spot import list_disputes, make_claimed_leaf
 from protocols.genesis import PPM
 
@@ -51,8 +51,7 @@ def find_form_leaf(task: Task, claimed: Sequence[bytes]) -> bytes:
     """The leaf for the form of a pack's delivered output, whose items have the leaves `claimed`."""
     result = get_result(task)
     assert result is not None
-    left_out = sum(leaf[0] == LEFT_OUT for leaf in claimed)
-    pack = PackRoot(compute_root(claimed), left_out) if claimed else None
+    pack = sum_up(claimed) if claimed else None
     return sampling.make_form_leaf(task.input, result[0], pack)
 
 

@@ -4,6 +4,7 @@ from dataclasses import dataclass
 from typing import Literal
 
 from crdt.facts.tasks import SLOTS_MAX
+from econode.pack_format import compute_item_bytes
 from protocols.economy.model import Duty
 from protocols.economy.operations.operation import BLOB_BYTES_MAX
 
@@ -51,7 +52,8 @@ def assess(load: Load, duty: Duty, open_bids: int) -> Fit:
     capability may be won first."""
     left_ms = duty.run_ms - REPORT_MS
     is_too_slow = len(load.runs_ms) >= RUNS_MIN and min(load.runs_ms) > left_ms
-    if duty.input_bytes > load.input_bytes_max or left_ms < 0 or is_too_slow:
+    item_bytes = compute_item_bytes(duty.input_bytes, duty.items)
+    if item_bytes > load.input_bytes_max or left_ms < 0 or is_too_slow:
         return "never"
     if duty.under_v5:  # the committee awards no more than the slots
         open_bids = min(open_bids, load.slots - 1)

@@ -7,6 +7,7 @@ and round, so nobody can replay one.
 import hashlib
 from collections.abc import Collection, Mapping, Sequence
 
+from crdt.facts.tasks import PackRoot
 from identity import cbor
 
 
@@ -59,9 +60,10 @@ def compute_rejection_digest(code: str) -> bytes:
     return hashlib.sha256(cbor.encode(["econode/rejection", code])).digest()
 
 
-def compute_pack_digest(output: bytes, root: bytes, left_out: int) -> bytes:
+def compute_pack_digest(output: bytes, pack: PackRoot) -> bytes:
     """The digest that is sealed instead of `output` when the task is a pack."""
-    return hashlib.sha256(cbor.encode(["econode/pack", output, root, left_out])).digest()
+    content = ["econode/pack", output, pack.root, pack.left_out, *filter(None, [pack.gaps])]
+    return hashlib.sha256(cbor.encode(content)).digest()
 
 
 def compute_report_commitment(

@@ -58,7 +58,7 @@ def choose_challenge(output: bytes, salt: bytes, sampled: int) -> int:
 def make_form_leaf(input: bytes, output: bytes, pack: PackRoot | None) -> bytes:
     """The leaf that says which root the bytes of a pack's `output` have; None if they are no result
     of the pack. Members vote on it as on an item, so a root that fits no output is a lie."""
-    form = compute_pack_digest(output, pack.root, pack.left_out) if pack else bytes(32)
+    form = compute_pack_digest(output, pack) if pack else bytes(32)
     return OUTPUT.to_bytes() + input + form
 
 

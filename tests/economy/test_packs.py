@@ -24,8 +24,9 @@ ITEMS = 100
 SELLERS = ("m1", "m2", "m3")
 
 
-def find(word, left_out=0):
-    return Output(digest(word), 7, PackRoot(digest(f"root of {word}"), left_out), 5_000)
+def find(word, left_out=0, rejected=0):
+    gaps = digest(f"{left_out} {rejected}") if left_out or rejected else msgspec.UNSET
+    return Output(digest(word), 7, PackRoot(digest(f"root of {word}"), left_out, gaps), 5_000)
 
 
 def make_town(packing=SELLERS, **more):
@@ -86,33 +87,49 @@ def test_items_that_are_left_out_are_not_paid():
     submit(town)
     town.until()
     assert town.of(facts.Settled)[0].price == town.of(facts.Awarded)[0].price * 75 // ITEMS
+    (verifier,) = town.of(facts.VerifiersDrawn)[0].verifiers
+    assert town.gain(town.names[verifier]) == 11 * 75
 
 
-@pytest.mark.parametrize(("own", "others"), [(3, 0), (0, 3)])
-def test_machines_that_leave_out_different_items_are_not_fined(own, others):
+@pytest.mark.parametrize(
+    ("own", "others"), [((3, 0), (0, 0)), ((0, 0), (3, 0)), ((0, 1), (0, 0)), ((0, 0), (0, 1))]
+)
+def test_machines_that_fail_on_different_items_are_not_fined_and_save_the_buyer_nothing(
+    own, others
+):
     town = make_town()
-    town.finds = dict.fromkeys(town.members, find("theirs", others))
+    town.finds = dict.fromkeys(town.members, find("theirs", *others))
     submit(town)
-    town.finds[get_executor(town)] = find("its own", own)
+    town.finds[executor := get_executor(town)] = find("its own", *own)
     town.until()
-    assert (town.outcomes(), town.of(facts.Outvoted), town.burned()) == (["settled"], [], 0)
-    assert town.of(facts.Settled)[0].price == 0
+    assert (town.outcomes(), town.of(facts.Outvoted), town.gain(executor)) == (["settled"], [], 0)
+    assert town.burned() == town.of(facts.Awarded)[0].price * (ITEMS - others[0]) // ITEMS
 
 
-def test_a_whole_result_that_is_wrong_costs_twice_the_packs_price():
+@pytest.mark.parametrize("rejected", [0, 10])
+def test_another_output_for_the_same_items_costs_twice_the_packs_price(rejected):
     town = make_town()
+    town.finds = dict.fromkeys(town.members, find("right", 0, rejected))
     submit(town)
-    town.finds[get_executor(town)] = find("wrong")
+    town.finds[get_executor(town)] = find("wrong", 0, rejected)
     town.until()
     assert [fact.fine for fact in town.of(facts.Outvoted)] == [2 * town.of(facts.Awarded)[0].price]
 
 
-def test_one_member_cannot_certify_another_root_for_the_right_output():
+def test_another_root_for_the_right_output_is_a_lie():
     town = make_town()
     submit(town)
-    town.finds[get_executor(town)] = Output(digest("right"), 7, find("forged").pack)
+    town.finds[liar := get_executor(town)] = Output(digest("right"), 7, find("forged", 1).pack)
     town.until()
     assert town.of(facts.Accepted)[0].pack == find("right").pack
+    assert [town.names[fact.party] for fact in town.of(facts.Outvoted)] == [liar]
+
+
+def test_the_root_of_a_result_that_nobody_has_looked_at_is_not_certified():
+    town = make_town(verification="accepted", accept_phase_ms=1_000)
+    town.submit(1, 15 * ITEMS, items=ITEMS)
+    town.until()
+    assert (town.outcomes(), town.of(facts.Accepted)[0].pack) == (["settled"], msgspec.UNSET)
 
 
 @pytest.mark.parametrize("found", [Output(digest("right"), 7), find("nothing", ITEMS)])

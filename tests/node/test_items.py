@@ -62,3 +62,11 @@ async def test_a_missing_function_fails_the_pack_and_blames_no_item(tmp_path):
     async with running(tmp_path, spec) as executor:
         failed = await executor.execute_items(spec.id, GOOD)
     assert (type(failed), failed.reason, failed.is_passing) == (Failed, Reason.UNREACHABLE, True)
+
+
+async def test_a_pack_of_items_that_all_crash_is_given_up_soon(tmp_path):
+    spec = command("sh", "-c", f"echo >> {tmp_path}/runs; kill -SEGV $$")
+    async with running(tmp_path / "scratch", spec) as executor:
+        done = await executor.execute_items(spec.id, [b""] * 1_000)
+    assert done.results == [(LEFT_OUT, b"")] * 1_000
+    assert len((tmp_path / "runs").read_text()) == module.FAILURES_MAX + 1

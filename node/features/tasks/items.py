@@ -3,7 +3,7 @@
 import hashlib
 import re
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 import trio
 from msgspec.structs import replace
@@ -44,10 +44,10 @@ _FAILED_LINE = re.compile(r"^item (\d{1,9}): (.*)$", re.MULTILINE)
 class _Pack:
     """A pack with a result. `details`: the executor's words on failed items, once it was asked."""
 
-    items: list[bytes]
     results: list[ItemResult]
     size_bytes: int
-    details: dict[int, str] | None = field(default=None)
+    items: list[bytes] | None = None
+    details: dict[int, str] | None = None
 
 
 def split_id(name: str) -> tuple[str, int | None]:
@@ -79,8 +79,10 @@ class Items:
         if row.output is None:
             return replace(item, left_out=row.state == "failed")
         pack = await self._load(row)
-        data, (status, payload) = pack.items[number], pack.results[number]
-        item = replace(item, input=hashlib.sha256(data).hexdigest(), input_bytes=len(data))
+        status, payload = pack.results[number]
+        if pack.items or self._place.node.blobs.store.store.has(row.input):
+            data = (await self._load_items(row, pack))[number]
+            item = replace(item, input=hashlib.sha256(data).hexdigest(), input_bytes=len(data))
         if status == OUTPUT:
             return replace(
                 item, output=hashlib.sha256(payload).hexdigest(), output_bytes=len(payload)
@@ -108,7 +110,8 @@ class Items:
     async def prove(self, row: TaskRow, number: int) -> ProvenItem:
         """The leaf of an item in a pack with a result, and its path to the root."""
         pack = await self._load(row)
-        leaves = await trio.to_thread.run_sync(list_leaves, pack.items, pack.results)
+        items = await self._load_items(row, pack)
+        leaves = await trio.to_thread.run_sync(list_leaves, items, pack.results)
         path = await trio.to_thread.run_sync(compute_path, leaves, number)
         leaf = leaves[number]
         return ProvenItem(
@@ -121,7 +124,8 @@ class Items:
         """Raise Problem unless the delivered bytes are the pack's result that the executor has
         opened as `told`: the price follows its count of items that are left out."""
         pack = await self._load(row)
-        _, found = await trio.to_thread.run_sync(finish_pack, pack.items, pack.results)
+        items = await self._load_items(row, pack)
+        _, found = await trio.to_thread.run_sync(finish_pack, items, pack.results)
         if found.pack != told or any(each[0] not in (OUTPUT, LEFT_OUT) for each in pack.results):
             raise _explain_invalid(row, "its items differ from what the executor signed")
 
@@ -129,17 +133,25 @@ class Items:
         assert row.output is not None
         if (key := (row.task, row.output)) in self._packs:
             return self._packs[key]
-        output, data = await self._fetch_output(row), await self._fetch_input(row)
+        output = await self._fetch_output(row)
         try:
-            parts = decode_items(data, row.items), decode_results(output, row.items)
+            pack = _Pack(decode_results(output, row.items), row.input_bytes + len(output))
         except InvalidPack as error:
             raise _explain_invalid(row, str(error)) from None
-        pack = _Pack(*parts, len(data) + len(output))
         held = sum(each.size_bytes for each in self._packs.values())
         if held + pack.size_bytes > CACHED_BYTES_MAX:
             self._packs.clear()
         put_newest(self._packs, key, pack, CACHED_MAX)
         return pack
+
+    async def _load_items(self, row: TaskRow, pack: _Pack) -> list[bytes]:
+        """Results are kept longer than inputs, so only proofs depend on these."""
+        if pack.items is None:
+            try:
+                pack.items = decode_items(await self._fetch_input(row), row.items)
+            except InvalidPack as error:
+                raise _explain_invalid(row, str(error)) from None
+        return pack.items
 
     async def _fetch_input(self, row: TaskRow) -> bytes:
         node, reason = self._place.node, "no member delivered it in time"

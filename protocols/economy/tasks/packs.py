@@ -4,10 +4,15 @@ Budget, bids, price and check fee are those of the whole pack. A party seals and
 its items' results together with the output's digest, and says how many items it left out.
 """
 
+import hashlib
+from collections.abc import Sequence
+
 from msgspec import UNSET, UnsetType
 
 from crdt.facts.tasks import PackRoot, TaskTerms
-from protocols.economy.model import Refused, Task
+from crdt.log import compute_root
+from econode.pack_format import LEFT_OUT, OUTPUT
+from protocols.economy.model import Refused, Task, Work
 from protocols.genesis import PPM
 
 PACKED = ("exact", "accepted")
@@ -34,14 +39,23 @@ def check_opening(task: Task, pack: PackRoot | UnsetType, *, is_rejection: bool)
         raise Refused("commitment_mismatch")
 
 
-def is_whole(task: Task, party: bytes) -> bool:
-    """Whether the party left out no item. Machines with different limits leave out different items,
-    so only whole results contradict each other."""
-    pack = task.works[party].pack
-    return pack is None or not pack.left_out
+def sum_up(leaves: Sequence[bytes]) -> PackRoot:
+    """The root over a pack's leaves, with its gaps."""
+    gaps = [at.to_bytes(4) + leaf for at, leaf in enumerate(leaves) if leaf[0] != OUTPUT]
+    left_out = sum(leaf[0] == LEFT_OUT for leaf in leaves)
+    digest = hashlib.sha256(b"".join(gaps)).digest() if gaps else UNSET
+    return PackRoot(compute_root(leaves), left_out, digest)
 
 
-def reduce_price(task: Task, pack: PackRoot | None) -> None:
-    """Take the items that the accepted result left out off the task's price."""
-    if pack is not None:
-        task.price = task.price * (task.items - pack.left_out) // task.items
+def is_lie(work: Work, right: Work) -> bool:
+    """Whether a result that differs from the `right` one is an offence. A machine with other limits
+    may reject or leave out other items, so two packs contradict each other only where their gaps or
+    their bytes are the same."""
+    if work.pack is None or right.pack is None:
+        return True
+    return work.pack.gaps == right.pack.gaps or work.output == right.output
+
+
+def count_done(task: Task, pack: PackRoot | None, amount: int) -> int:
+    """The part of a price or fee that is for the items which the accepted result has run."""
+    return amount * (task.items - pack.left_out) // task.items if pack else amount

@@ -20,6 +20,7 @@ from protocols.economy.sampling import compute_spot_fine
 from protocols.economy.task_terms import compute_bonus, compute_check_fee
 from protocols.economy.tasks import packs, strikes
 from protocols.economy.tasks.bidding import retry_task
+from protocols.economy.tasks.checks import note_refusal
 from protocols.economy.tasks.endings import end_task
 from protocols.economy.tasks.sealed import is_unreadable
 from protocols.economy.tasks.slashing import compute_fine_moves, slash
@@ -157,23 +158,29 @@ def settle(books: Books, task: Task, result: Result, holders: tuple[bytes, ...])
     """`holders` agree on `result`, which may be a rejection of the input: pay whoever was right,
     punish whoever opened another, end."""
     code = next((code for key in holders if (code := task.works[key].rejection)), None)
+    agreed = task.works[holders[0]]
     if code is None:
-        _accept(books, task, result, holders, task.works[holders[0]].pack)
+        _accept(books, task, result, holders, agreed.pack)
     else:
         _reject(books, task, code, holders, checked=True)
     wrong = [
         party
         for party, work in sorted(task.works.items())
-        if work.output is not None and (work.output, work.output_bytes) != result
+        if work.output is not None
+        and ((work.output, work.output_bytes), work.pack) != (result, agreed.pack)
     ]
     # A machine with higher limits may do what others reject: that is unpaid, but no offence.
-    is_binding = code is None and packs.is_whole(task, holders[0])
-    guilty = [party for party in wrong if is_binding and packs.is_whole(task, party)]
+    guilty = [party for party in wrong if code is None and packs.is_lie(task.works[party], agreed)]
     faults = [strikes.make_fault(books, task, party, result[0]) for party in guilty]
     liars = [fault.party for fault in faults if strikes.is_repeated(books, task, fault)]
     executor = task.executor
     assert executor is not None
-    if executor in wrong:
+    differing = [party for party in wrong if agreed.pack and party not in guilty]
+    for party in differing:
+        note_refusal(books, task, party)
+    if executor in differing:  # or a requester would save the price by planting one such item
+        grade = _pay(books, task, Verdict("poor", paid_ppm=0, burned_ppm=PPM))
+    elif executor in wrong:
         grade = settle_wrong(books, task, is_liar=executor in liars)
     elif task.works[executor].output is None:
         grade = settle_unopened(books, task)
@@ -184,7 +191,8 @@ def settle(books: Books, task: Task, result: Result, holders: tuple[bytes, ...])
             strikes.fine(books, task, fault)
     right = [key for key in holders if key in task.verifiers]
     output = result[0] if code is None else None
-    _end_settled(books, task, output, right, executor if grade == "excellent" else None)
+    winner = executor if grade == "excellent" else None
+    _end_settled(books, task, output, right, winner, agreed.pack)
     for liar in liars:
         slash(books, liar, task, task.round)
 
@@ -215,7 +223,9 @@ def _accept(
     books: Books, task: Task, result: Result, holders: tuple[bytes, ...], pack: PackRoot | None
 ) -> None:
     output, output_bytes = result
-    packs.reduce_price(task, pack)
+    task.price = packs.count_done(task, pack, task.price)
+    if task.verification == "accepted" and not task.answer_ppm:
+        pack = None  # nobody but the executor has vouched for the root
     books.emit(
         Accepted(
             task=task.id,
@@ -273,11 +283,16 @@ def _pay(books: Books, task: Task, verdict: Verdict, moves: tuple[Move, ...] = (
 
 
 def _end_settled(
-    books: Books, task: Task, output: bytes | None, right: list[bytes], winner: bytes | None
+    books: Books,
+    task: Task,
+    output: bytes | None,
+    right: list[bytes],
+    winner: bytes | None,
+    pack: PackRoot | None = None,
 ) -> None:
     """Pay the verifiers that were right and give the rest of the escrow back. Without an output the
     task has failed."""
-    fee = compute_check_fee(books.parameters, task.terms, task.budget)
+    fee = packs.count_done(task, pack, compute_check_fee(books.parameters, task.terms, task.budget))
     rest = task.escrow - fee * len(right)
     moves = compute_moves(
         *((task.requester, "escrow", verifier, "free", fee) for verifier in right),

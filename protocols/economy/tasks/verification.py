@@ -130,7 +130,7 @@ def _reveal_work(books: Books, signer: bytes, item: WorkOpening, holders: set[by
         task.id,
         task.round,
         signer,
-        compute_pack_digest(item.output, pack.root, pack.left_out) if pack else item.output,
+        compute_pack_digest(item.output, pack) if pack else item.output,
         item.output_bytes,
         item.salt,
     )

@@ -74,6 +74,7 @@ class Results:
                 sealed = work.output
                 if work.pack:
                     pack = ["econode/pack", work.output, work.pack.root, work.pack.left_out]
+                    pack += [work.pack.gaps] if work.pack.gaps else []
                     sealed = digest_of(cbor.encode(pack))
                 said = (work.output, sealed, work.output_bytes, work.salt)
                 self._shows.setdefault((work.task, work.round, signer), []).append(said)

@@ -17,9 +17,6 @@ if TYPE_CHECKING:
     from node.features.tasks.commands.verdicts import Terms
     from node.schemas.service import TaskRequest
 
-TOO_MUCH = ("insufficient-credits", "too-dear", "too-few-verifiers", "not-offered", "limit-reached")
-"""Refusals of a pack that its files may not meet as tasks of their own."""
-
 
 class Cutter:
     """Says where each part of one batch ends."""
@@ -54,6 +51,7 @@ class Cutter:
                 cut = Cut(min(cut.end, begin + FIRST_TASKS), False)
             elif (end := self._fit(begin, self._ask_size(len(files) - begin))) > begin + 1:
                 cut = Cut(end, True)
+        if self._is_noted:
             batch.note_cut(begin, cut)
         return cut
 

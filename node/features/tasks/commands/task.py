@@ -45,7 +45,7 @@ from node.features.tasks.commands.inputs import (
 from node.features.tasks.commands.inputs import FILES_MAX as FILES_MAX
 from node.features.tasks.commands.logs import logs
 from node.features.tasks.commands.outcomes import DONE, Saved, plan_saving, show_ended
-from node.features.tasks.commands.parts import TOO_MUCH, Cutter, store_part
+from node.features.tasks.commands.parts import Cutter, store_part
 from node.features.tasks.commands.prices import check_before_paying, tell_unwanted
 from node.features.tasks.commands.verdicts import (
     PPM,
@@ -300,6 +300,7 @@ def _submit(
 ) -> Sent:
     """Open the missing tasks, as many at once as an operation takes. Raises what ends the first
     one."""
+    from econode.batches import TOO_MUCH
     from node.problem import Problem
 
     files = batch.files
