@@ -81,7 +81,9 @@ class MemberProcess:
     def _make_problem(self) -> Problem:
         lines = (self.home.path / "stderr").read_text(errors="replace").splitlines()
         said = [words for line in lines if (words := line.strip(" |+-"))]  # a group's frame
-        detail = said[-1] if said else "it said nothing"
+        code = self._process.returncode
+        silent = "it did not answer in time" if code is None else f"it ended with code {code}"
+        detail = said[-1] if said else silent
         return Problem("bench-member", f"a node of the benchmark failed: {detail}")
 
 
