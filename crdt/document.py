@@ -57,7 +57,7 @@ class Document:
         """
         stakes: dict[tuple[bytes, Bucket], None] = {}
         tasks: dict[bytes, None] = {}
-        snapshot: Snapshot | None = None
+        scores: list[Score] = []
         with self._doc.transaction():
             try:
                 for fact in facts:
@@ -67,12 +67,12 @@ class Document:
                         stakes[(move.target, move.target_bucket)] = None
                     if (task := self._fold_task(fact, time_ms)) is not None:
                         tasks[task] = None
-                    snapshot = fact if isinstance(fact, Snapshot) else snapshot
+                    if isinstance(fact, Snapshot):
+                        scores += fact.scores
             finally:
                 self._write_stakes(stakes)
                 self._write_tasks(tasks)
-                if snapshot is not None:
-                    self._write_scores(snapshot.scores)
+                self._write_scores(scores)
 
     def restore(
         self,

@@ -67,7 +67,8 @@ class Explanation:
         if isinstance(fact, Minted) and fact.founder and fact.account == self._agent:
             self._masses = Masses(good=FOUNDER_GOOD)
         elif isinstance(fact, Snapshot):
-            self._close(position, fact)
+            if fact.covers(self._agent):
+                self._close(position, fact)
         elif (made := make_rating(fact)) is not None:
             agent, rating = made
             self._ratings.append(rating)

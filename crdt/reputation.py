@@ -14,17 +14,19 @@ all its ratings are scaled down by the same factor, so neither more tasks nor mo
 one bond gain influence. A proven offence needs no rater and counts in full.
 """
 
-from collections import deque
+import struct
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import astuple, dataclass, field, replace
-from typing import TYPE_CHECKING, Any
+from dataclasses import dataclass, field, replace
+from operator import attrgetter
+from typing import TYPE_CHECKING, Any, get_args
 
 import msgspec
 
+from crdt.ascending import Ascending
 from crdt.facts import Fact, Grade, Minted, Score, Settled, Slashed, Snapshot
 from crdt.log import compute_root
 from identity import schema
-from identity.errors import EconodeError
+from identity.errors import EconodeError, InvalidSchema
 from identity.legacy import find_former
 from identity.schema import U63_MAX, Digest, Key
 
@@ -37,8 +39,13 @@ BAD_OFFENCE = 10 * PPM
 """Bad mass of a proven lie: it outweighs everything a founder begins with."""
 RATINGS_MAX = 32
 """Newest ratings of an agent that `explain` shows."""
+SNAPSHOT_SCORES_MAX = 4_096
+"""Scores in one part of a snapshot: at most a quarter of the bytes that a fact may have."""
 WEIGHT_MIN_PPM = 950_000
 WEIGHT_RANGE_PPM = 50_000
+_RATING = struct.Struct(">32s32s32shBIIQ")
+_NOBODY = bytes(32)
+_GRADES: tuple[Grade, ...] = get_args(Grade)
 
 
 class InvalidSnapshot(EconodeError):
@@ -111,7 +118,8 @@ class _Record:
     good: int = 0
     bad: int = 0
     score_ppm: int = 0
-    ratings: deque[Rating] = field(default_factory=lambda: deque(maxlen=RATINGS_MAX))
+    ratings: tuple[Rating, ...] = ()
+    """The newest that were counted; see `ReputationView.forget_counted`."""
     since: list[Rating] = field(default_factory=list)
     """Ratings that no snapshot has counted yet: one for each settlement or offence since then."""
 
@@ -142,6 +150,19 @@ class _ViewRow(_Row, frozen=True):
     number: int
     settled_since: int
     records: tuple[_RecordRow, ...]
+
+
+def _dump_rating(rating: Rating) -> list[Any]:
+    return list(_get_rating_fields(rating))
+
+
+_get_rating_fields = attrgetter(*_RatingRow.__struct_fields__)
+
+
+def _pack_rating(agent: bytes, rating: Rating) -> bytes:
+    keys = (agent, rating.task or _NOBODY, rating.rater or _NOBODY)
+    grade = _GRADES.index(rating.grade)
+    return _RATING.pack(*keys, rating.round, grade, rating.good, rating.bad, rating.allowance)
 
 
 def make_rating(fact: Fact) -> tuple[bytes, Rating] | None:
@@ -186,6 +207,20 @@ def compute_allowance(bond: int, bond_unit: int) -> int:
     return min(PPM * bond // max(1, bond_unit), U63_MAX)
 
 
+def split_snapshot(snapshot: Snapshot) -> list[Snapshot]:
+    """The snapshot as facts that each stay readable, however many agents there are."""
+    scores, size = snapshot.scores, SNAPSHOT_SCORES_MAX
+    return [
+        msgspec.structs.replace(
+            snapshot,
+            scores=scores[at : at + size],
+            start=scores[at].agent if at else msgspec.UNSET,
+            stop=scores[at + size].agent if at + size < len(scores) else msgspec.UNSET,
+        )
+        for at in range(0, max(1, len(scores)), size)
+    ]
+
+
 class ReputationView:
     """Feed it every fact in order. `number` is the newest snapshot's (0 = none yet)."""
 
@@ -195,6 +230,24 @@ class ReputationView:
         """Settlements since the newest snapshot."""
         self._records: dict[bytes, _Record] = {}
         self._next: Snapshot | None = None
+        self._parts: list[Snapshot] = []
+        """The parts of a split snapshot that are still to come."""
+        self._ascending = Ascending()
+        self._keeps_counted = True
+        self._uncounted = bytearray()
+
+    def forget_counted(self) -> None:
+        """Keep no rating that a snapshot has counted, as from version 5 of the rules on. The log
+        has them; see `explain.py`."""
+        self._keeps_counted = False
+        self._uncounted.clear()
+        for agent, record in sorted(self._records.items()):
+            record.ratings = ()
+            for rating in record.since:
+                self._uncounted += _pack_rating(agent, rating)
+
+    def count_agents(self) -> int:
+        return len(self._records)
 
     def apply(self, fact: Fact) -> None:
         """Raises InvalidSnapshot when a snapshot contradicts the facts before it."""
@@ -220,7 +273,7 @@ class ReputationView:
 
     def explain(self, agent: bytes) -> tuple[Rating, ...]:
         """The newest ratings behind an agent's score, oldest first; those that the next snapshot
-        will count come last."""
+        will count come last. After `forget_counted` there are only those."""
         record = self._records.get(agent)
         return (*record.ratings, *record.since)[-RATINGS_MAX:] if record else ()
 
@@ -260,8 +313,8 @@ class ReputationView:
                 [
                     agent,
                     [r.good, r.bad, r.score_ppm],
-                    [list(astuple(rating)) for rating in r.ratings],
-                    [list(astuple(rating)) for rating in r.since],
+                    list(map(_dump_rating, r.ratings)),
+                    list(map(_dump_rating, r.since)),
                 ]
                 for agent, r in sorted(self._records.items())
             ],
@@ -274,25 +327,65 @@ class ReputationView:
         view.number, view.settled_since = told.number, told.settled_since
         for row in told.records:
             record = _Record(*row.masses)
-            record.ratings.extend(Rating(*msgspec.structs.astuple(each)) for each in row.ratings)
+            ratings = row.ratings[-RATINGS_MAX:]
+            record.ratings = tuple(Rating(*msgspec.structs.astuple(each)) for each in ratings)
             record.since.extend(Rating(*msgspec.structs.astuple(each)) for each in row.since)
             view._records[row.agent] = record
         return view
 
+    def list_columns(self) -> tuple[list[bytes], list[int], list[int], list[int]]:
+        """`scores` as columns: agents, good masses, bad masses and scores."""
+        agents = self._ascending.list_keys(self._records)
+        records = [self._records[agent] for agent in agents]
+        good, bad = [each.good for each in records], [each.bad for each in records]
+        return agents, good, bad, [each.score_ppm for each in records]
+
+    def pack_uncounted(self) -> bytes:
+        """After `forget_counted`, the ratings that the next snapshot will count, as they came. A
+        row is: agent, task and rater (zeros for none), round, index of the grade, good and bad
+        mass, and allowance."""
+        return bytes(self._uncounted)
+
+    def restore(self, scores: Iterable[Score], uncounted: bytes) -> None:
+        """Take over another view's `scores` and `pack_uncounted`. Raises InvalidSchema."""
+        if len(uncounted) % _RATING.size:
+            raise InvalidSchema(
+                f"{len(uncounted)} bytes of ratings, which have {_RATING.size} each"
+            )
+        self._records = {s.agent: _Record(s.good, s.bad, s.score_ppm) for s in scores}
+        self._ascending = Ascending()
+        self.forget_counted()
+        for row in _RATING.iter_unpack(uncounted):
+            agent, task, rater, round_, grade, good, bad, allowance = row
+            if grade >= len(_GRADES):
+                raise InvalidSchema(f"a rating has grade {grade}, and there are {len(_GRADES)}")
+            about = (None if task == _NOBODY else task, round_, _GRADES[grade], good, bad)
+            self._add(agent, Rating(*about, None if rater == _NOBODY else rater, allowance))
+
     def _add(self, agent: bytes, rating: Rating) -> None:
         self._records.setdefault(agent, _Record()).since.append(rating)
+        if not self._keeps_counted:
+            self._uncounted += _pack_rating(agent, rating)
         self._next = None
 
     def _apply_snapshot(self, fact: Snapshot) -> None:
-        if fact != (expected := self.compute_snapshot()):
-            raise InvalidSnapshot(f"snapshot {fact.number}: {expected.number} follows otherwise")
+        whole = self.compute_snapshot()
+        parts = self._parts or (split_snapshot(whole) if fact.stop else [whole])
+        if fact != parts[0]:
+            raise InvalidSnapshot(f"snapshot {fact.number}: {whole.number} follows otherwise")
+        self._parts = parts[1:]
+        if self._parts:
+            return
         handed = self._compute_handed()
         self.number, self.settled_since = fact.number, 0
+        self._uncounted.clear()
         self._next = None
-        for score in fact.scores:
+        for score in whole.scores:
             record = self._records[score.agent]
             record.good, record.bad, record.score_ppm = score.good, score.bad, score.score_ppm
-            record.ratings.extend(count_rating(rating, handed) for rating in record.since)
+            if self._keeps_counted:
+                counted = (count_rating(rating, handed) for rating in record.since)
+                record.ratings = (*record.ratings, *counted)[-RATINGS_MAX:]
             record.since.clear()
 
 

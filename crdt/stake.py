@@ -5,8 +5,10 @@ anybody who holds a committee's log gets the same numbers from it.
 """
 
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
+from itertools import repeat
 
+from crdt.ascending import Ascending
 from crdt.facts import COMMON, Bucket, Fact, Move, is_transit_account
 from identity.errors import EconodeError
 
@@ -23,14 +25,16 @@ class StakeView:
 
     def __init__(self) -> None:
         self._balances: defaultdict[tuple[bytes, Bucket], int] = defaultdict(int)
-        self._accounts: set[bytes] = set()
+        self._accounts: dict[bytes, None] = {}
+        self._ascending = Ascending()
+        self._totals: dict[str, int] = dict.fromkeys((*OWNED_BUCKETS, *COMMON_BUCKETS), 0)
 
     def get(self, account: bytes, bucket: Bucket) -> int:
         return self._balances.get((account, bucket), 0)
 
     def accounts(self) -> Iterable[bytes]:
         """Every account of somebody that ever held credits, in ascending order."""
-        return sorted(self._accounts)
+        return self._ascending.list_keys(self._accounts)
 
     def count_accounts(self) -> int:
         return len(self._accounts)
@@ -52,14 +56,30 @@ class StakeView:
 
     def balances(self) -> Mapping[tuple[bytes, Bucket], int]:
         """All balances that are not zero, in ascending order of (account, bucket)."""
-        return {key: value for key, value in sorted(self._balances.items()) if value}
+        return {(account, bucket): value for account, bucket, value in self.list_balances()}
+
+    def list_balances(
+        self, without: Container[Bucket] = ()
+    ) -> tuple[tuple[bytes, Bucket, int], ...]:
+        """`balances` as rows of account, bucket and credits, except those of some buckets."""
+        items = self._balances.items()
+        return tuple(sorted([(*key, n) for key, n in items if n and key[1] not in without]))
+
+    def list_held(self, accounts: Iterable[bytes], bucket: Bucket) -> list[int]:
+        """What each of the accounts has in the bucket."""
+        return list(map(self._balances.get, zip(accounts, repeat(bucket)), repeat(0)))
 
     def restore(
         self, balances: Iterable[tuple[bytes, Bucket, int]], accounts: Iterable[bytes]
     ) -> None:
         """Take over what `balances` and `accounts` of another view gave."""
         self._balances = defaultdict(int, {(a, bucket): value for a, bucket, value in balances})
-        self._accounts = set(accounts)
+        self._accounts, self._ascending = dict.fromkeys(accounts), Ascending()
+        self._totals = self.totals()
+
+    def get_total(self, bucket: Bucket) -> int:
+        """The credits of all accounts in one bucket, without a look at the accounts."""
+        return self._totals[bucket]
 
     def totals(self) -> dict[str, int]:
         """Credits by bucket; the conserved sum is `is_conserved`'s."""
@@ -92,14 +112,21 @@ class StakeView:
         else:
             balances[source] = held - move.amount
         balances[target] += move.amount
+        if move.source_bucket != move.target_bucket:
+            self._count(move, move.amount)
         is_known = move.target in self._accounts or move.target == COMMON
         if not is_known and not is_transit_account(move.target):
-            self._accounts.add(move.target)
+            self._accounts[move.target] = None
 
     def _revert(self, move: Move) -> None:
         source = (move.source, move.source_bucket)
         self._balances[source] += -move.amount if move.source_bucket == "minted" else move.amount
         self._balances[(move.target, move.target_bucket)] -= move.amount
+        self._count(move, -move.amount)
+
+    def _count(self, move: Move, amount: int) -> None:
+        self._totals[move.source_bucket] += amount if move.source_bucket == "minted" else -amount
+        self._totals[move.target_bucket] += amount
 
 
 def _check_bucket(account: bytes, bucket: Bucket) -> None:

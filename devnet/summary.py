@@ -225,7 +225,7 @@ def _read_scores(history: History) -> dict[str, int]:
     scores: dict[str, int] = {}
     for _, fact in history.facts():
         if isinstance(fact, facts.Snapshot):
-            scores = {compute_peer_id(item.agent): item.score_ppm for item in fact.scores}
+            scores |= {compute_peer_id(item.agent): item.score_ppm for item in fact.scores}
     return scores
 
 

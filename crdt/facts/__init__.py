@@ -63,6 +63,7 @@ from crdt.facts.tasks import Judged as Judged
 from crdt.facts.tasks import KeyGiven as KeyGiven
 from crdt.facts.tasks import KeyWithheld as KeyWithheld
 from crdt.facts.tasks import OfferedCapability as OfferedCapability
+from crdt.facts.tasks import OfferedQuote as OfferedQuote
 from crdt.facts.tasks import OutputHeld as OutputHeld
 from crdt.facts.tasks import Outvoted as Outvoted
 from crdt.facts.tasks import PoolOpened as PoolOpened
@@ -137,10 +138,11 @@ class Rejected(Fact, frozen=True, tag="rejected"):
 
 class Offered(Fact, frozen=True, tag="offered"):
     """Records the kinds of task that an agent now offers to run. This replaces the agent's earlier
-    offer."""
+    offer, and its `quotes`."""
 
     agent: Key
     capabilities: tuple[OfferedCapability, ...]
+    quotes: tuple[OfferedQuote, ...] | msgspec.UnsetType = msgspec.UNSET
 
 
 class Paused(Fact, frozen=True, tag="paused"):
@@ -402,12 +404,19 @@ class Snapshot(Fact, frozen=True, tag="snapshot"):
     """Records a snapshot of all agents' reputation scores, which the committee uses until the next
     snapshot.
 
-    `root` covers all scores.
+    `root` covers all scores. From version 5 of the rules on, a large snapshot is a run of such
+    facts in one entry: each holds the agents from `start` on and below `stop`.
     """
 
     number: Amount
     root: Digest
     scores: tuple[Score, ...]
+    start: Mentioned | msgspec.UnsetType = msgspec.UNSET
+    stop: Mentioned | msgspec.UnsetType = msgspec.UNSET
+
+    def covers(self, agent: bytes) -> bool:
+        """Whether this part of the snapshot holds the agent's score, if the agent has one."""
+        return (self.start or b"") <= agent and (not self.stop or agent < self.stop)
 
 
 AnyFact = (

@@ -88,6 +88,21 @@ class OfferedCapability(msgspec.Struct, frozen=True, forbid_unknown_fields=True)
     answers: AnswerForm | msgspec.UnsetType = msgspec.UNSET
 
 
+class OfferedQuote(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """The most that an agent bids for one run of a capability, in credits.
+
+    The price is `base`, plus `per_kib` for each KiB of input begun, `per_mib` for each whole MiB,
+    and `per_second` for each second begun of a named lease beyond 15; `margin_ppm` comes on top.
+    """
+
+    capability: Digest
+    base: Amount
+    per_kib: Amount
+    per_mib: Amount
+    per_second: Amount
+    margin_ppm: Amount
+
+
 class PoolOpened(Fact, frozen=True, tag="pool_opened"):
     """Records that a requester put a bonus in escrow for a group of tasks, to be shared by the
     agents whose results are graded excellent.

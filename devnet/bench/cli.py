@@ -441,6 +441,28 @@ def market(
     _show(measure_market(seconds, nodes, auctions, directory, _tell(json)), json)
 
 
+@app.command("workers")
+def workers(
+    most: Annotated[
+        int, typer.Option(min=201, max=100_000, help="Workers of the largest committee.")
+    ] = 10_000,
+    passes: Annotated[int, typer.Option(min=1, max=1_000, help="Measured passes.")] = 20,
+    json: JsonOption = False,
+) -> None:
+    """Measure what a task costs the economy with 10, 200 and 10,000 workers.
+
+    It reports CPU time and facts for a task, without signatures and links, and the time of a
+    checkpoint after every worker has settled a task.
+
+    \b
+    Example:
+      econode bench workers --most 2000
+    """
+    from devnet.bench.workers import measure_workers
+
+    _show(measure_workers((10, 200, most), passes, _tell(json)), json)
+
+
 @app.command("api")
 def api(
     tasks: Annotated[

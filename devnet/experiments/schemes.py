@@ -33,7 +33,8 @@ class History:
         self.ratings += ratings
         for fact in facts:
             if isinstance(fact, Snapshot):
-                self.unweighted.apply(self.unweighted.compute_snapshot())
+                if not fact.stop:  # its last part
+                    self.unweighted.apply(self.unweighted.compute_snapshot())
             elif isinstance(fact, Settled):
                 # The same fact, of a rater whose bond covers everything.
                 self.unweighted.apply(msgspec.structs.replace(fact, allowance=U63_MAX))

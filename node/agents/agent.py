@@ -37,12 +37,14 @@ from protocols.agents.plan import (
     Output,
     Planner,
     Rejection,
+    is_quoted,
     list_judging,
     list_work,
+    make_offer,
 )
 from protocols.agents.strategies import STRATEGIES
 from protocols.economy.model import Duty
-from protocols.economy.operations.operation import BLOB_BYTES_MAX, Offer
+from protocols.economy.operations.operation import BLOB_BYTES_MAX
 from protocols.economy.tasks.strikes import drop_struck
 from protocols.step import Executed
 
@@ -139,7 +141,8 @@ class Agent(Woken):
         changes = self._offers.changes
         wanted = drop_struck(state.books, me, select_offerable(state, self._offers.list_offered()))
         offered = state.get_offer(me)
-        if offered == (wanted or None) or state.is_banned(me):
+        offer = make_offer(state, wanted, self._planner.list_quotes())
+        if (offered == (wanted or None) and is_quoted(state, me, offer)) or state.is_banned(me):
             return
         is_early = trio.current_time() < self._began_at + LEASE_SECONDS
         if (
@@ -151,7 +154,7 @@ class Agent(Woken):
             return  # programs that lent the rest before a restart do so again in a moment
         if state.get_standing_bond(me) < state.parameters.bond_min:
             return  # refused, for a fee
-        if self._place.account.try_submit(Offer(wanted)) is not None:
+        if self._place.account.try_submit(offer) is not None:
             self._offered_at, self._changes = trio.current_time(), changes
 
     def _start_work(self, nursery: trio.Nursery) -> list[tuple[bytes, int]]:
@@ -248,7 +251,8 @@ class Agent(Woken):
         account, pool = place.account, place.seat.core.pool
         held = ((request.signer, request.operation) for request in pool.requests())
         away = self._offers.list_away()
-        asked = {task.capability for task in place.chain.state.books.bidding.values()}
+        invitations = place.chain.state.books.list_invitations(self._node.key.public)
+        asked = {task.capability for task in invitations}
         loads = {id_: self._node.executor.get_load(id_) for id_ in asked}
         found = self._finder.get_findings()
         if self._has_given_up:

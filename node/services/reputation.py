@@ -73,12 +73,14 @@ class Explainer:
                 fact = decode_fact(row.data)
                 if row.position < start or not isinstance(fact, Snapshot):
                     return found[::-1]
+                after = (row.position, row.item)
+                if not fact.covers(agent):
+                    continue
                 score = find_score(fact, agent)
                 line = msgspec.structs.replace(fact, scores=() if score is None else (score,))
-                found.append(((row.position, row.item), line))
+                found.append((after, line))
             if not rows:
                 break
-            after = found[-1][0]
         return found[::-1]
 
     async def _read_facts(self, after: _Place, end: int) -> AsyncIterator[tuple[_Place, Fact]]:

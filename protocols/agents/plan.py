@@ -12,13 +12,20 @@ from typing import TypeVar
 
 from msgspec import UNSET
 
-from crdt.facts import AnyPhase, OfferedCapability
+from crdt.facts import AnyPhase, OfferedCapability, OfferedQuote
 from identity.schema import U63_MAX
 from protocols.agents import inventories
 from protocols.agents.answering import seal_answers, select_offerable
 from protocols.agents.said import ANSWERS, SAID_AS, list_executable, list_said, list_said_in
 from protocols.agents.said import Said as Said
-from protocols.agents.strategies import Costs, SeededChance, Strategy, get_price, view_duty
+from protocols.agents.strategies import (
+    Costs,
+    SeededChance,
+    Strategy,
+    get_price,
+    make_offered_quote,
+    view_duty,
+)
 from protocols.agents.workload import Load, assess
 from protocols.auction.commit_reveal import (
     compute_bid_commitment,
@@ -55,6 +62,7 @@ from protocols.economy.operations.votes import (
     OpenAnswers,
     SealAnswers,
 )
+from protocols.economy.semantics import WORK_SINCE
 from protocols.economy.state import EconomyState
 from protocols.economy.tasks.strikes import drop_struck, is_struck
 from protocols.votes.sealing import derive_salt
@@ -187,6 +195,13 @@ class Planner:
             *(Inventory(part) for part in _split(items)),
         ]
 
+    def list_quotes(self) -> list[OfferedQuote]:
+        """The agent's quotes for the capabilities that it has a cost for."""
+        return _drop_none(
+            make_offered_quote(id_, cost, self.strategies.get(id_, self.strategy))
+            for id_, cost in self.costs.items()
+        )
+
     def derive_salt(self, task: bytes, round: int, kind: str) -> bytes:
         """HMAC-SHA256 of the place under the secret; `kind` is "bid", "work", "score" or "rng"."""
         about = task + round.to_bytes(2) + kind.encode()
@@ -238,7 +253,10 @@ class Planner:
                 continue
             load = findings.loads.get(duty.capability)
             fit = "fits" if load is None else assess(load, duty, open_bids[duty.capability])
-            is_wanted = fit != "never" and duty.deposit <= free and self.is_check_paid(duty)
+            if fit != "never" and duty.deposit > free:
+                # The deposits of its open bids come back.
+                fit = "busy" if duty.under_v5 and open_bids.total() else "never"
+            is_wanted = fit != "never" and self.is_check_paid(duty)
             price = self._decide(duty) if is_wanted else None
             commitment = None
             if price is not None and fit == "fits" and duty.capability not in findings.away:
@@ -420,13 +438,15 @@ def plan_offer(
     me: bytes,
     capabilities: tuple[OfferedCapability, ...],
     pending: Sequence[Operation] = (),
+    quotes: Iterable[OfferedQuote] = (),
 ) -> Offer | None:
     """The offer that makes `me` take part with these capabilities, unless it does already or
     cannot: after a pause an agent has to offer again."""
     capabilities = drop_struck(state.books, me, select_offerable(state, capabilities))
-    agent = state.get_agent(me)
+    agent, offer = state.get_agent(me), make_offer(state, capabilities, quotes)
     if agent is not None:
         current = agent.capabilities == capabilities and not agent.paused
+        current = current and is_quoted(state, me, offer)
         if agent.banned or current:
             return None
     elif not capabilities:
@@ -435,7 +455,25 @@ def plan_offer(
         return None
     if state.get_standing_bond(me) < state.parameters.bond_min:
         return None
-    return Offer(capabilities)
+    return offer
+
+
+def make_offer(
+    state: EconomyState, capabilities: tuple[OfferedCapability, ...], quotes: Iterable[OfferedQuote]
+) -> Offer:
+    """An offer of these capabilities, with their quotes where the committee's rules know quotes."""
+    if state.committee.semantics < WORK_SINCE:
+        return Offer(capabilities)
+    by_id = {quote.capability: quote for quote in quotes}
+    named = tuple(by_id[each.id] for each in capabilities if each.id in by_id)
+    return Offer(capabilities, quotes=named or UNSET)
+
+
+def is_quoted(state: EconomyState, me: bytes, offer: Offer) -> bool:
+    """Whether the committee holds the offer's quotes, and no others, for its capabilities."""
+    agent, ids = state.books.agents.get(me), {each.id for each in offer.capabilities}
+    held = (quote for quote in (agent.quotes if agent else ()) if quote.capability in ids)
+    return set(held) == set(offer.quotes or ())
 
 
 def list_work(state: EconomyState, me: bytes, outcomes: Outcomes) -> list[Duty]:
@@ -462,7 +500,7 @@ def _count_sealed(state: EconomyState, me: bytes) -> Counter[bytes]:
     """By capability, the auctions that hold a sealed bid of `me`."""
     return Counter(
         task.capability
-        for task in state.books.bidding.values()
+        for task in state.books.list_invitations(me)
         if me in task.bids and task.bids[me].commitment is not None
     )
 

@@ -16,6 +16,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Protocol
 
+from crdt.facts import OfferedQuote
 from crdt.facts.auctions import AuctionKind, BundleBid, Direction, Pricing
 from econode.fuel import INCLUDED_S
 from identity.schema import U63_MAX
@@ -159,6 +160,18 @@ def compute_ask(cost: Cost, input_bytes: int, lease_ms: int = 0) -> int:
     """The price that `cost_plus` bids for such a run. No other strategy asks for more."""
     spent = compute_cost(cost, input_bytes, lease_ms)
     return min(max(1, spent + spent * cost.margin_ppm // PPM), U63_MAX)
+
+
+def make_offered_quote(capability: bytes, cost: Cost, strategy: Strategy) -> OfferedQuote | None:
+    """What an agent with this cost and strategy bids for tasks; None for a strategy that is not
+    built in, whose bids cannot be foreseen."""
+    if isinstance(strategy, Underbid):
+        return OfferedQuote(capability, 1, 0, 0, 0, 0)
+    if not isinstance(strategy, CostPlus | Truthful):
+        return None
+    margin_ppm = cost.margin_ppm if isinstance(strategy, CostPlus) else 0
+    rates = (cost.base, cost.per_kib, cost.per_mib, cost.per_second, margin_ppm)
+    return OfferedQuote(capability, *(min(rate, U63_MAX) for rate in rates))
 
 
 def view_duty(duty: Duty, cost: Cost) -> View:

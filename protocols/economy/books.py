@@ -5,10 +5,12 @@ it. Whatever is kept beside the views (agents, tasks, nonces) is small, bounded 
 accounts and `tasks_open_max`, and follows from the facts and operations before it.
 """
 
+from collections import OrderedDict
 from collections.abc import Callable, Iterable, Sequence
 
 import msgspec
 
+from crdt.ascending import Ascending
 from crdt.facts import Bucket, Fact, Move, Phase, Verification
 from crdt.reputation import ReputationView
 from crdt.stake import StakeView
@@ -33,6 +35,8 @@ from protocols.economy.model import (
     compute_seat_price,
 )
 from protocols.economy.operations.operation import StorageReceipt
+from protocols.economy.sellers import Seller, Sellers, Status, make_seller
+from protocols.economy.semantics import WORK_SINCE
 from protocols.economy.stages import Stages
 from protocols.economy.task_terms import (
     compute_beat_ms,
@@ -52,6 +56,15 @@ Older ones are beyond the reach of evidence: at most 64 x 100 keys are part of e
 
 LOOK_MS = 60_000
 """How often a queued task looks whether an agent for it is there; see `room.py`."""
+
+DUE_FACTS_MAX = 8_192
+"""Facts that deadlines cause in one batch, and again those that opening auctions does. With the
+facts of its operations a batch so stays below the items that an entry of the log may hold."""
+
+CLAIM_PARTS = 60
+"""An open auction claims room for one task, in equal parts of its one to five bidders."""
+STALL_PARTS = 4
+"""An auction stalls when it has waited for this part of a phase; see `room.py`."""
 
 _DUTIES: dict[Stage, DutyKind] = {
     "bid_commit": "bid",
@@ -112,6 +125,8 @@ class Books(Stages):
         self.check_receipt = check_receipt
         self.stake = StakeView()
         self.reputation = ReputationView()
+        if committee.semantics >= WORK_SINCE:
+            self.reputation.forget_counted()
         self.time_ms = self.snapshot_ms = genesis.created_ms
         """Agreed time of the newest reputation snapshot; genesis' creation before the first."""
         self.position = self.opened_count = 0
@@ -120,7 +135,7 @@ class Books(Stages):
         self.nonces: dict[bytes, int] = {}
         self.agents: dict[bytes, Agent] = {}
         self.strikes: dict[tuple[bytes, bytes], Strike] = {}  # the oldest first; see `strikes.py`
-        self.queue: dict[bytes, dict[int, Task]] = {}
+        self.queue: dict[bytes, OrderedDict[int, Task]] = {}
         """Tasks waiting for bidding, by capability, in the order they came."""
         self.bidding: dict[int, Task] = {}
         """Tasks whose bids are open, by number."""
@@ -142,6 +157,17 @@ class Books(Stages):
         """By id, in the order they were opened; see `variables.py`."""
         self.facts: list[Fact] = []
         self._offering: dict[bytes, dict[bytes, Verification]] = {}
+        self._unsorted: set[bytes] = set()
+        """Capabilities whose entry in `_offering` is not in the order of its keys."""
+        self._sellers, self._ascending = Sellers(), Ascending()
+        self._shelved: dict[bytes, list[tuple[Seller, Status]]] = {}
+        """What `_sellers` holds of each agent."""
+        self._invited: dict[bytes, dict[int, Task]] = {}
+        """By agent, the open auctions that invited it."""
+        self._auctioned: dict[int, tuple[tuple[bytes, ...], tuple[bytes, ...]]] = {}
+        """By the number of each open auction: whom it invited, and whose room it claims."""
+        self._claims: dict[bytes, dict[bytes, int]] = {}
+        """By agent and capability, the claimed room in `CLAIM_PARTS`."""
         self._fee: Move | None = None
 
     @property
@@ -163,6 +189,8 @@ class Books(Stages):
         """Begin an epoch."""
         if committee.semantics > self.semantics:
             self.switches.append((committee.epoch, committee.semantics))
+            if self.semantics < WORK_SINCE <= committee.semantics:
+                self.reputation.forget_counted()
         self.committee = committee
         self.epochs = [*self.epochs, committee][-EPOCHS_KEPT_MAX:]
 
@@ -176,6 +204,13 @@ class Books(Stages):
         self.stake.apply(fact)
         self.reputation.apply(fact)
         self.facts.append(fact)
+        for move in fact.moves:
+            if move.source_bucket == "bonded" or move.target_bucket == "bonded":
+                self._changed.update((move.source, move.target))
+
+    def is_batch_full(self) -> bool:
+        """True, from version 5 on, when what else is due must wait for the next batch."""
+        return len(self.facts) >= DUE_FACTS_MAX and self.semantics >= WORK_SINCE
 
     def owe(self, fee: Move | None) -> None:
         """The next fact carries this fee."""
@@ -209,18 +244,99 @@ class Books(Stages):
                 del self._offering[capability.id]
         self.agents[key] = agent
         for capability in agent.capabilities:
-            agents = {**self._offering.get(capability.id, {}), key: capability.verification}
-            self._offering[capability.id] = dict(sorted(agents.items()))
+            self._offering.setdefault(capability.id, {})[key] = capability.verification
+            self._unsorted.add(capability.id)
+        self._unshelve(key)
+        self.note_change(key)
+
+    def list_agents(self) -> list[bytes]:
+        """The keys of `agents`, ascending."""
+        return self._ascending.list_keys(self.agents)
+
+    def note_change(self, key: bytes) -> None:
+        """The agent's room, standing bond or standing may have changed. Moves of bonded credits
+        and the stages of tasks say so by themselves."""
+        self._changed.add(key)
+
+    def get_sellers(self) -> Sellers:
+        """The index of eligible agents, brought up to date."""
+        while self._changed:
+            self._shelve(self._changed.pop())
+        return self._sellers
+
+    def _shelve(self, key: bytes) -> None:
+        agent, bond = self.agents.get(key), self.get_standing_bond(key)
+        if agent is None or agent.banned or bond < self.parameters.bond_min:
+            self._unshelve(key)
+            return
+        shelved = self._shelved.get(key)
+        if not shelved or shelved[0][0].bond != bond:
+            self._unshelve(key)
+            quotes = {quote.capability: quote for quote in agent.quotes}
+            shelved = self._shelved[key] = [
+                (make_seller(key, bond, each, quotes.get(each.id)), self._rate(key, each.id))
+                for each in agent.capabilities
+            ]
+            for seller, status in shelved:
+                self._sellers.add(seller, status)
+            return
+        for index, (seller, former) in enumerate(shelved):
+            if (status := self._rate(key, seller.offered.id)) != former:
+                self._sellers.remove(seller, former)
+                self._sellers.add(seller, status)
+                shelved[index] = (seller, status)
+
+    def _unshelve(self, key: bytes) -> None:
+        for seller, status in self._shelved.pop(key, ()):
+            self._sellers.remove(seller, status)
+
+    def _rate(self, key: bytes, capability: bytes) -> Status:
+        agent, most = self.agents[key], self.parameters.awards_active_max
+        if agent.paused:
+            return "paused"
+        slots = agent.slots.get(capability, most) - self.count_runs(key, capability)
+        if slots <= 0 or agent.active >= most:
+            return "full"
+        claims = self._claims.get(key)
+        if claims and (
+            claims.get(capability, 0) >= slots * CLAIM_PARTS
+            or sum(claims.values()) >= (most - agent.active) * CLAIM_PARTS
+        ):
+            return "claimed"
+        return "free"
 
     def list_eligible(
         self, capability: bytes, requester: bytes, verification: Verification | None = "exact"
     ) -> list[bytes]:
         """Agents that may take part in a task, ascending: bonded, not banned, not its requester,
-        and offering the capability with this verification (None: with any)."""
+        and offering the capability with this verification (None: with any). It visits all of them;
+        what runs for each task from version 5 on asks `get_sellers`."""
+        if capability in self._unsorted and capability in self._offering:
+            self._offering[capability] = dict(sorted(self._offering[capability].items()))
+        self._unsorted.discard(capability)
+        keys = self._offering.get(capability, ())
+        return self.select_eligible(keys, capability, requester, verification)
+
+    def list_eligible_members(
+        self, capability: bytes, requester: bytes, verification: Verification | None = "exact"
+    ) -> list[bytes]:
+        """The members among `list_eligible`, ascending, without a look at other agents."""
+        return self.select_eligible(self.committee.members, capability, requester, verification)
+
+    def select_eligible(
+        self,
+        keys: Iterable[bytes],
+        capability: bytes,
+        requester: bytes,
+        verification: Verification | None,
+    ) -> list[bytes]:
+        """Those of `keys` that `list_eligible` would give, in the order of `keys`."""
+        offering = self._offering.get(capability, {})
         return [
             key
-            for key, offered in self._offering.get(capability, {}).items()
-            if verification in (None, offered)
+            for key in keys
+            if key in offering
+            and verification in (None, offering[key])
             and key != requester
             and not self.agents[key].banned
             and self.get_standing_bond(key) >= self.parameters.bond_min
@@ -257,11 +373,10 @@ class Books(Stages):
             self.join_queue(task)
 
     def join_queue(self, task: Task) -> None:
-        waiting = self.queue.setdefault(task.capability, {})
+        waiting = self.queue.setdefault(task.capability, OrderedDict())
+        waiting[task.number] = task
         if task.under_v5 and task.round:  # it has waited for its turn once
-            self.queue[task.capability] = {task.number: task, **waiting}
-        else:
-            waiting[task.number] = task
+            waiting.move_to_end(task.number, last=False)
         due_ms = self.time_ms + LOOK_MS if task.under_v5 else self.lone_bidding_ms(task)
         self.schedule(task, min(due_ms, task.stage_deadline_ms))
 
@@ -292,17 +407,57 @@ class Books(Stages):
         self.await_parties(task, parties)
         due_ms = task.stage_deadline_ms
         if stage in ("bid_commit", "bid_reveal"):
-            self.bidding[task.number] = task
+            self._begin_bidding(task)
+            if task.under_v5 and not task.stalled_by:
+                due_ms = self.time_ms + max(1, time_ms // STALL_PARTS)
             due_ms = min(due_ms, self.last_bidding_ms(task))
         self.schedule(task, due_ms)
         self.touch(task)
+
+    def stall(self, task: Task) -> None:
+        """From now on the auction claims only the room of the bidders that it still waits for."""
+        self._end_bidding(task)
+        task.stalled_by = tuple(task.waiting)
+        self._begin_bidding(task)
+        self.schedule(task, min(task.stage_deadline_ms, self.last_bidding_ms(task)))
+
+    def list_invitations(self, key: bytes) -> list[Task]:
+        """The tasks whose open auctions invited the agent, in the order they were opened."""
+        return [task for _, task in sorted(self._invited.get(key, {}).items())]
+
+    def _begin_bidding(self, task: Task) -> None:
+        self.bidding[task.number] = task
+        invited = tuple(task.invited)
+        claimed = (task.stalled_by or invited) if task.under_v5 else ()
+        self._auctioned[task.number] = (invited, claimed)
+        for key in invited:
+            self._invited.setdefault(key, {})[task.number] = task
+        for key in claimed:
+            claims = self._claims.setdefault(key, {})
+            claims[task.capability] = claims.get(task.capability, 0) + CLAIM_PARTS // len(invited)
+        self._changed.update(claimed)
+
+    def _end_bidding(self, task: Task) -> None:
+        del self.bidding[task.number]
+        invited, claimed = self._auctioned.pop(task.number)
+        for key in invited:
+            del self._invited[key][task.number]
+        for key in claimed:
+            claims = self._claims[key]
+            claims[task.capability] -= CLAIM_PARTS // len(invited)
+            if not claims[task.capability]:
+                del claims[task.capability]
+        self._changed.update(claimed)
 
     def leave_stage(self, task: Task) -> None:
         """Forget whom the present stage waits for."""
         if task.stage == "queued" and task.number in self.queue.get(task.capability, ()):
             self.dequeue(task)
         self.forget_parties(task)
-        self.bidding.pop(task.number, None)
+        if task.number in self.bidding:
+            self._end_bidding(task)
+        if task.executor is not None:  # its agreement may have ended
+            self.note_change(task.executor)
 
     def set_overdue(self, task: Task) -> None:
         """The stage's deadline has passed: members are asked for inventories."""
@@ -353,13 +508,14 @@ class Books(Stages):
         for key, agent in sorted(self.agents.items()):
             for capability in agent.capabilities:
                 self._offering.setdefault(capability.id, {})[key] = capability.verification
+        self._changed.update(self.agents)
         for id_ in queued:
             task = self.tasks[id_]
-            self.queue.setdefault(task.capability, {})[task.number] = task
+            self.queue.setdefault(task.capability, OrderedDict())[task.number] = task
         self.restore_stages()
         for task in self.tasks.values():
             if task.stage in ("bid_commit", "bid_reveal"):
-                self.bidding[task.number] = task
+                self._begin_bidding(task)
             if task.executor is not None:
                 self.agents[task.executor].active += 1
 
@@ -401,7 +557,7 @@ def _make_duty(books: Books, task: Task, kind: DutyKind, me: bytes) -> Duty:
         capability=task.capability,
         input=task.input,
         input_bytes=task.input_bytes,
-        budget=compute_seat_price(task) or task.budget,
+        budget=compute_seat_price(task) or task.quotes.get(me, task.budget),
         deposit=task.deposit,
         commitment=commitment,
         output=(done.output or b"") if is_shown and done else b"",

@@ -95,7 +95,7 @@ class Chain:
         self._digest = self._deadline = None
 
     def list_balances(self) -> tuple[tuple[bytes, Bucket, int], ...]:
-        return tuple((*key, amount) for key, amount in self.state.stake.balances().items())
+        return self.state.stake.list_balances()
 
     def list_formed(self) -> list[tuple[int, CommitteeFormed]]:
         """The committees that this one formed, by the position and the fact of it."""

@@ -5,6 +5,7 @@ from its deadline on, members order inventories of what they hold, and it closes
 parties once `may_close` holds, or after `inventory_phase_ms`.
 """
 
+from crdt.reputation import split_snapshot
 from protocols.auction.commit_reveal import may_close
 from protocols.economy.auction_model import Auction
 from protocols.economy.auctions import bids as auction_bids
@@ -18,6 +19,7 @@ from protocols.economy.cells import rules as cells
 from protocols.economy.members import bonds, committees, fees
 from protocols.economy.model import OrderedOperation, Refused, Task
 from protocols.economy.operations.operation import Held, Inventory
+from protocols.economy.semantics import WORK_SINCE
 from protocols.economy.stages import Staged
 from protocols.economy.tasks import (
     bidding,
@@ -34,6 +36,9 @@ from protocols.economy.tasks.slashing import revoke_lease
 
 SETTLED_MAX = 10_000
 """Settlements that wait for a snapshot before it is taken early: each is part of the state."""
+SCORES_PER_SETTLEMENT = 4
+"""From version 5 on a snapshot waits for one settlement for so many of its scores, so that its cost
+for each task does not grow with the agents."""
 
 
 def pass_time(books: Books) -> None:
@@ -46,7 +51,7 @@ def pass_time(books: Books) -> None:
     floods.forget_idle(books)
     strikes.forget_old(books)
     reports.pass_time(books)
-    while (task := books.pop_due(books.time_ms)) is not None:
+    while not books.is_batch_full() and (task := books.pop_due(books.time_ms)) is not None:
         if isinstance(task, Auction):
             _pass_auction(books, task)
             advance_touched(books)
@@ -60,6 +65,8 @@ def pass_time(books: Books) -> None:
             _look_at_queued(books, task)
         elif task.overdue or not task.waiting:
             _close(books, task)
+        elif not is_sold and books.time_ms < task.stage_deadline_ms:
+            books.stall(task)
         else:
             books.set_overdue(task)
         advance_touched(books)
@@ -114,8 +121,13 @@ def take_snapshot(books: Books) -> None:
     and that is long enough ago, or too much waits to be counted."""
     rules, settled = books.parameters, books.reputation.settled_since
     is_time = books.time_ms - books.snapshot_ms >= rules.snapshot_ms_min
-    if settled >= (rules.snapshot_settlements if is_time else SETTLED_MAX):
-        books.emit(books.reputation.compute_snapshot())
+    needed = rules.snapshot_settlements if is_time else SETTLED_MAX
+    if books.semantics >= WORK_SINCE:
+        needed = max(needed, books.reputation.count_agents() // SCORES_PER_SETTLEMENT)
+    if settled >= needed:
+        snapshot = books.reputation.compute_snapshot()
+        for part in split_snapshot(snapshot) if books.semantics >= WORK_SINCE else (snapshot,):
+            books.emit(part)
         books.snapshot_ms = books.time_ms
 
 

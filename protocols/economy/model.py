@@ -7,7 +7,7 @@ from typing import Literal
 
 import msgspec
 
-from crdt.facts import OfferedCapability, Phase, TaskTerms, Verification
+from crdt.facts import OfferedCapability, OfferedQuote, Phase, TaskTerms, Verification
 from identity import cbor
 from identity.errors import EconodeError
 from protocols.economy.operations.operation import Operation
@@ -153,6 +153,10 @@ class Agent:
     """By capability, as its newest bid said; see `room.py`."""
     refused_ms: int | None = None
     """When it last gave no result as a verifier."""
+    quotes: tuple[OfferedQuote, ...] = ()
+    """As its newest offer named them."""
+    encoded: tuple[tuple[object, ...], bytes] = field(default=((), b""), compare=False, repr=False)
+    """A cache of `statefile_tables.py`."""
 
 
 @dataclass(slots=True)
@@ -279,6 +283,10 @@ class Task:
     """When the results of those who were drawn last are due; see `checks.py`."""
     beats: dict[bytes, int] = field(default_factory=dict)
     """When each of them was heard last."""
+    quotes: dict[bytes, int] = field(default_factory=dict)
+    """The most that each invited agent may bid, where that is less than the budget."""
+    stalled_by: tuple[bytes, ...] = ()
+    """The bidders that the auction waited for when it stalled, ascending; see `room.py`."""
 
     @property
     def under_v5(self) -> bool:
@@ -355,7 +363,7 @@ class Duty:
     say what the output is worth. answer: run the capability and seal its answers, for `budget`
     credits. open_answer: open them. ask: the requester may have more agents vote. inventory: say
     whose statements for the overdue `phase` you hold.
-    `deposit` is what a bid locks.
+    `deposit` is what a bid locks. For a bid, `budget` is at most the agent's own quote.
     """
 
     kind: DutyKind

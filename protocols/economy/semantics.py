@@ -63,8 +63,9 @@ VERSIONS = (
     Version(4, "transfers of one account that wait together share a signature"),
     Version(
         5,
-        "leases last until the deadline, tasks wait for agents with room, a lone bidder gets its "
-        "bid, checks have a fee of their own, bad input is paid for, and a first wrong result "
+        "leases last until the deadline, tasks wait for agents with room, five bidders are drawn "
+        "for each task, a lone bidder gets its bid, "
+        "checks have a fee of their own, bad input is paid for, and a first wrong result "
         "costs a fine instead of the bond. Writers of cells can no longer end actors. "
         "This version is a draft: later releases may change it "
         "and may not open its ledgers",
@@ -84,6 +85,7 @@ ADDED: tuple[Added, ...] = (
     Added(OpenAnswers, None, 3),
     Added(Transfers, None, 4),
     Added(Offer, "again", 5),
+    Added(Offer, "quotes", 5),
 )
 SEALED_SINCE = 3
 """The version since which the terms of a task may say `sealed`."""

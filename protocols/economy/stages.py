@@ -27,19 +27,23 @@ class Stages:
         self._overdue: dict[int, Staged] = {}
         self._due: list[tuple[int, int, bytes]] = []
         self._touched: dict[int, Staged] = {}
+        self._touched_numbers: list[int] = []
+        self._runs: dict[tuple[bytes, bytes], set[int]] = {}
+        """By party and capability, the numbers of the tasks that wait for a run."""
+        self._changed: set[bytes] = set()
+        """Accounts whose room, bond or offer may differ from what the index of sellers holds."""
 
     def find_staged(self, id_: bytes) -> Staged | None:
         return self.tasks.get(id_) or self.auctions.get(id_)
 
     def await_parties(self, staged: Staged, parties: Iterable[bytes]) -> None:
         staged.waiting = dict.fromkeys(sorted(parties))
-        for party in staged.waiting:
-            self._todo.setdefault(party, {})[staged.number] = staged
+        self._note_todo(staged)
 
     def forget_parties(self, staged: Staged) -> None:
         """The stage is over: wait for nobody."""
         for party in staged.waiting:
-            self._forget_todo(party, staged.number)
+            self._forget_todo(party, staged)
         staged.waiting = {}
         self.clear_overdue(staged)
 
@@ -47,7 +51,7 @@ class Stages:
         """The party has answered, or its answer no longer counts."""
         if party in staged.waiting:
             del staged.waiting[party]
-            self._forget_todo(party, staged.number)
+            self._forget_todo(party, staged)
             self.touch(staged)
 
     def mark_overdue(self, staged: Staged) -> None:
@@ -62,12 +66,14 @@ class Stages:
 
     def touch(self, staged: Staged) -> None:
         """Look at it again before the next operation."""
+        if staged.number not in self._touched:
+            heapq.heappush(self._touched_numbers, staged.number)
         self._touched[staged.number] = staged
 
     def take_touched(self) -> Staged | None:
         """What was touched and opened first, or None."""
         while self._touched:
-            staged = self._touched.pop(min(self._touched))
+            staged = self._touched.pop(heapq.heappop(self._touched_numbers))
             if self.find_staged(staged.id) is staged:
                 return staged
         return None
@@ -102,10 +108,7 @@ class Stages:
 
     def count_runs(self, party: bytes, capability: bytes) -> int:
         """How many runs of the capability wait for `party`, checks included."""
-        return sum(
-            isinstance(each, Task) and each.capability == capability and each.stage in COMMIT_STAGES
-            for each in self._todo.get(party, {}).values()
-        )
+        return len(self._runs.get((party, capability), ()))
 
     def list_overdue(self) -> list[Staged]:
         return [staged for _, staged in sorted(self._overdue.items())]
@@ -114,8 +117,7 @@ class Stages:
         """Rebuild what follows from the tasks and auctions."""
         for staged in self._list_staged():
             self.schedule(staged, staged.due_ms)
-            for party in staged.waiting:
-                self._todo.setdefault(party, {})[staged.number] = staged
+            self._note_todo(staged)
             if staged.overdue:
                 self._overdue[staged.number] = staged
 
@@ -123,8 +125,21 @@ class Stages:
         yield from self.tasks.values()
         yield from self.auctions.values()
 
-    def _forget_todo(self, party: bytes, number: int) -> None:
+    def _note_todo(self, staged: Staged) -> None:
+        for party in staged.waiting:
+            self._todo.setdefault(party, {})[staged.number] = staged
+            if isinstance(staged, Task) and staged.stage in COMMIT_STAGES:
+                self._runs.setdefault((party, staged.capability), set()).add(staged.number)
+                self._changed.add(party)
+
+    def _forget_todo(self, party: bytes, staged: Staged) -> None:
         mine = self._todo[party]
-        del mine[number]
+        del mine[staged.number]
         if not mine:
             del self._todo[party]
+        if isinstance(staged, Task) and staged.stage in COMMIT_STAGES:
+            runs = self._runs[party, staged.capability]
+            runs.remove(staged.number)
+            self._changed.add(party)
+            if not runs:
+                del self._runs[party, staged.capability]

@@ -173,7 +173,7 @@ class EconomyState:
 
     def offers(self) -> Iterator[tuple[bytes, tuple[OfferedCapability, ...]]]:
         """Agents that can be invited now, ascending, with what they offer."""
-        for key in sorted(self.books.agents):
+        for key in self.books.list_agents():
             offered = self.get_offer(key)
             if offered is not None and not self.is_banned(key):
                 yield key, offered

@@ -4,9 +4,11 @@ Everything that can be derived (indexes, duties, the heap of deadlines) is left 
 so equal states have equal encodings, however they came about.
 """
 
+from functools import cache
 from typing import Any
 
 import msgspec
+from msgspec.structs import replace
 
 from crdt.facts import Bucket, OfferedCapability, TaskTerms, Verification
 from crdt.reputation import ReputationView
@@ -31,12 +33,14 @@ from protocols.economy.model import (
     Vouched,
     Work,
 )
-from protocols.economy.semantics import SUPPORTED, UnsupportedSemantics
+from protocols.economy.semantics import SUPPORTED, WORK_SINCE, UnsupportedSemantics
 from protocols.economy.statefile_auctions import AuctionRecord, dump_auction, load_auction
+from protocols.economy.statefile_tables import COLUMN_BUCKETS, Tables, dump_tables, load_tables
 from protocols.economy.unbondings import Unbonding, Unbondings
 from protocols.state_tree import STATE_BYTES_MAX
 
 VERSION = 4
+_FIELDS_WITHOUT_MAPS = ("balances", "accounts", "reputation", "nonces", "queued", "pacings")
 
 
 class AgentRecord(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
@@ -123,6 +127,8 @@ class PacingRecord(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_
     checks_ms: int
     beats: tuple[tuple[bytes, int], ...]
     rejections: tuple[tuple[bytes, str], ...]
+    quotes: tuple[tuple[bytes, int], ...]
+    stalled_by: tuple[bytes, ...]
 
 
 class EpochRecord(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
@@ -170,9 +176,9 @@ class StateRecord(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_
     writers: tuple[tuple[bytes, bytes], ...] = ()
     answers: tuple[tuple[bytes, tuple[AnswersRecord, ...]], ...] = ()
     pacings: tuple[PacingRecord, ...] = ()
-    slots: tuple[tuple[bytes, bytes, int], ...] = ()
     refusals: tuple[tuple[bytes, int], ...] = ()
     strikes: tuple[Strike, ...] = ()
+    tables: Tables | None = None
 
 
 def dump(books: Books) -> bytes:
@@ -184,15 +190,8 @@ def dump(books: Books) -> bytes:
         time_ms=books.time_ms,
         opened_count=books.opened_count,
         epochs=tuple(EpochRecord(each.epoch, each.start, each.members) for each in books.epochs),
-        balances=tuple((*key, value) for key, value in books.stake.balances().items()),
-        accounts=tuple(books.stake.accounts()),
-        reputation=books.reputation.dump(),
+        **_dump_accounts(books),
         snapshot_ms=books.snapshot_ms,
-        nonces=tuple(sorted(books.nonces.items())),
-        agents=tuple(
-            AgentRecord(key, agent.capabilities, agent.paused, agent.banned)
-            for key, agent in sorted(books.agents.items())
-        ),
         tasks=tuple(_dump_task(task) for task in books.tasks.values()),
         queued=tuple(queued),
         pools=tuple(pool for _, pool in sorted(books.pools.items())),
@@ -224,17 +223,56 @@ def dump(books: Books) -> bytes:
             (task.id, _dump_answers(task)) for task in books.tasks.values() if task.answers
         ),
     )
-    return schema.encode(_add_pacing(record, books))
+    return _encode(_add_pacing(record, books))
+
+
+def _dump_accounts(books: Books) -> dict[str, Any]:
+    """The fields that grow with the accounts. From version 5 on they are mostly in `tables`."""
+    stake, reputation = books.stake, books.reputation
+    if books.semantics >= WORK_SINCE:
+        return {
+            **dict.fromkeys(("accounts", "nonces", "agents"), ()),
+            "balances": stake.list_balances(without=COLUMN_BUCKETS),
+            "reputation": [reputation.number, reputation.settled_since, []],
+            "tables": dump_tables(books),
+        }
+    return {
+        "accounts": tuple(stake.accounts()),
+        "nonces": tuple(sorted(books.nonces.items())),
+        "agents": tuple(
+            AgentRecord(key, agent.capabilities, agent.paused, agent.banned)
+            for key, agent in sorted(books.agents.items())
+        ),
+        "balances": stake.list_balances(),
+        "reputation": reputation.dump(),
+    }
+
+
+def _encode(record: StateRecord) -> bytes:
+    """`schema.encode`, without its search for maps in the long fields that hold none."""
+    to_plain = cache(_to_plain)  # many tasks have the same terms
+    tasks = [replace(task, terms=to_plain(task.terms)) for task in record.tasks]
+    long = {name: getattr(record, name) for name in _FIELDS_WITHOUT_MAPS} | {"tasks": tasks}
+    plain = _to_plain(replace(record, **dict.fromkeys(long, ())))
+    plain |= {name: _to_builtins(value) for name, value in long.items() if value}
+    return cbor.encode_ordered({name: plain[name] for name in cbor.order_keys(plain)})
+
+
+def _to_builtins(value: Any) -> Any:
+    return msgspec.to_builtins(value, builtin_types=(bytes,))
+
+
+def _to_plain(value: Any) -> Any:
+    return cbor.put_in_order(_to_builtins(value))
 
 
 def _add_pacing(record: StateRecord, books: Books) -> StateRecord:
     """`record` with what version 5 added to the state."""
-    agents = sorted(books.agents.items())
-    return msgspec.structs.replace(
+    refusals = [(key, a.refused_ms) for key, a in books.agents.items() if a.refused_ms is not None]
+    return replace(
         record,
         pacings=tuple(_dump_pacing(task) for task in books.tasks.values() if task.under_v5),
-        slots=tuple((key, *each) for key, agent in agents for each in sorted(agent.slots.items())),
-        refusals=tuple((key, a.refused_ms) for key, a in agents if a.refused_ms is not None),
+        refusals=tuple(sorted(refusals)),
         strikes=tuple(books.strikes.values()),
     )
 
@@ -258,6 +296,10 @@ def load(data: bytes, books: Books) -> None:
     books.agents = {
         agent.key: Agent(agent.capabilities, agent.paused, agent.banned) for agent in record.agents
     }
+    if (record.tables is not None) != (books.semantics >= WORK_SINCE):
+        raise InvalidSchema(f"expected tables from version {WORK_SINCE} on, and none before")
+    if record.tables is not None:
+        load_tables(record.tables, books)
     books.unbondings = Unbondings(record.unbondings)
     books.proposals = {proposal.committee: proposal for proposal in record.proposals}
     for border in record.borders:
@@ -302,12 +344,11 @@ def _load_pacing(record: StateRecord, books: Books) -> None:
             dict(each.beats),
         )
         task.declined, task.is_deserted = each.declined, each.is_deserted
+        task.quotes, task.stalled_by = dict(each.quotes), each.stalled_by
         for key in each.busy:
             task.bids[key].is_busy = True
         for key, code in each.rejections:
             task.works[key].rejection = code
-    for key, capability, count in record.slots:
-        books.agents[key].slots[capability] = count
     for key, refused_ms in record.refusals:
         books.agents[key].refused_ms = refused_ms
     books.strikes = {(strike.account, strike.capability): strike for strike in record.strikes}
@@ -412,6 +453,8 @@ def _dump_pacing(task: Task) -> PacingRecord:
         checks_ms=task.checks_ms,
         beats=tuple(sorted(task.beats.items())),
         rejections=tuple(sorted((k, w.rejection) for k, w in task.works.items() if w.rejection)),
+        quotes=tuple(sorted(task.quotes.items())),
+        stalled_by=task.stalled_by,
     )
 
 

@@ -120,6 +120,13 @@ def _render(report: "MarketReport") -> list[str]:
             ("view changes", report.view_changes),
         ]
     )
+    if keys := report.many_keys:
+        told = (
+            f"{'VIOLATION: an' if keys.has_paid else 'An'} owner with many keys gets "
+            f"{keys.with_many:.2f} invitations an auction with {keys.keys} keys, and "
+            f"{keys.with_one:.2f} with one (error {keys.error:.2f})."
+        )
+        lines += ["", told]
     lines += _render_tables(report)
     for failure in report.failures:
         lines += ["", f"seed {failure.seed}: {failure.violations[0]}", f"  {failure.replay}"]

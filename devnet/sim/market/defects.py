@@ -119,7 +119,8 @@ DEFECTS: tuple[Defect, ...] = (
     make(
         "requester_bids",
         "a requester's own key may bid",
-        ("protocols.economy.books:Books.list_eligible", "and key != requester", ""),
+        ("protocols.economy.books:Books.select_eligible", "and key != requester", ""),
+        ("protocols.economy.tasks.room:_list_barred", "{task.requester, *", "{*"),
     ),
     make(
         "price_off_by_one",
@@ -431,8 +432,8 @@ DEFECTS: tuple[Defect, ...] = (
         "agents that are judged, or paid on acceptance, are no room in a market",
         (
             "protocols.economy.tasks.prices:_count_room",
-            "books.list_eligible(capability, COMMON, None)",
-            "books.list_eligible(capability, COMMON)",
+            "books.get_sellers().count(capability, PRESENT)",
+            "len(books.list_eligible(capability, bytes(32)))",
         ),
     ),
     make(

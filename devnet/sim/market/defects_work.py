@@ -10,6 +10,7 @@ WORK: tuple[Defect, ...] = (
         "overbooking",
         "an agent with one worker bids for every task, and wins eight",
         (f"{TASKS}.room:count_room", "min(free, books", "min(64, books"),
+        ("protocols.economy.books:Books._rate", "agent.slots.get(capability, most)", "64"),
         ("protocols.agents.workload:assess", "if load.held + open_bids < load.workers", "if True"),
     ),
     make(
@@ -33,9 +34,19 @@ WORK: tuple[Defect, ...] = (
         "the committee counts an agent's awards, but not its checks",
         (
             "protocols.economy.stages:Stages.count_runs",
-            "each.stage in COMMIT_STAGES",
-            'each.stage == "lease"',
+            "len(self._runs.get((party, capability), ()))",
+            "sum(t.stage == 'lease' and t.capability == capability for t in self.list_todo(party))",
         ),
+    ),
+    make(
+        "claims_ignored",
+        "an agent is invited to any number of auctions, whatever room they claim",
+        ("protocols.economy.books:Books._rate", "if claims and (", "if False and ("),
+    ),
+    make(
+        "six_bidders",
+        "more than five bidders are drawn",
+        (f"{TASKS}.room:choose_bidders", "seed, BIDDERS_DRAWN)", "seed, BIDDERS_DRAWN + 1)"),
     ),
     make(
         "waiting_costs_a_round",

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 import msgspec
 
 from devnet.sim.market.cheats.attacks import ATTACKS, KNOWN
+from devnet.sim.market.cheats.keys import KeysVerdict
 from devnet.sim.run import FAILURES_SHOWN
 
 CONFIDENCE_Z = 1.645
@@ -156,6 +157,8 @@ class MarketReport(msgspec.Struct, frozen=True, kw_only=True):
     roles: tuple[RoleVerdict, ...] = ()
     fines_of_sound: int = 0
     """Credits that honest agents with sound machines paid as fines."""
+    many_keys: KeysVerdict | None = None
+    """What an owner gained by splitting its bond; a gain counts among `violations`."""
 
 
 def compute_share_max(found: int, tried: int) -> float:

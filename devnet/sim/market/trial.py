@@ -8,6 +8,7 @@ import msgspec
 
 from crdt.facts import Verification
 from devnet.sim.market.cheats.attacks import ATTACKS, ROLES, Attack
+from devnet.sim.market.cheats.keys import try_many_keys
 from devnet.sim.market.leaders import LEADERS
 from devnet.sim.market.parties.goods import Sale, draw_sales
 from devnet.sim.market.parties.plan import (
@@ -260,10 +261,14 @@ def list_honest(world: MarketWorld) -> list[str]:
 def run_market_seeds(
     first: int, count: int, jobs: int, on_done: Callable[[SeedVerdict], None]
 ) -> MarketReport:
-    """Run `count` seeds on `jobs` processes; `on_done` receives each result, in order."""
+    """Run `count` seeds on `jobs` processes; `on_done` receives each result, in order. An owner
+    with many keys is tried once."""
     began = time.monotonic()
     results = []
     for result in map_in_processes(run_market_seed, range(first, first + count), jobs):
         results.append(result)
         on_done(result)
-    return make_report(results, first, jobs, time.monotonic() - began)
+    many_keys = try_many_keys(first)
+    report = make_report(results, first, jobs, time.monotonic() - began)
+    violations = report.violations + many_keys.has_paid
+    return msgspec.structs.replace(report, many_keys=many_keys, violations=violations)

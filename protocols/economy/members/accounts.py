@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+from msgspec import UNSET
+
 from crdt.facts import (
     COMMON,
     Charged,
@@ -142,12 +144,17 @@ def offer(books: Books, ordered: OrderedOperation, body: Offer) -> None:
     if len({capability.id for capability in body.capabilities}) < len(body.capabilities):
         raise Refused("duplicate_capability")
     named = {capability.id for capability in body.capabilities}
+    quoted = {quote.capability: quote for quote in body.quotes or ()}
+    if len(quoted) < len(body.quotes or ()):
+        raise Refused("duplicate_capability")
     strikes.renew(books, signer, [id_ for id_ in body.again or () if id_ in named])
     capabilities = strikes.drop_struck(books, signer, body.capabilities)
     former = former or Agent()
     slots = {id_: count for id_, count in former.slots.items() if id_ in named}
-    books.set_offer(signer, replace(former, capabilities=capabilities, paused=False, slots=slots))
-    books.emit(Offered(agent=signer, capabilities=capabilities))
+    quotes = tuple(quoted[each.id] for each in capabilities if each.id in quoted)
+    agent = replace(former, capabilities=capabilities, paused=False, slots=slots, quotes=quotes)
+    books.set_offer(signer, agent)
+    books.emit(Offered(agent=signer, capabilities=capabilities, quotes=quotes or UNSET))
 
 
 def charge(books: Books, ordered: OrderedOperation) -> None:

@@ -41,6 +41,7 @@ def unbond(books: Books, ordered: OrderedOperation, body: Unbond) -> None:
     due_ms = min(books.time_ms + books.parameters.unbonding_ms, U63_MAX)
     nonce = ordered.operation.nonce
     books.unbondings.add(Unbonding(due_ms, signer, nonce, amount))
+    books.note_change(signer)
     books.emit(UnbondingBegan(account=signer, amount=amount, due_ms=due_ms))
 
 
@@ -53,6 +54,8 @@ def release_due(books: Books) -> None:
     due = books.unbondings.list_due(books.time_ms)
     parties = _list_parties(books) if due else set()
     for unbonding in due:
+        if books.is_batch_full():
+            return
         account, amount = unbonding.account, unbonding.amount
         is_short = books.get_standing_bond(account) < books.parameters.bond_min
         books.unbondings.remove(unbonding)
@@ -73,7 +76,7 @@ def _compute_bond_needed(books: Books, account: bytes) -> int:
     if agent is not None and agent.active:
         bonds = [task.bond_min for task in books.tasks.values() if task.executor == account]
         needed = max(needed, books.parameters.bond_min, *bonds)
-    bids = (task.bids.get(account) for task in books.bidding.values() if task.under_v5)
+    bids = (task.bids.get(account) for task in books.list_invitations(account) if task.under_v5)
     if any(bid and bid.commitment for bid in bids):  # it is fined if it keeps a bid closed
         needed = max(needed, books.parameters.bond_min)
     return needed

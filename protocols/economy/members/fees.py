@@ -117,10 +117,6 @@ def _make_fee(
 
 def _count_returned(books: Books) -> int:
     """Burned credits beyond the part of all credits that may stay burned."""
-    burned, treasury = (books.stake.get(COMMON, bucket) for bucket in ("burned", "treasury"))
-    of_members = sum(books.stake.get(member, "free") for member in books.committee.members)
-    if burned <= (burned + treasury + of_members) // BURNED_PART:
-        return 0  # as a rule, and without a look at all accounts
-    totals = books.stake.totals()
-    loose = sum(totals[bucket] for bucket in ("free", "locked", "escrow", "treasury", "burned"))
-    return max(0, totals["burned"] - loose // BURNED_PART)
+    total = books.stake.get_total
+    loose = sum(map(total, ("free", "locked", "escrow", "treasury", "burned")))
+    return max(0, total("burned") - loose // BURNED_PART)

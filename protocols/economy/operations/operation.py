@@ -10,7 +10,7 @@ from typing import Annotated
 
 import msgspec
 
-from crdt.facts import AnyPhase, OfferedCapability, Round, Semantics, Slots, TaskTerms
+from crdt.facts import AnyPhase, OfferedCapability, OfferedQuote, Round, Semantics, Slots, TaskTerms
 from identity import schema
 from identity.schema import Amount, CommitteeId, Digest, Key, Name, Positive, Salt
 from protocols.economy.operations.auctions import (
@@ -93,7 +93,9 @@ class Unbond(Body, frozen=True, tag="unbond"):
 class Offer(Body, frozen=True, tag="offer"):
     """The capabilities that this agent offers from now on; an empty list withdraws its offer.
 
-    A capability for which the agent has a strike is left out, unless `again` names its id.
+    A capability for which the agent has a strike is left out, unless `again` names its id. From
+    version 5 of the rules on, the agent is invited only to tasks whose budget covers its quote, and
+    a bid above the quote does not count. A capability without a quote fits every budget.
     """
 
     capabilities: Annotated[
@@ -101,6 +103,10 @@ class Offer(Body, frozen=True, tag="offer"):
     ]
     again: (
         Annotated[tuple[Digest, ...], msgspec.Meta(min_length=1, max_length=CAPABILITIES_MAX)]
+        | msgspec.UnsetType
+    ) = msgspec.UNSET
+    quotes: (
+        Annotated[tuple[OfferedQuote, ...], msgspec.Meta(min_length=1, max_length=CAPABILITIES_MAX)]
         | msgspec.UnsetType
     ) = msgspec.UNSET
 

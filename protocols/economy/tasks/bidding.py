@@ -26,7 +26,7 @@ from crdt.facts import (
 from identity.errors import InvalidBytes
 from protocols.auction import mechanisms
 from protocols.auction.commit_reveal import compute_bid_commitment
-from protocols.economy.books import Books, Part, compute_moves
+from protocols.economy.books import DUE_FACTS_MAX, Books, Part, compute_moves
 from protocols.economy.model import (
     Bid,
     OrderedOperation,
@@ -112,27 +112,28 @@ def _check_spec(books: Books, requester: bytes, spec: TaskSpec) -> Verification:
     """How the result will be checked. Raises Refused."""
     rules, terms = books.parameters, spec.terms
     check_terms(rules, terms, spec.duration_ms, spec.budget)
-    eligible = books.list_eligible(spec.capability, requester, terms.verification)
-    if not eligible and books.is_offered_otherwise(spec.capability, terms.verification):
-        raise Refused("offered_otherwise")
     verification = terms.verification
+    needed = max(terms.panel + 1, terms.votes.seats if terms.votes else 1)
+    eligible = room.count_eligible(books, spec.capability, requester, verification, needed)
+    if not eligible and books.is_offered_otherwise(spec.capability, verification):
+        raise Refused("offered_otherwise")
     if verification == "exact":
-        members = sum(books.committee.is_member(key) for key in eligible)
-        if members >= books.agreeing_min:
+        if len(books.list_eligible_members(spec.capability, requester)) >= books.agreeing_min:
             bond_min = compute_bond_min(rules, terms, spec.budget)
-            if all(books.get_standing_bond(key) < bond_min for key in eligible):
+            if not room.count_eligible(books, spec.capability, requester, "exact", 1, bond_min):
                 raise Refused("bonds_too_small_to_sample")
         elif terms.or_judged:
             verification = "judged"
         else:
             raise Refused("too_few_verifiers")
-    if verification == "judged" and len(eligible) <= terms.panel:
+    if verification == "judged" and eligible <= terms.panel:
         raise Refused("too_few_judges")
     if not eligible:
         raise Refused("not_offered")
-    if terms.votes and not set(terms.votes.invited or ()).issubset(eligible):
+    invited = (terms.votes.invited or ()) if terms.votes else ()
+    if len(books.select_eligible(invited, spec.capability, requester, "votes")) < len(invited):
         raise Refused("invited_cannot_vote")
-    if terms.votes and len(eligible) < terms.votes.seats:
+    if terms.votes and eligible < terms.votes.seats:
         raise Refused("too_few_voters")
     return verification
 
@@ -192,11 +193,14 @@ def fail_task(books: Books, task: Task, *, deserted: bool = False) -> None:
 
 def open_bidding(books: Books) -> None:
     """Open bidding for queued tasks while invited agents have room for what is being sold."""
+    facts_max = len(books.facts) + DUE_FACTS_MAX
     for capability in sorted(books.queue):
         if prices.is_halted(books, capability):
             continue
         blocked = 0
         while blocked < BLOCKED_MAX and (tasks := books.queue.get(capability)):
+            if len(books.facts) >= facts_max and books.semantics >= WORK_SINCE:
+                return
             task = next(iter(tasks.values()))
             outcome = (_open_round_by_room if task.under_v5 else _open_round)(books, task)
             if outcome == "full":
@@ -205,8 +209,7 @@ def open_bidding(books: Books) -> None:
                 blocked += 1
                 if blocked >= len(tasks):
                     break
-                del tasks[task.number]
-                tasks[task.number] = task
+                tasks.move_to_end(task.number)
 
 
 def _open_round(books: Books, task: Task) -> Literal["left", "blocked", "full"]:
@@ -241,14 +244,20 @@ def _open_round(books: Books, task: Task) -> Literal["left", "blocked", "full"]:
 
 def _open_round_by_room(books: Books, task: Task) -> Literal["left", "blocked", "full"]:
     """`_open_round` from version 5 on, where a task also waits for agents that withdrew."""
-    if books.list_workers(task) and not list_askable(books, task):
+    bidders = room.choose_bidders(books, task)
+    if bidders == "blocked" or bidders == "full":
+        return bidders
+    if bidders == "failed":
         fail_task(books, task)
         return "left"
-    bidders = room.choose_bidders(books, task)
-    if isinstance(bidders, str):
-        return bidders
     task.round += 1
     task.is_deserted = False
+    if bidders == "too_dear":
+        _invite(books, task, {})
+        books.emit(Unsold(task=task.id, round=task.round))
+        fail_task(books, task)
+        return "left"
+    task.quotes = {key: quote for key, quote in bidders.items() if quote < task.budget}
     _invite(books, task, {key: room.draw_weight(books, task, key) for key in bidders})
     return "left"
 
@@ -280,7 +289,8 @@ def retry_task(books: Books, task: Task, failed: bytes | None = None) -> None:
 
 def requeue_task(books: Books, task: Task, pause_ms: int = 0) -> None:
     """Queue the task again after a pause; the round does not count as a failure."""
-    task.bids, task.invited = {}, {}
+    books.leave_stage(task)
+    task.bids, task.invited, task.quotes, task.stalled_by = {}, {}, {}, ()
     task.executor, task.price = None, 0
     task.awarded_ms, task.lease_ms, task.committed_ms = 0, 0, None
     task.beat_ms, task.progress_ppm, task.answer_ppm = 0, 0, None
@@ -313,6 +323,7 @@ def commit_bid(books: Books, signer: bytes, item: BidCommitment) -> None:
     if item.slots and task.under_v5:
         task.bids[signer].is_busy = item.commitment is None
         books.agents[signer].slots[task.capability] = item.slots
+        books.note_change(signer)
     books.emit(
         BidCommitted(
             task=task.id,
@@ -370,7 +381,7 @@ def award(books: Books, task: Task) -> None:
         pause(books, key)
     bids, skipped = [], []
     for key, bid in sorted(task.bids.items()):
-        if bid.price is None or bid.price > task.budget:
+        if bid.price is None or bid.price > task.quotes.get(key, task.budget):
             continue
         if _has_room(books, task, key):
             bids.append(mechanisms.Bid(key, bid.price, task.invited[key]))
@@ -406,8 +417,9 @@ def _end_unsold(
     `skipped` are bidders that had no room left."""
     is_waiting, pause_ms = bool(skipped), 0
     if task.under_v5:
-        room.note_declined(task, (*skipped, *(k for k, bid in task.bids.items() if bid.is_busy)))
-        is_waiting = is_waiting or bool(room.list_undeclined(books, task))
+        busy = (*skipped, *(key for key, bid in task.bids.items() if bid.is_busy))
+        room.note_declined(task, busy)
+        is_waiting = is_waiting or room.may_still_sell(books, task, busy)
         pause_ms = 0 if skipped else room.compute_busy_pause_ms(task)
     is_busy = is_waiting and task.under_v5
     books.emit(Unsold(task=task.id, round=task.round, busy=is_busy or UNSET, moves=moves))
@@ -429,7 +441,7 @@ def _start_lease(
     at_bid = task.terms.mechanism == "first_price" or (task.under_v5 and len(bids) == 1)
     price = bid if at_bid else winner.price
     task.executor, task.price = winner.bidder, price
-    task.bids = {}
+    task.bids, task.quotes, task.stalled_by = {}, {}, ()
     if task.under_v5:
         moves += adjust_deposit(books, task, winner.bidder)
     books.agents[winner.bidder].active += 1

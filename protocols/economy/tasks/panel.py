@@ -12,6 +12,7 @@ from protocols.economy.operations.tasks import ScoreOpening
 from protocols.economy.task_terms import DRAWS_PER_ROUND, compute_check_ms
 from protocols.economy.tasks.bidding import find_round
 from protocols.economy.tasks.checks import begin_checks
+from protocols.economy.tasks.room import draw_shortlist
 from protocols.economy.tasks.settlement import (
     compute_verdict,
     end_undecided,
@@ -109,12 +110,11 @@ def _list_candidates(books: Books, task: Task) -> list[bytes]:
     """Agents that may still be drawn, in the order of the draw. Members come first: a stranger may
     be as many agents as it has bonds for, and an opinion costs none of them. Who failed this task
     does not judge it: that would be paid better than doing it."""
-    candidates = [
-        key
-        for key in books.list_eligible(task.capability, task.requester, task.terms.verification)
-        if key not in (task.executor, *task.verifiers, *task.excluded)
-    ]
     subject = task.id + task.round.to_bytes(2)
+    barred = {task.executor or b"", *task.verifiers, *task.excluded}
+    members = books.list_eligible_members(task.capability, task.requester, task.terms.verification)
+    candidates = [key for key in members if key not in barred]
+    candidates += draw_shortlist(books, task, subject, barred.union(members))
     candidates.sort(
         key=lambda key: (
             not books.committee.is_member(key),

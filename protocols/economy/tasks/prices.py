@@ -16,10 +16,11 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from crdt.facts import COMMON, MarketHalted, MarketReopened, PricePosted
+from crdt.facts import MarketHalted, MarketReopened, PricePosted
 from identity.schema import U63_MAX
 from protocols.economy.books import Books
 from protocols.economy.market_model import Market, PriceBucket
+from protocols.economy.sellers import ELIGIBLE, PRESENT
 from protocols.genesis import PPM
 
 BUCKETS_MAX: Final = 30
@@ -109,7 +110,7 @@ class _Standing:
 
 def _begin_interval(books: Books, market: Market, interval: int, standing: _Standing) -> None:
     capability, in_force = market.capability, standing.in_force[market.capability]
-    is_offered = bool(books.list_eligible(capability, COMMON, None))
+    is_offered = bool(books.get_sellers().count(capability, ELIGIBLE))
     if market.halted_until_ms is None:
         is_idle = not in_force and capability not in books.queue
         if is_idle and not is_offered:
@@ -165,9 +166,7 @@ def _compute_use(agreements: int, capacity: int) -> int:
 
 def _count_room(books: Books, capability: bytes) -> int:
     """Agreements that the agents which may be invited can hold."""
-    eligible = books.list_eligible(capability, COMMON, None)
-    active = sum(not books.agents[key].paused for key in eligible)
-    return active * books.parameters.awards_active_max
+    return books.get_sellers().count(capability, PRESENT) * books.parameters.awards_active_max
 
 
 # --- halts -------------------------------------------------------------------------------------

@@ -1,42 +1,156 @@
-"""Which agents have room for a task, from version 5 of the rules on.
+"""Which agents are invited to bid for a task, from version 5 of the rules on.
+
+Five bidders are drawn by bond among the agents that fit the task and have room.
 
 Each bid says how many runs of its capability the agent holds at once: its slots. The committee
 counts the runs that it waits for, checks included, and awards nothing beyond the slots. While every
 agent is busy a task stays in the queue, and that costs it no round.
+
+An open auction claims room for one task, in equal parts of its bidders, and an agent whose room is
+all claimed is not drawn. So about as many auctions are open as there is room. An auction that has
+waited for a quarter of a phase stalls: it gives back the room of those who have answered, and the
+queue goes on without the slow bidder.
 """
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
+from functools import partial
+from itertools import islice
 from typing import Literal
 
+from crdt.facts import OfferedQuote, Verification
 from crdt.reputation import compute_weight
 from protocols.auction.commit_reveal import compute_draw
 from protocols.economy.books import Books
 from protocols.economy.model import Task
-from protocols.economy.tasks.retries import list_askable
+from protocols.economy.sellers import ELIGIBLE, PRESENT, Seller, Status
 from protocols.genesis import PPM
 
+BIDDERS_DRAWN = 5
+DECLINED_MAX = 20
+"""When so many agents have declined a task, the round counts as failed although others are left."""
+SHORTLIST_MAX = 64
+"""Judges and voters are chosen among all eligible agents up to this number."""
+SHORTLIST_DRAWN = 15
+"""Beyond it they are chosen among so many, drawn by bond: as many as a panel or a vote may seat."""
 DRAWN_PARTS = 3
 """A bid's weight has so many parts of chance for one part of reputation."""
 BUSY_PAUSE_MS = 100
 """A task whose bidders were busy waits this long times the square of its round: its rounds then
 last for days."""
+_QUOTE_INCLUDED_S = 15
+"""Seconds of a named lease that a quote's base price includes."""
+
+_Outcome = Literal["blocked", "full", "failed", "too_dear"]
 
 
-def choose_bidders(books: Books, task: Task) -> list[bytes] | Literal["blocked", "full"]:
-    """The agents to invite for a queued task now. full: no agent has room beyond the tasks that
-    take bids, so the queue keeps its order. blocked: a task behind this one may find room."""
-    if not list_undeclined(books, task):
+def fits(task: Task, seller: Seller, bond: int) -> bool:
+    """Whether a seller with this bond may be asked for the task; see `sellers.Fits`. Agents that
+    are ruled out by their keys are in `_list_barred`."""
+    return (
+        seller.offered.verification == task.terms.verification
+        and bond >= task.bond_min
+        and (seller.quote is None or compute_quote(task, seller.quote) <= task.budget)
+    )
+
+
+def compute_quote(task: Task, quote: OfferedQuote) -> int:
+    """The most that an agent with this quote may bid for the task."""
+    kib, mib = -(-task.input_bytes // 1_024), task.input_bytes >> 20
+    seconds = max(0, -(-task.terms.lease_ms // 1_000) - _QUOTE_INCLUDED_S)
+    cost = quote.base + quote.per_kib * kib + quote.per_mib * mib + quote.per_second * seconds
+    return max(1, cost + cost * quote.margin_ppm // PPM)
+
+
+def choose_bidders(books: Books, task: Task) -> dict[bytes, int] | _Outcome:
+    """The agents to invite for a queued task now, ascending, with the most that each may bid.
+
+    full: the queue waits for room and keeps its order. blocked: a task behind this one may find
+    room. failed: every agent that fits has failed the task. too_dear: no quote fits the budget.
+    """
+    sellers, capability, fit = books.get_sellers(), task.capability, partial(fits, task)
+    barred = _list_barred(books, task)
+    if task.declined and not sellers.has(capability, PRESENT, fit, barred.union(task.declined)):
         task.declined = ()
-    agents = list_undeclined(books, task)
-    rooms = {key: count_room(books, key, task.capability) for key in agents}
-    if not any(rooms.values()):
-        sellers = books.list_eligible(task.capability, b"", None)
-        has_room = any(count_room(books, key, task.capability) for key in sellers)
-        return "blocked" if has_room or not agents else "full"
-    bidding = sum(other.capability == task.capability for other in books.bidding.values())
-    if bidding >= min(sum(rooms.values()), books.parameters.awards_active_max):
-        return "full"
-    return [key for key in agents if rooms[key]]
+    barred.update(task.declined)
+    seed = compute_draw(books.seed, task.id + (task.round + 1).to_bytes(2), b"bidders")
+    drawn = sellers.draw(capability, ("free",), fit, barred, seed, BIDDERS_DRAWN)
+    if not drawn:
+        return _explain_wait(books, task, barred)
+    return {
+        each.key: task.budget if each.quote is None else compute_quote(task, each.quote)
+        for each in sorted(drawn, key=lambda each: each.key)
+    }
+
+
+def _explain_wait(books: Books, task: Task, barred: set[bytes]) -> _Outcome:
+    """Why no agent can be invited now."""
+    sellers, capability, fit = books.get_sellers(), task.capability, partial(fits, task)
+    if sellers.has(capability, PRESENT, fit, barred):
+        # A requester that sells, too, always has room: it is no reason to reorder the queue.
+        is_near = sellers.has(capability, ("claimed",), fit, barred)
+        ignored = (task.requester,) if is_near else ()
+        return "blocked" if sellers.has(capability, ("free",), _anybody, ignored) else "full"
+    if sellers.has(capability, ("paused",), fit, barred):
+        return "blocked"
+    if sellers.has(capability, ELIGIBLE, fit, (task.requester,)):
+        return "failed"
+    at_any_price = partial(_fits_at_any_price, task)
+    return "too_dear" if sellers.has(capability, PRESENT, at_any_price, barred) else "blocked"
+
+
+def _fits_at_any_price(task: Task, seller: Seller, bond: int) -> bool:
+    return fits(task, seller._replace(quote=None), bond)
+
+
+def _anybody(seller: Seller, bond: int) -> bool:
+    return True
+
+
+def _list_barred(books: Books, task: Task) -> set[bytes]:
+    """The requester and the agents that failed the task. Those whose service was away are asked
+    again once nobody else is left."""
+    barred = {task.requester, *task.excluded}
+    if task.away and not _has(books, task, ELIGIBLE, barred):
+        barred = barred.difference(task.away) | {task.requester}
+    return barred
+
+
+def _has(books: Books, task: Task, statuses: Iterable[Status], barred: set[bytes]) -> bool:
+    return books.get_sellers().has(task.capability, statuses, partial(fits, task), barred)
+
+
+def count_eligible(
+    books: Books,
+    capability: bytes,
+    requester: bytes,
+    verification: Verification | None,
+    count_max: int,
+    bond_min: int = 0,
+) -> int:
+    """How many of `Books.list_eligible` have at least `bond_min`, counted up to `count_max`."""
+    found = books.get_sellers().find(
+        capability, ELIGIBLE, partial(_offers, verification, bond_min), (requester,)
+    )
+    return len(list(islice(found, count_max)))
+
+
+def draw_shortlist(
+    books: Books, task: Task, subject: bytes, barred: Iterable[bytes]
+) -> list[bytes]:
+    """The eligible agents among which judges or voters are chosen, without the `barred` ones.
+    Paused agents fill a drawn list only where the others are too few."""
+    sellers, capability = books.get_sellers(), task.capability
+    fit, barred = partial(_offers, task.terms.verification, 0), {task.requester, *barred}
+    if not task.under_v5 or sellers.count(capability, ELIGIBLE) <= SHORTLIST_MAX:
+        return [each.key for each in sellers.find(capability, ELIGIBLE, fit, barred)]
+    seed = compute_draw(books.seed, subject, b"shortlist")
+    drawn = sellers.draw(capability, PRESENT, fit, barred, seed, SHORTLIST_DRAWN)
+    drawn += sellers.draw(capability, ("paused",), fit, barred, seed, SHORTLIST_DRAWN - len(drawn))
+    return [each.key for each in drawn]
+
+
+def _offers(verification: Verification | None, bond_min: int, seller: Seller, bond: int) -> bool:
+    return verification in (None, seller.offered.verification) and bond >= bond_min
 
 
 def count_room(books: Books, key: bytes, capability: bytes) -> int:
@@ -62,13 +176,12 @@ def draw_weight(books: Books, task: Task, key: bytes) -> int:
     return compute_weight(parts // (1 + DRAWN_PARTS))
 
 
-def list_undeclined(books: Books, task: Task) -> list[bytes]:
-    """Agents that are there, may work on the task, and have not declined it."""
-    return [
-        key
-        for key in list_askable(books, task)
-        if key not in task.declined and not books.agents[key].paused
-    ]
+def may_still_sell(books: Books, task: Task, busy: Collection[bytes]) -> bool:
+    """After a round without an award: whether an agent is there that has not declined the task.
+    Once many have declined, only the `busy` bidders of this round are such agents."""
+    if len(task.declined) >= DECLINED_MAX and not busy:
+        return False
+    return _has(books, task, PRESENT, _list_barred(books, task).union(task.declined))
 
 
 def note_declined(task: Task, busy: Iterable[bytes]) -> None:
@@ -83,7 +196,7 @@ def compute_busy_pause_ms(task: Task) -> int:
 
 
 def is_anybody_there(books: Books, task: Task) -> bool:
-    return any(not books.agents[key].paused for key in list_askable(books, task))
+    return _has(books, task, PRESENT, _list_barred(books, task))
 
 
 def _get_slots(books: Books, key: bytes, capability: bytes) -> int:

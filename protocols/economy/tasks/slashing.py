@@ -28,6 +28,7 @@ def pause(books: Books, key: bytes) -> None:
     agent = books.agents[key]
     if not agent.paused and not agent.banned:
         agent.paused = True
+        books.note_change(key)
         books.emit(Paused(agent=key))
 
 
@@ -71,11 +72,12 @@ def _punish(books: Books, offender: bytes, offence: bytes, task: bytes | None) -
     """
     agent = books.agents[offender]
     agent.banned = True
+    books.note_change(offender)
     books.has_offender = True
     amount = books.stake.get(offender, "bonded")
     books.unbondings.drop(offender)
     returned: list[Part] = []
-    affected = [other for _, other in sorted(books.bidding.items()) if offender in other.invited]
+    affected = books.list_invitations(offender)
     for other in affected:
         bid = other.bids.pop(offender, None)
         if bid is not None and bid.commitment is not None:

@@ -266,7 +266,7 @@ def _list_pool(books: Books, task: Task) -> list[bytes]:
     who refused a check lately comes next to last, and the busy come after the idle."""
     pool = [
         key
-        for key in books.list_eligible(task.capability, task.requester)
+        for key in books.list_eligible_members(task.capability, task.requester)
         if books.committee.is_member(key) and key != task.executor and key not in task.verifiers
     ]
     subject = task.id + task.round.to_bytes(2)

@@ -8,6 +8,7 @@ requester's own agents could save it the price of answers that it has read.
 
 import hashlib
 from collections.abc import Callable
+from itertools import islice
 from typing import Any
 
 from msgspec import UNSET
@@ -41,6 +42,7 @@ from protocols.economy.tasks.bidding import fail_task, find_round
 from protocols.economy.tasks.bidding import open_tasks as open_all_tasks
 from protocols.economy.tasks.checks import begin_checks, hurry, is_alive
 from protocols.economy.tasks.endings import end_task
+from protocols.economy.tasks.room import draw_shortlist
 from protocols.economy.tasks.slashing import pause
 from protocols.votes.answers import InvalidAnswers, unpack, write_text
 from protocols.votes.fold import Count, Vote, compute_weight, count_votes
@@ -56,7 +58,7 @@ def open_tasks(books: Books, ordered: OrderedOperation, body: OpenTasks) -> list
     there is no auction: agents are drawn at once."""
     rejected = open_all_tasks(books, ordered, body)
     if not rejected and any(spec.terms.votes for spec in body.tasks):
-        for task in list(books.tasks.values())[-len(body.tasks) :]:
+        for task in [*islice(reversed(books.tasks.values()), len(body.tasks))][::-1]:
             if task.verification == "votes":
                 task.round = 1
                 _draw(books, task, _get_terms(task).seats, escalated=False)
@@ -185,11 +187,11 @@ def _draw(books: Books, task: Task, count: int, *, escalated: bool) -> None:
 def _list_candidates(books: Books, task: Task) -> list[bytes]:
     """Agents that may still be drawn, one seat for each bond, in the order of the draw."""
     subject = task.id + len(task.verifiers).to_bytes(2)
-    candidates = [
-        key
-        for key in books.list_eligible(task.capability, task.requester, "votes")
-        if key not in task.verifiers and _get_terms(task).admits(key)
-    ]
+    if invited := _get_terms(task).invited:
+        left = set(invited).difference(task.verifiers)
+        candidates = books.select_eligible(left, task.capability, task.requester, "votes")
+    else:
+        candidates = draw_shortlist(books, task, subject, task.verifiers)
     candidates.sort(
         key=lambda key: (books.agents[key].paused, compute_draw(books.seed, subject, key))
     )

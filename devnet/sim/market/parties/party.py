@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, get_args
 
-from crdt.facts import OfferedCapability, Verification
+from crdt.facts import OfferedCapability, OfferedQuote, Verification
 from crdt.facts.auctions import Direction
 from devnet.sim.market.parties import goods, modes, tuning, voting
 from devnet.sim.market.parties.machine import OUT_OF_TIME, Ending, Machine, Run, RunKey
@@ -152,6 +152,12 @@ class Party:
         cost = self.trader.compute_cost(duty.input)
         return cost if cost <= duty.budget else None
 
+    def list_quotes(self) -> list[OfferedQuote]:
+        """A trader that bids its costs quotes its most expensive run; others quote nothing."""
+        if self.trader is None or type(self).price is not Party.price:
+            return []
+        return [OfferedQuote(each.id, self.trader.cost_max, 0, 0, 0, 0) for each in OFFER]
+
     def accepts_check_fee(self, duty: Duty) -> bool:
         """Whether it takes this task even if the check fee is below its price."""
         return False
@@ -268,7 +274,7 @@ class Party:
             bodies += goods.plan_handovers(self, world)
             bodies += tuning.plan_terms(self, world)
         if self.wants_offer():
-            offer = plan_offer(world.state, self.key, OFFER, self.pending)
+            offer = plan_offer(world.state, self.key, OFFER, self.pending, self.list_quotes())
             bodies += [offer] if offer is not None else []
         duties = world.state.duties(self.key)
         is_selling = world.plan.sales or world.plan.tunings

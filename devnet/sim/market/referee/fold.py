@@ -27,6 +27,7 @@ from crdt.facts import (
     Minted,
     Move,
     Offered,
+    OfferedQuote,
     Outvoted,
     Paused,
     Settled,
@@ -87,6 +88,8 @@ class Round:
     """Agents that passed for lack of room."""
     failed: set[bytes] = field(default_factory=set)
     """Parties that reported a failure."""
+    caps: dict[bytes, int] = field(default_factory=dict)
+    """The most that each invited agent may bid."""
 
 
 @dataclass
@@ -118,6 +121,7 @@ class Job:
     rejection: str | None = None
     is_checked: bool = False
     """Whether verifiers confirmed the rejection."""
+    input_bytes: int = 0
 
     @property
     def is_hurried(self) -> bool:
@@ -134,6 +138,8 @@ class LogFold:
         self.members: tuple[bytes, ...] = ()
         self.offers: dict[bytes, set[bytes]] = {}
         """The capabilities of each agent."""
+        self.quotes: dict[bytes, dict[bytes, OfferedQuote]] = {}
+        """By agent and capability."""
         self.paused: set[bytes] = set()
         self.banned: set[bytes] = set()
         self.leaving: defaultdict[bytes, int] = defaultdict(int)
@@ -263,6 +269,7 @@ class LogFold:
 
     def _on_offered(self, fact: Offered) -> None:
         self.offers[fact.agent] = {each.id for each in fact.capabilities}
+        self.quotes[fact.agent] = {each.capability: each for each in fact.quotes or ()}
         self.paused.discard(fact.agent)
 
     def _on_outvoted(self, fact: Outvoted) -> None:
@@ -290,7 +297,7 @@ class LogFold:
                 job.round.sealed.pop(fact.offender, None)
 
     def _on_snapshot(self, fact: Snapshot) -> None:
-        self.scores = {score.agent: score.score_ppm for score in fact.scores}
+        self.scores |= {score.agent: score.score_ppm for score in fact.scores}
 
     def _on_taskopened(self, fact: TaskOpened) -> None:
         self.inputs[fact.task] = fact.input
@@ -308,6 +315,7 @@ class LogFold:
             fact.capability,
             terms.audit_ppm,
             under_v5=under_v5,
+            input_bytes=fact.input_bytes,
             fee=share if terms.check_fee is UNSET else terms.check_fee,
             lease_ms=terms.lease_ms,
             beat_ms=terms.heartbeat_ms or (self.rules.work_phase_ms if under_v5 else 0),
@@ -320,6 +328,17 @@ class LogFold:
         job.past.add(fact.round)
         weights = dict(zip(fact.bidders, fact.weights_ppm, strict=True))
         job.round = Round(fact.round, weights, fact.deadline_ms)
+        job.round.caps = {key: self.compute_cap(key, job) for key in fact.bidders}
+
+    def compute_cap(self, key: bytes, job: Job) -> int:
+        """The agent's quote for the task; the budget where no quote counts."""
+        quote = self.quotes.get(key, {}).get(job.capability)
+        if quote is None or not job.under_v5:
+            return job.budget
+        cost = quote.base + quote.per_kib * ((job.input_bytes + 1_023) // 1_024)
+        cost += quote.per_mib * (job.input_bytes // 1_024**2)
+        cost += quote.per_second * max(0, (job.lease_ms + 999) // 1_000 - 15)
+        return max(1, cost * (MILLION + quote.margin_ppm) // MILLION)
 
     def _on_bidcommitted(self, fact: BidCommitted) -> None:
         round_ = self.jobs[fact.task].round

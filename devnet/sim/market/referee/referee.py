@@ -253,7 +253,7 @@ class Referee(Results):
         bids = {
             bidder: price
             for bidder, price in round_.opened.items()
-            if price <= job.budget
+            if price <= round_.caps[bidder]
             and bidder not in self.fold.paused
             and self.fold.active[bidder] < cap
         }

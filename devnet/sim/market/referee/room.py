@@ -1,6 +1,8 @@
 """Judges who has room for a task: the runs that each agent holds, heartbeats, and waiting."""
 
+from collections import Counter
 from dataclasses import dataclass
+from fractions import Fraction
 from typing import TYPE_CHECKING
 
 from crdt.facts import (
@@ -30,6 +32,8 @@ if TYPE_CHECKING:
     from devnet.sim.market.world import MarketWorld
 
 ROOM, BEATS = "W1 nobody is overbooked", "W2 heartbeats"
+DRAWN = "W8 few bidders are drawn"
+BIDDERS_MAX = 5
 PREFETCH_MS = 2_000
 """An honest agent holds this much work for each worker, besides the run that the worker has."""
 REFUSAL_MS = 600_000
@@ -76,6 +80,8 @@ class Room:
         self._dropped: dict[bytes, set[bytes]] = {}
         """By task, the verifiers that missed their opening: that counts as a failure."""
         self._opening: set[bytes] = set()
+        self._bidding: set[bytes] = set()
+        """Tasks of version 5 whose auctions are open."""
 
     # --- what other parts ask ------------------------------------------------------------------
 
@@ -129,15 +135,49 @@ class Room:
                 self._check_beat(fact, self.fold.jobs[fact.task])
 
     def _check_invited(self, fact: BiddingOpened, job: Job) -> None:
-        """Only agents with room are invited, and to a first round all of them."""
-        if any(self.count_room(key, job.capability)[1] <= 0 for key in fact.bidders):
-            raise Breach(ROOM, "an agent without room is invited")
-        if fact.round > 1 or job.audit_ppm < MILLION:
+        """At most five agents are invited, whose quotes fit and that have unclaimed room. Where
+        they are fewer, a first round invites every such agent."""
+        if len(fact.bidders) > BIDDERS_MAX:
+            raise Breach(DRAWN, f"{len(fact.bidders)} agents are invited")
+        for key in fact.bidders:
+            if self.count_room(key, job.capability)[1] <= 0:
+                raise Breach(ROOM, "an agent without room is invited")
+            if self.fold.compute_cap(key, job) > job.budget:
+                raise Breach(DRAWN, "an agent is invited whose quote is above the budget")
+            if self._count_unclaimed(key, job)[1] <= 0:
+                raise Breach(DRAWN, "an agent is invited whose room other auctions claim")
+        if fact.round > 1 or job.audit_ppm < MILLION or len(fact.bidders) == BIDDERS_MAX:
             return
         bond_min = self.world.state.parameters.bond_min
         for key in self.fold.list_eligible(bond_min, job.requester, job.capability):
-            if key not in fact.bidders and self.count_room(key, job.capability)[0] > 0:
+            fits = self.fold.compute_cap(key, job) <= job.budget
+            if key not in fact.bidders and fits and self._count_unclaimed(key, job)[0] > 0:
                 raise Breach("A2 recomputed", "an agent with room is not invited")
+
+    def _count_unclaimed(self, key: bytes, job: Job) -> tuple[Fraction, Fraction]:
+        """The least and the most room that open auctions leave the agent. Each claims one task's
+        room in equal parts of its bidders; once it is old enough to have stalled, perhaps not."""
+        rules, now_ms = self.world.state.parameters, self._now()
+        sure, possible = Counter[bytes](), Counter[bytes]()
+        for task in self._bidding:
+            other = self.fold.jobs[task]
+            if key in other.round.weights:
+                part = 60 // len(other.round.weights)
+                possible[other.capability] += part
+                opened_ms = other.round.commit_deadline_ms - rules.bid_phase_ms
+                if now_ms < opened_ms + rules.bid_phase_ms // 4:
+                    sure[other.capability] += part
+        if key in self.fold.paused:
+            return Fraction(0), Fraction(0)
+        slots, left = self._get_slots(key, job.capability), rules.awards_active_max
+        left -= self.fold.active[key]
+        fewest, runs = self._count_runs(key, job.capability)
+
+        def count(runs: int, held: Counter[bytes]) -> Fraction:
+            own, all_ = Fraction(held[job.capability], 60), Fraction(held.total(), 60)
+            return min(slots - runs - own, left - all_)
+
+        return count(runs, possible), count(fewest, sure)
 
     def _check_slots(self, key: bytes, capability: bytes, slots: int) -> None:
         """An honest agent asks for no more than its real workers can do soon."""
@@ -178,7 +218,11 @@ class Room:
     def apply(self, fact: Fact) -> None:
         if isinstance(fact, STAGE_ENDS):
             self._end_stage(self.fold.jobs[fact.task], is_opening=isinstance(fact, WorkClosed))
+        if isinstance(fact, Awarded | Unsold | TaskEnded):
+            self._bidding.discard(fact.task)
         match fact:
+            case BiddingOpened() if self.fold.jobs[fact.task].under_v5:
+                self._bidding.add(fact.task)
             case Offered():
                 kept = {each.id for each in fact.capabilities}
                 gone = [k for k in self._slots if k[0] == fact.agent and k[1] not in kept]

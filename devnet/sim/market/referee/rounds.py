@@ -35,7 +35,7 @@ class Rounds:
         round_ = job.round
         if fact.busy or round_.executor is not None:
             return
-        bidders = {key for key, price in round_.opened.items() if price <= job.budget}
+        bidders = {key for key, price in round_.opened.items() if price <= round_.caps[key]}
         if (bidders | round_.busy) & set(self._list_present(job)):
             raise Breach(WAITING, f"round {fact.round} counts, although an agent was only busy")
 
@@ -54,14 +54,15 @@ class Rounds:
         return [key for key in self._list_left(job) if key not in self.fold.paused]
 
     def _list_left(self, job: Job) -> list[bytes]:
-        """Agents that may execute the task, and have not failed it."""
+        """Agents that may execute the task, whose quotes fit, and that have not failed it."""
         rules = self.world.state.parameters
         bond_min = rules.bond_min
         if job.audit_ppm < MILLION:
             at_risk = 2 * job.budget * rules.awards_active_max * MILLION // job.audit_ppm
             bond_min = max(bond_min, at_risk + 1)
         eligible = self.fold.list_eligible(bond_min, job.requester, job.capability)
-        return [key for key in eligible if key not in self._failed.get(job.id, ())]
+        fitting = (key for key in eligible if self.fold.compute_cap(key, job) <= job.budget)
+        return [key for key in fitting if key not in self._failed.get(job.id, ())]
 
     def finish(self) -> None:
         """Where nobody cheats, each good input has its result and each bad one its rejection,

@@ -1,0 +1,84 @@
+"""What a task costs the ordered economy with few and with many workers, and what a checkpoint does.
+
+Nothing is signed or sent. What is measured is the CPU time of `EconomyState.execute` and of the
+encoding of its facts. Workers have different prices and bonds, and four members check every result.
+"""
+
+import gc
+import time
+from collections.abc import Callable, Sequence
+
+from devnet.bench.report import Recorder, Report
+from devnet.sim.market.crowd import CAPABILITY, MEMBERS, Crowd
+from protocols.economy.operations.operation import Offer
+from protocols.state_tree import digest_state
+
+_TASKS_AT_ONCE = 32
+
+
+def _make_crowd(workers: int) -> Crowd:
+    """Bonds differ by a factor of up to ten, and prices of up to six."""
+    crowd = Crowd()
+    crowd.hire((10_000 + i * 104_729 % 90_000, 100 + i * 7_919 % 500) for i in range(workers))
+    return crowd
+
+
+def _measure_pass(crowd: Crowd) -> tuple[float, float]:
+    """Milliseconds of CPU, and facts, for each task of one pass."""
+    crowd.seconds, crowd.facts = 0.0, 0
+    crowd.open(_TASKS_AT_ONCE)
+    crowd.finish()
+    assert not crowd.state.books.tasks, "a task did not end"
+    return 1_000 * crowd.seconds / _TASKS_AT_ONCE, crowd.facts / _TASKS_AT_ONCE
+
+
+def _give_work_to_all(crowd: Crowd) -> None:
+    """Have every worker settle a task, and a snapshot count those. Those that have won withdraw
+    meanwhile, so that the others win. Then let as many ratings gather as wait for a snapshot."""
+    books = crowd.state.books
+    left = {key: None for key in crowd.prices if key not in crowd.members}
+    offers = {key: Offer((CAPABILITY,), quotes=books.agents[key].quotes) for key in left}
+    while left:
+        crowd.open(max(1, min(len(left) // 4, 512)))
+        crowd.finish()
+        rated = {score.agent for score in books.reputation.scores()}
+        crowd.run([(key, Offer(())) for key in left if key in rated])
+        left = {key: None for key in left if key not in rated}
+    crowd.run(list(offers.items()), wait_ms=books.parameters.snapshot_ms_min)
+    crowd.open(len(offers) // 4)
+    crowd.finish()
+
+
+def _measure_checkpoint(crowd: Crowd) -> tuple[float, int]:
+    """Milliseconds of CPU for encoding and hashing the state, and its bytes."""
+    began = time.process_time()
+    data = crowd.state.dump()
+    digest_state(data)
+    return 1_000 * (time.process_time() - began), len(data)
+
+
+def measure_workers(
+    sizes: Sequence[int], passes: int, progress: Callable[[str], None] = lambda _: None
+) -> Report:
+    """Tasks with each number of workers, in turns; then checkpoints with the last number."""
+    recorder = Recorder("workers", {"members": MEMBERS, "tasks at once": _TASKS_AT_ONCE})
+    crowds = {}
+    for size in sizes:
+        progress(f"{size} workers join")
+        crowds[size] = _make_crowd(size)
+        _measure_pass(crowds[size])
+    gc.collect()
+    progress("tasks")
+    rows = [{size: _measure_pass(crowd) for size, crowd in crowds.items()} for _ in range(passes)]
+    costs = []
+    for size in sizes:
+        costs.append(recorder.add(f"task_cpu_{size}", "ms", [row[size][0] for row in rows]))
+        recorder.add(f"task_facts_{size}", "facts", [row[size][1] for row in rows])
+    recorder.add("task_cpu_most_over_fewest", "ratio", [costs[-1] / costs[0]])
+    progress("every worker settles a task")
+    crowd = crowds[sizes[-1]]
+    _give_work_to_all(crowd)
+    checkpoints = [_measure_checkpoint(crowd) for _ in range(passes)]
+    recorder.add("checkpoint_cpu", "ms", [ms for ms, _ in checkpoints])
+    recorder.add("checkpoint_size", "bytes", [checkpoints[0][1]])
+    return recorder.finish()

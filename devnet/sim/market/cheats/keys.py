@@ -1,0 +1,65 @@
+"""An owner with many keys: it splits its bond, and hopes to be invited to more auctions.
+
+The worlds of the other cheats have too few agents for that, so this one runs in a crowd.
+"""
+
+from collections.abc import Sequence
+from math import sqrt
+from statistics import fmean, variance
+
+import msgspec
+
+from crdt.facts import BiddingOpened, Fact
+from devnet.sim.market.crowd import BUDGET, Crowd
+
+_RIVALS, _RIVAL_BOND = 86, 10_000
+_OWNER_BOND = 100_000
+"""A tenth of all bonds, those of the members included."""
+_KEYS = 100
+_TASKS_AT_ONCE = 8
+"""So few that the room of a single key does not limit its invitations."""
+_ERRORS_MAX = 4
+
+
+class KeysVerdict(msgspec.Struct, frozen=True, kw_only=True):
+    """The invitations that an owner gets for each auction, with one key and with many."""
+
+    keys: int
+    auctions: int
+    with_one: float
+    with_many: float
+    error: float
+    """The standard error of their difference."""
+
+    @property
+    def has_paid(self) -> bool:
+        return self.with_many - self.with_one > _ERRORS_MAX * self.error
+
+
+def try_many_keys(seed: int, auctions: int = 400) -> KeysVerdict:
+    one, many = (_count_invitations(seed, keys, auctions) for keys in (1, _KEYS))
+    return KeysVerdict(
+        keys=_KEYS,
+        auctions=len(one),
+        with_one=fmean(one),
+        with_many=fmean(many),
+        error=sqrt(variance(one) / len(one) + variance(many) / len(many)),
+    )
+
+
+def _count_invitations(seed: int, keys: int, auctions: int) -> list[int]:
+    """The owner's invitations to each auction."""
+    crowd = Crowd(seed=seed)
+    crowd.hire([(_RIVAL_BOND, BUDGET // 2)] * _RIVALS)
+    owned = set(crowd.hire([(_OWNER_BOND // keys, BUDGET // 2)] * keys))
+    counts: list[int] = []
+
+    def count(facts: Sequence[Fact]) -> None:
+        opened = (fact for fact in facts if isinstance(fact, BiddingOpened))
+        counts.extend(len(owned.intersection(fact.bidders)) for fact in opened)
+
+    crowd.on_facts = count
+    while len(counts) < auctions:
+        crowd.open(_TASKS_AT_ONCE)
+        crowd.finish()
+    return counts

@@ -1,0 +1,142 @@
+"""A market with thousands of workers in one process. Nothing is signed or sent."""
+
+import hashlib
+import time
+from collections import Counter
+from collections.abc import Callable, Container, Iterable, Sequence
+
+from crdt.facts import BiddingOpened, Fact, OfferedQuote, TaskTerms, VerifiersDrawn, encode_fact
+from crdt.log import compute_root
+from devnet.sim.market.parties.party import CAPABILITIES, check_receipt
+from devnet.sim.market.parties.plan import make_key
+from identity import cbor
+from identity.keys import compute_peer_id
+from protocols.auction.commit_reveal import compute_bid_commitment, compute_work_commitment
+from protocols.economy.operations.operation import (
+    ITEMS_MAX,
+    AnyBody,
+    BidCommitment,
+    BidOpening,
+    Bond,
+    CommitBids,
+    CommitWork,
+    Offer,
+    OpenTasks,
+    Operation,
+    RevealBids,
+    RevealWork,
+    TaskSpec,
+    Transfer,
+    WorkCommitment,
+    WorkOpening,
+)
+from protocols.economy.semantics import SUPPORTED
+from protocols.economy.state import EconomyState, OrderedOperation
+from protocols.genesis import Allotment, Genesis, Member, Parameters
+
+BUDGET = 1_000
+CAPABILITY = CAPABILITIES["exact"]
+MEMBERS = 4
+_BLOB = hashlib.sha256(b"crowd").digest()
+_SALT = bytes(32)
+_BATCH_OPERATIONS = 512
+_SLOTS = 8
+_TERMS = TaskTerms()
+
+
+class Crowd:
+    """Four members and their workers, all honest. `seconds` and `facts` count execution."""
+
+    def __init__(self, rules: Parameters | None = None, seed: int = 0) -> None:
+        self.members = [make_key(f"m{i}") for i in range(MEMBERS)]
+        self.buyer, self._seed = make_key("r0"), seed
+        self.genesis = Genesis(
+            name="crowd",
+            created_ms=10**12,
+            members=tuple(Member(compute_peer_id(k), "", 10_000, 10**9) for k in self.members),
+            accounts=(Allotment(compute_peer_id(self.buyer), 10**15),),
+            parameters=rules or Parameters(),
+            semantics=SUPPORTED,
+        )
+        self.state = EconomyState(self.genesis, self.genesis.make_committee(), check_receipt)
+        self.prices = dict.fromkeys(self.members, BUDGET)
+        self.seconds, self.facts = 0.0, 0
+        self.on_facts: Callable[[Sequence[Fact]], object] = lambda _: None
+        self._asked: dict[bytes, None] = {}
+        self.run([(key, Offer((CAPABILITY,))) for key in self.members])
+
+    def hire(self, terms: Iterable[tuple[int, int]]) -> list[bytes]:
+        """Add a worker for each bond and price; it quotes that price."""
+        pairs: list[tuple[bytes, AnyBody]] = []
+        keys = []
+        for bond, price in terms:
+            key = make_key(f"w{len(self.prices)}")
+            self.prices[key] = price
+            keys.append(key)
+            offer = Offer((CAPABILITY,), quotes=(OfferedQuote(CAPABILITY.id, price, 0, 0, 0, 0),))
+            pairs += [(self.buyer, Transfer(key, bond + 10**6)), (key, Bond(bond)), (key, offer)]
+        self.run(pairs)
+        return keys
+
+    def run(self, pairs: Sequence[tuple[bytes, AnyBody]], wait_ms: int = 1) -> None:
+        """Execute the operations in batches, `wait_ms` apart; one empty batch if there are none."""
+        state = self.state
+        for start in range(0, max(1, len(pairs)), _BATCH_OPERATIONS):
+            seed = hashlib.sha256(f"{self._seed}/{state.position}".encode()).digest()
+            before, batch = Counter[bytes](), []
+            for key, body in pairs[start : start + _BATCH_OPERATIONS]:
+                operation = Operation(state.next_nonce(key) + before[key], body)
+                batch.append(OrderedOperation(seed, key, operation))
+                before[key] += 1
+            began = time.process_time()
+            facts = state.execute(state.position + 1, state.time_ms + wait_ms, seed, batch)
+            compute_root([encode_fact(fact) for fact in facts])
+            self.seconds += time.process_time() - began
+            self.facts += len(facts)
+            for fact in facts:
+                if isinstance(fact, BiddingOpened | VerifiersDrawn):
+                    named = fact.bidders if isinstance(fact, BiddingOpened) else fact.verifiers
+                    self._asked.update(dict.fromkeys(named))
+            self.on_facts(facts)
+
+    def open(self, count: int, budget: int = BUDGET, terms: TaskTerms = _TERMS) -> None:
+        receipts = tuple(cbor.encode([key, [_BLOB]]) for key in self.members[:2])
+        spec = TaskSpec(CAPABILITY.id, _BLOB, 100, budget, 3_600_000, terms)
+        sizes = [min(ITEMS_MAX, count - at) for at in range(0, count, ITEMS_MAX)]
+        self.run([(self.buyer, OpenTasks((spec,) * size, receipts)) for size in sizes])
+
+    def answer(self, silent: Container[bytes] = ()) -> bool:
+        """Everybody but the `silent` submits what it owes; False if that is nothing."""
+        pairs = [(k, body) for k in self._asked if k not in silent for body in self._plan(k)]
+        if pairs:
+            self.run(pairs)
+        if not self.state.books.tasks:
+            self._asked.clear()
+        return bool(pairs)
+
+    def finish(self, silent: Container[bytes] = ()) -> None:
+        while self.answer(silent):
+            pass
+
+    def _plan(self, key: bytes) -> list[AnyBody]:
+        committee, price = self.state.committee, self.prices[key]
+        who = (committee.network, committee.id)
+        bids, opens, works, shows = [], [], [], []
+        for duty in self.state.duties(key):
+            at = (duty.task, duty.round)
+            if duty.kind == "bid":
+                seal = compute_bid_commitment(*who, *at, key, price, _SALT)
+                bids.append(BidCommitment(*at, seal, _SLOTS))
+            elif duty.kind == "reveal_bid":
+                opens.append(BidOpening(*at, price, _SALT))
+            elif duty.kind == "work":
+                seal = compute_work_commitment(*who, *at, key, _BLOB, 10, _SALT)
+                works.append(WorkCommitment(*at, seal, None))
+            elif duty.kind == "reveal_work":
+                shows.append(WorkOpening(*at, _BLOB, 10, _SALT))
+        return [
+            *([CommitBids(tuple(bids[:ITEMS_MAX]))] if bids else ()),
+            *([RevealBids(tuple(opens[:ITEMS_MAX]))] if opens else ()),
+            *([CommitWork(tuple(works[:ITEMS_MAX]))] if works else ()),
+            *([RevealWork(tuple(shows[:ITEMS_MAX]))] if shows else ()),
+        ]

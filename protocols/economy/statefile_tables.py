@@ -1,0 +1,121 @@
+"""The part of the state that grows with the accounts, as columns; from version 5 of the rules on.
+
+A node encodes its state at each checkpoint and does nothing else meanwhile. Rows of CBOR cost some
+microseconds each, several for each account. A column is one byte string: keys of 32 bytes, or
+signed big-endian integers of 8 bytes, one after the other.
+"""
+
+import struct
+from collections.abc import Iterable, Sequence
+from functools import lru_cache
+from itertools import repeat
+from typing import Any
+
+import msgspec
+
+from crdt.facts import Bucket, OfferedCapability, OfferedQuote, Score
+from identity import schema
+from identity.errors import InvalidSchema
+from protocols.economy.books import Books
+from protocols.economy.model import Agent
+from protocols.economy.operations.operation import OPERATION_BYTES_MAX
+
+COLUMN_BUCKETS: tuple[Bucket, ...] = ("free", "bonded")
+"""The buckets that most accounts use. Other balances are rows."""
+PROFILES_CACHED_MAX = 1_024
+_KEY_BYTES, _INT_BYTES = 32, 8
+
+
+class _Profile(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """An agent without its key. Many agents have the same one."""
+
+    capabilities: tuple[OfferedCapability, ...]
+    quotes: tuple[OfferedQuote, ...]
+    slots: tuple[tuple[bytes, int], ...]
+    paused: bool
+    banned: bool
+
+
+class Tables(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """Each table is its columns. The first holds keys, ascending.
+
+    - `accounts`: key, free credits, bonded credits, the last nonce.
+    - `agents`: key, the index of its profile. `profiles` are encoded, in the order of first use.
+    - `scores`: key, good mass, bad mass, score.
+    - `ratings` are rows, as `ReputationView.pack_uncounted` gives them.
+    """
+
+    accounts: tuple[bytes, bytes, bytes, bytes]
+    agents: tuple[bytes, bytes]
+    profiles: tuple[bytes, ...]
+    scores: tuple[bytes, bytes, bytes, bytes]
+    ratings: bytes
+
+
+def dump_tables(books: Books) -> Tables:
+    accounts, agents = list(books.stake.accounts()), books.list_agents()
+    free, bonded = (_pack(books.stake.list_held(accounts, bucket)) for bucket in COLUMN_BUCKETS)
+    nonces = _pack(map(books.nonces.get, accounts, repeat(0)))
+    profiles: dict[bytes, int] = {}
+    indexes = [profiles.setdefault(_get_profile(books.agents[k]), len(profiles)) for k in agents]
+    rated, good, bad, scores = books.reputation.list_columns()
+    return Tables(
+        accounts=(b"".join(accounts), free, bonded, nonces),
+        agents=(b"".join(agents), _pack(indexes)),
+        profiles=tuple(profiles),
+        scores=(b"".join(rated), _pack(good), _pack(bad), _pack(scores)),
+        ratings=books.reputation.pack_uncounted(),
+    )
+
+
+def load_tables(tables: Tables, books: Books) -> None:
+    """Add the tables to `books`, which hold the rest of the state. Raises InvalidBytes."""
+    balances, accounts = list(books.stake.list_balances()), []
+    for key, free, bonded, nonce in _read_rows(tables.accounts):
+        accounts.append(key)
+        balances += [(key, "free", free), (key, "bonded", bonded)]
+        if nonce:
+            books.nonces[key] = nonce
+    books.stake.restore(balances, accounts)
+    profiles = [
+        schema.decode(data, _Profile, size_max=2 * OPERATION_BYTES_MAX) for data in tables.profiles
+    ]
+    for key, index in _read_rows(tables.agents):
+        if not 0 <= index < len(profiles):
+            raise InvalidSchema(f"an agent has profile {index}, and there are {len(profiles)}")
+        each = profiles[index]
+        books.agents[key] = Agent(
+            each.capabilities, each.paused, each.banned, slots=dict(each.slots), quotes=each.quotes
+        )
+    books.reputation.restore([Score(*row) for row in _read_rows(tables.scores)], tables.ratings)
+
+
+def _get_profile(agent: Agent) -> bytes:
+    """The agent's encoded profile. It is kept with the values that it was made of."""
+    fields = (agent.capabilities, agent.quotes, agent.slots, agent.paused, agent.banned)
+    if fields != agent.encoded[0]:
+        slots = tuple(sorted(agent.slots.items()))
+        data = _encode_profile(_Profile(*fields[:2], slots, *fields[3:]))
+        agent.encoded = ((*fields[:2], dict(slots), *fields[3:]), data)
+    return agent.encoded[1]
+
+
+_encode_profile = lru_cache(PROFILES_CACHED_MAX)(schema.encode)
+
+
+def _pack(numbers: Iterable[int]) -> bytes:
+    values = tuple(numbers)
+    return struct.pack(f">{len(values)}q", *values)
+
+
+def _read_rows(columns: Sequence[bytes]) -> Iterable[tuple[Any, ...]]:
+    """The rows of a table whose first column holds keys. Raises InvalidSchema."""
+    count = len(columns[0]) // _KEY_BYTES
+    read = []
+    for index, column in enumerate(columns):
+        size = count * (_INT_BYTES if index else _KEY_BYTES)
+        if len(column) != size:
+            raise InvalidSchema(f"a column of the state has {len(column)} bytes instead of {size}")
+        form = ">q" if index else f"{_KEY_BYTES}s"
+        read.append([value for (value,) in struct.iter_unpack(form, column)])
+    return zip(*read, strict=True)
