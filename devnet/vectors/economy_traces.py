@@ -23,6 +23,7 @@ NAMES = (
     *("membership", "credits", "forming"),
     *("sale", "purchase", "delivery", "undelivered"),
     *("sealed-input", "long-work", "rejected-input", "strikes", "reserved-cells"),
+    "drawn-bidders",
 )
 
 

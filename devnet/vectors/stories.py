@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from crdt.facts import Awarded, VerifiersDrawn
+from crdt.facts import Awarded, OfferedQuote, VerifiersDrawn
 from devnet.vectors.places import digest
 from devnet.vectors.village import CAPABILITY, FAIL, OFFERED, REJECT, RUNNING, SERVICE, Village
 from identity.sealing import BOX_BYTES
@@ -246,6 +246,23 @@ def strikes() -> Village:
     return village
 
 
+def drawn_bidders() -> Village:
+    """Version 5: five of seven agents are drawn by bond, and an eighth quotes too much. The second
+    auction stalls, and a task that no quote fits fails at once."""
+    village = Village(semantics=5)
+    workers = [village.hire(f"w{number}", bond=7_000 * number) for number in range(1, 5)]
+    prices = (*range(100, 170, 10), 10**6)
+    for name, price in zip((*village.members, *workers), prices, strict=True):
+        quote = OfferedQuote(CAPABILITY, price, 1, 0, 0, 100_000)
+        village.act((name, Offer((OFFERED,), quotes=(quote,))))
+    for wait_ms in (1, 1_000):
+        village.open_task(check_fee=110)
+        village.act(wait_ms=wait_ms)
+        village.play(dict.fromkeys((*village.members, *workers), RIGHT))
+    village.open_task(budget=100)
+    return village
+
+
 def reserved_cells() -> Village:
     """Version 5: a payment after the deletion of its cell begins another series. A writer of
     another account's cells is refused under actors/ and names/."""
@@ -281,6 +298,7 @@ LATER_STORIES: dict[str, Callable[[], Village]] = {
     "long-work": long_work,
     "rejected-input": rejected_input,
     "strikes": strikes,
+    "drawn-bidders": drawn_bidders,
     "reserved-cells": reserved_cells,
 }
 """By newer versions of the rules: told as traces alone, so that other vectors stay as they are."""

@@ -21,11 +21,13 @@ from protocols.economy.operations.operation import (
     OPERATION_KIND,
     RECEIPT_KIND,
     Body,
+    Bond,
     Offer,
     OpenTasks,
     Operation,
     StorageReceipt,
     TaskSpec,
+    Transfer,
 )
 from protocols.economy.operations.receipts import check_receipt
 from protocols.genesis import Allotment, Genesis, Member, Parameters
@@ -123,6 +125,15 @@ class Village:
 
     def act(self, *pairs: tuple[str, Body], wait_ms: int = BATCH_MS) -> tuple[Fact, ...]:
         return self.run(self.sign_all(pairs), wait_ms)
+
+    def hire(self, name: str, bond: int) -> str:
+        """Add an agent that is no member, with credits from Alice. Returns its name."""
+        key = self.keys[name] = make_key(name)
+        costs = self._planners["m1"].costs
+        self._planners[name] = Planner(self.committee, key.public, digest(name), cost_plus, costs)
+        self.act(("alice", Transfer(key.public, bond + 1_000)))
+        self.act((name, Bond(bond)))
+        return name
 
     def offer(self, *names: str) -> None:
         self.act(*((name, Offer((OFFERED, SERVED))) for name in names or self.members))

@@ -132,7 +132,8 @@ class Trader:
             answered = (seen.stage, seen.auction) in said
             if not is_open or answered or not state.may_speak(seen.auction, self.me):
                 continue
-            is_full = len(seen.bidders) >= count_bidders_max(state.parameters, seen.terms)
+            most = count_bidders_max(state.parameters, seen.terms, state.committee.semantics)
+            is_full = len(seen.bidders) >= most
             if seen.stage == "auction_commit" and is_full:
                 continue  # the bid would be refused, for a fee
             fee = state.parameters.operation_fee * (len(plan.acts) + 1)

@@ -58,8 +58,8 @@ LOOK_MS = 60_000
 """How often a queued task looks whether an agent for it is there; see `room.py`."""
 
 DUE_FACTS_MAX = 8_192
-"""Facts that deadlines cause in one batch, and again those that opening auctions does. With the
-facts of its operations a batch so stays below the items that an entry of the log may hold."""
+"""Facts that deadlines cause in one batch, and again those that opening auctions does: an entry of
+the log holds a bounded number of items."""
 
 CLAIM_PARTS = 60
 """An open auction claims room for one task, in equal parts of its one to five bidders."""

@@ -138,7 +138,9 @@ def _look_at_queued(books: Books, task: Task) -> None:
         books.schedule(task, task.stage_deadline_ms)
         return
     was_deserted, task.is_deserted = task.is_deserted, not room.is_anybody_there(books, task)
-    if was_deserted and task.is_deserted:
+    if was_deserted and task.is_deserted and room.is_underpaid(books, task):
+        bidding.fail_underpaid(books, task)
+    elif was_deserted and task.is_deserted:
         bidding.fail_task(books, task, deserted=True)
     else:
         books.schedule(task, min(books.time_ms + LOOK_MS, task.stage_deadline_ms))

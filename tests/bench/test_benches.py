@@ -26,6 +26,7 @@ from devnet.bench.rolling import TASKS, find_gap, measure_rolling
 from devnet.bench.scripts import measure_scripts
 from devnet.bench.simulator import measure_simulator
 from devnet.bench.tasks import measure_tasks
+from devnet.bench.workers import measure_workers
 from devnet.bench.year import compare_thirds, measure_year
 from protocols.genesis import Parameters
 
@@ -295,3 +296,10 @@ def test_real_nodes_live_through_weeks(tmp_path):
     check_figures(report)
     assert (report.get("tasks"), report.get("days"), report.get("failed")) == (16, 28, 0)
     assert list(tmp_path.iterdir()) == []
+
+
+def test_workers_reports_tasks_and_a_checkpoint():
+    report = measure_workers((10, 60), passes=2)
+    check_figures(report)
+    assert report.get("task_facts_60") < 1.1 * report.get("task_facts_10")
+    assert report.get("checkpoint_size") > 60 * 32

@@ -342,6 +342,8 @@ class Runner(
         for field in msgspec.structs.fields(fact):
             if (field.name, getattr(fact, field.name)) in PLAIN:
                 continue
+            if getattr(fact, field.name) is msgspec.UNSET:
+                continue
             if field.name not in hidden:
                 parts.append(
                     f"{field.name}={self.tell_value(field.name, getattr(fact, field.name))}"

@@ -8,7 +8,7 @@ import pytest
 
 from crdt import facts, log
 from crdt.facts import Fact, Snapshot, encode_fact
-from crdt.reputation import ReputationView
+from crdt.reputation import ReputationView, split_snapshot
 from identity import schema
 from identity.certificate import Certificate
 from identity.keys import compute_peer_id
@@ -55,8 +55,9 @@ def make_story() -> tuple[list[list[Fact]], ReputationView]:
         entries.append([opened, ended])
         view.apply(ended)
         if number % 5 == 4:
-            entries[-1].append(view.compute_snapshot())
-            view.apply(entries[-1][-1])
+            for part in split_snapshot(view.compute_snapshot()):
+                entries[-1].append(part)
+                view.apply(part)
     return entries, view
 
 
@@ -99,8 +100,10 @@ async def explain(ledger: Ledger, agent: bytes, snapshots: int) -> tuple[bool, l
     return whole, msgspec.to_builtins(list(map(describe_period, periods)))
 
 
+@pytest.mark.parametrize("part", [1, 2], ids=["snapshots in parts", "whole snapshots"])
 @pytest.mark.parametrize("agent", [A, B])
-async def test_the_score_is_computed_again_from_the_explanation(ledger, agent):
+async def test_the_score_is_computed_again_from_the_explanation(ledger, agent, part, monkeypatch):
+    monkeypatch.setattr("crdt.reputation.SNAPSHOT_SCORES_MAX", part)
     entries, view = make_story()
     append(ledger, entries)
     await ledger.flush()

@@ -55,7 +55,7 @@ def check_seal(books: Books, auction: Auction, signer: bytes, *, is_pass: bool) 
         raise Refused("already_bid")
     if is_pass and not auction.terms.bidders:
         raise Refused("not_asked")
-    if len(auction.bids) >= count_bidders_max(books.parameters, auction.terms):
+    if len(auction.bids) >= count_bidders_max(books.parameters, auction.terms, books.semantics):
         raise Refused("too_many_bidders")
     return weight_ppm
 

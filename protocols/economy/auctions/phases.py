@@ -31,7 +31,7 @@ def open_auction(books: Books, ordered: OrderedOperation, body: OpenAuction) -> 
         raise Refused("banned")
     if len(books.auctions) >= rules.auctions_open_max:
         raise Refused("too_many_auctions")
-    check_terms(rules, opener, terms)
+    check_terms(rules, opener, terms, books.semantics)
     committee, nonce = books.committee, ordered.operation.nonce
     begin_auction(
         books, compute_auction_id(committee.network, committee.id, opener, nonce), opener, terms

@@ -3,10 +3,13 @@
 from crdt.facts.auctions import UNITS_MAX, AuctionTerms
 from protocols.auction.clearing import has_rule
 from protocols.economy.model import Refused, compute_share
+from protocols.economy.semantics import FIRST, WORK_SINCE
 from protocols.genesis import Parameters
 
 DURATION_MS_MAX = 30 * 24 * 3_600_000
 """Longest life of an auction, its delivery included."""
+BUNDLES_TOTAL_MAX = 6_144
+"""Of all bids in one auction, from version 5 on: `auction_ended` lists them all in one fact."""
 SEALED_KINDS = ("first_price", "vickrey", "multi_unit", "combinatorial", "call")
 LOTS_KINDS = ("combinatorial", "call")
 """Kinds of several lots; every other is about one."""
@@ -25,12 +28,14 @@ _OPTIONAL = {
 """Terms that only some kinds know, with the value they have in all others."""
 
 
-def check_terms(rules: Parameters, opener: bytes, terms: AuctionTerms) -> None:
+def check_terms(
+    rules: Parameters, opener: bytes, terms: AuctionTerms, semantics: int = FIRST
+) -> None:
     """Raise Refused, with the first reason, for terms that no auction can have."""
     if not has_rule(terms.kind):
         raise Refused("unknown_kind")
     _check_lots(rules, terms)
-    _check_bidders(rules, opener, terms)
+    _check_bidders(rules, opener, terms, semantics)
     for name, (default, kinds) in _OPTIONAL.items():
         if terms.kind not in kinds and getattr(terms, name) != default:
             raise Refused("term_of_another_kind")
@@ -40,12 +45,15 @@ def check_terms(rules: Parameters, opener: bytes, terms: AuctionTerms) -> None:
     _check_durations(rules, terms)
 
 
-def count_bidders_max(rules: Parameters, terms: AuctionTerms) -> int:
+def count_bidders_max(rules: Parameters, terms: AuctionTerms, semantics: int = FIRST) -> int:
     """How many may bid. Where each may name many bundles there are fewer, so that what all of
     them open together stays bounded."""
     if terms.kind != "combinatorial":
         return rules.auction_bidders_max
-    room = rules.auction_bundles_total_max // rules.auction_bundles_max
+    total = rules.auction_bundles_total_max
+    if semantics >= WORK_SINCE:
+        total = min(total, BUNDLES_TOTAL_MAX)
+    room = total // rules.auction_bundles_max
     return max(1, min(rules.auction_bidders_max, room))
 
 
@@ -87,8 +95,8 @@ def _check_lots(rules: Parameters, terms: AuctionTerms) -> None:
         raise Refused("duplicate_lot")
 
 
-def _check_bidders(rules: Parameters, opener: bytes, terms: AuctionTerms) -> None:
-    if len(terms.bidders) > count_bidders_max(rules, terms):
+def _check_bidders(rules: Parameters, opener: bytes, terms: AuctionTerms, semantics: int) -> None:
+    if len(terms.bidders) > count_bidders_max(rules, terms, semantics):
         raise Refused("too_many_bidders")
     if list(terms.bidders) != sorted(set(terms.bidders)):
         raise Refused("bidders_not_ascending")

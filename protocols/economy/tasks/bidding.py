@@ -250,16 +250,22 @@ def _open_round_by_room(books: Books, task: Task) -> Literal["left", "blocked", 
     if bidders == "failed":
         fail_task(books, task)
         return "left"
+    if bidders == "too_dear":
+        fail_underpaid(books, task)
+        return "left"
     task.round += 1
     task.is_deserted = False
-    if bidders == "too_dear":
-        _invite(books, task, {})
-        books.emit(Unsold(task=task.id, round=task.round))
-        fail_task(books, task)
-        return "left"
     task.quotes = {key: quote for key, quote in bidders.items() if quote < task.budget}
     _invite(books, task, {key: room.draw_weight(books, task, key) for key in bidders})
     return "left"
+
+
+def fail_underpaid(books: Books, task: Task) -> None:
+    """End a queued task whose budget covers no quote, by an auction without bidders."""
+    task.round += 1
+    _invite(books, task, {})
+    books.emit(Unsold(task=task.id, round=task.round))
+    fail_task(books, task)
 
 
 def _invite(books: Books, task: Task, invited: dict[bytes, int]) -> None:

@@ -65,7 +65,7 @@ def choose_bidders(books: Books, task: Task) -> dict[bytes, int] | _Outcome:
     """The agents to invite for a queued task now, ascending, with the most that each may bid.
 
     full: the queue waits for room and keeps its order. blocked: a task behind this one may find
-    room. failed: every agent that fits has failed the task. too_dear: no quote fits the budget.
+    room. failed: every agent that fits has failed the task. too_dear: no quote fits a new task.
     """
     sellers, capability, fit = books.get_sellers(), task.capability, partial(fits, task)
     barred = _list_barred(books, task)
@@ -94,8 +94,15 @@ def _explain_wait(books: Books, task: Task, barred: set[bytes]) -> _Outcome:
         return "blocked"
     if sellers.has(capability, ELIGIBLE, fit, (task.requester,)):
         return "failed"
-    at_any_price = partial(_fits_at_any_price, task)
-    return "too_dear" if sellers.has(capability, PRESENT, at_any_price, barred) else "blocked"
+    # An older task may have lost a cheaper agent to a restart, and waits for it.
+    is_new = task.opened_ms == books.time_ms
+    return "too_dear" if is_new and is_underpaid(books, task) else "blocked"
+
+
+def is_underpaid(books: Books, task: Task) -> bool:
+    """Of a task that no present agent fits: whether one would fit with a larger budget."""
+    at_any_price, barred = partial(_fits_at_any_price, task), _list_barred(books, task)
+    return books.get_sellers().has(task.capability, PRESENT, at_any_price, barred)
 
 
 def _fits_at_any_price(task: Task, seller: Seller, bond: int) -> bool:
