@@ -21,6 +21,7 @@ from protocols.economy.task_terms import (
     compute_check_fee,
     compute_escrow,
 )
+from protocols.economy.tasks.room import BIDDERS_DRAWN
 from protocols.genesis import Parameters
 from protocols.votes.answers import find_fault
 
@@ -54,7 +55,7 @@ class Demand:
 class TaskPlan:
     """See `docs/market.md` for how to read it. Amounts are credits.
 
-    - `bidders`: agents that would be invited; `verifiers`: how many of the `verifiers_eligible`
+    - `bidders`: agents that may be invited; `verifiers`: how many of the `verifiers_eligible`
       are drawn for each result: members that run it again, or judges; nobody for `accepted`.
     - `verifiers_min`, `verifiers_max`: how many are paid for each result if all agree. An executor
       that is a member needs one verifier fewer than another. None where agents vote.
@@ -125,15 +126,17 @@ def plan_tasks(
         least = min(needed - 1, verifiers)
         most = min(needed, len(eligible)) if len(bidders) > len(eligible) else least
     packs = -(-demand.count // ITEMS_MAX)
-    speakers = 1 + 2 * len(bidders) + 1 + verifiers + (verifiers + 1)
+    is_drawn = committee.semantics >= WORK_SINCE
+    invited = min(len(bidders), BIDDERS_DRAWN) if is_drawn else len(bidders)
+    speakers = 1 + 2 * invited + 1 + verifiers + (verifiers + 1)
     n = committee.n
     per_batch = (n - 1) + (n - 1) ** 2 + 2 * n * (n - 1)
     escrow = demand.count * compute_escrow(rules, n, demand.budget, terms)
-    price, source = _expect_price(demand, terms, recent_prices)
+    price, source = _expect_price(demand, terms, recent_prices, is_drawn=is_drawn)
     return TaskPlan(
         kind=terms.mechanism,
         direction="reverse",
-        why=_explain(terms, len(bidders), verifiers, needed, market),
+        why=_explain(terms, invited, verifiers, needed, market),
         bidders=tuple(bidders),
         verifiers=verifiers,
         verifiers_eligible=len(eligible),
@@ -202,7 +205,7 @@ def _plan_votes(
 
 
 def list_bidders(state: EconomyState, capability: bytes, requester: bytes) -> list[bytes]:
-    """Agents that an auction for this capability would invite now, ascending."""
+    """Agents that an auction for this capability may invite now, ascending."""
     return [
         key
         for key, offered in state.offers()
@@ -227,8 +230,12 @@ def expect_award(asks: Sequence[int], terms: TaskTerms, budget: int) -> int:
 
 
 def _expect_price(
-    demand: Demand, terms: TaskTerms, recent: Sequence[int]
+    demand: Demand, terms: TaskTerms, recent: Sequence[int], *, is_drawn: bool
 ) -> tuple[int | None, str]:
+    bids = [ask for ask in demand.asks if ask <= demand.budget]
+    if is_drawn and len(bids) > BIDDERS_DRAWN:  # one bidder from each fifth, if bonds are equal
+        tenths = 3 if terms.mechanism == "vickrey" else 1
+        return bids[len(bids) * tenths // 10], "asks"
     if demand.asks:
         return expect_award(demand.asks, terms, demand.budget), "asks"
     if recent:

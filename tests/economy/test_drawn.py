@@ -3,6 +3,7 @@
 import random
 import sys
 from collections import Counter
+from statistics import fmean
 
 import pytest
 from msgspec.structs import replace
@@ -18,6 +19,7 @@ from identity import cbor
 from identity.errors import InvalidSchema
 from protocols.agents.plan import plan_offer
 from protocols.agents.strategies import STRATEGIES, Cost, get_price, make_offered_quote, view_duty
+from protocols.agents.task_plan import Demand, plan_tasks
 from protocols.economy import sellers
 from protocols.economy.operations.operation import (
     BidCommitment,
@@ -337,6 +339,16 @@ def test_quotes_are_refused_before_version_5_and_twice_for_one_capability():
     market = Market()
     market.run([(market.members[0], replace(offer, quotes=offer.quotes * 2))])
     assert [fact.reason for fact in market.log] == ["duplicate_capability"]
+
+
+def test_a_plan_reckons_with_five_bidders_and_the_price_that_they_come_to():
+    market = Market(*[(10_000, 100 + 10 * i) for i in range(50)])
+    asks = tuple(market.prices[key] for key in market.workers)
+    demand = Demand(CAPABILITY.id, 1, BUDGET, 3_600_000, asks=asks)
+    plan = plan_tasks(market.state, market.buyer, demand)
+    market.sell(40)
+    assert plan.price == pytest.approx(fmean(f.price for f in market.of(facts.Awarded)), rel=0.1)
+    assert plan.operations_max < 20
 
 
 # --- room ---------------------------------------------------------------------------------------

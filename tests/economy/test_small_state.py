@@ -71,21 +71,24 @@ def test_a_changed_agent_is_encoded_anew():
         assert market.load().books.agents == market.state.books.agents
 
 
+def count_counted(state):
+    ratings = (each for key in state.books.agents for each in state.reputation.explain(key))
+    return sum(each.counted_ppm is not None for each in ratings)
+
+
 def test_a_node_that_loads_the_state_before_the_switch_to_version_5_agrees_after_it():
     town = Town(semantics=4, run_ms=10, snapshot_settlements=8)
     town.submit(14, budget=1_000)
     town.until()
     running = town.state.books.reputation
-    assert any(each.counted_ppm for key in town.keys.values() for each in running.explain(key))
+    assert count_counted(town.state) > 0
     assert running.settled_since
     loaded = EconomyState.load(town.state.dump(), town.genesis, town.committee, check_receipt)
     for state in (town.state, loaded):
         former = state.committee
         at = (former.network, former.id, 1, former.members, state.position)
         state.books.set_committee(type(former)(*at, semantics=5))
-        assert not any(
-            e.counted_ppm for k in town.keys.values() for e in state.reputation.explain(k)
-        )
+        assert count_counted(state) == 0
     assert loaded.dump() == town.state.dump()
     again = EconomyState.load(loaded.dump(), town.genesis, town.committee, check_receipt)
     assert again.reputation.compute_snapshot() == running.compute_snapshot()
