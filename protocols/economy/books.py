@@ -124,9 +124,7 @@ class Books(Stages):
         """The successor of each account that is closed, in the order they were closed."""
         self.check_receipt = check_receipt
         self.stake = StakeView()
-        self.reputation = ReputationView()
-        if committee.semantics >= WORK_SINCE:
-            self.reputation.forget_counted()
+        self.reputation = _make_reputation(committee)
         self.time_ms = self.snapshot_ms = genesis.created_ms
         """Agreed time of the newest reputation snapshot; genesis' creation before the first."""
         self.position = self.opened_count = 0
@@ -156,6 +154,11 @@ class Books(Stages):
         self.variables: dict[bytes, Variable] = {}
         """By id, in the order they were opened; see `variables.py`."""
         self.facts: list[Fact] = []
+        self._fee: Move | None = None
+        self._begin_indexes()
+
+    def _begin_indexes(self) -> None:
+        """What follows from agents and tasks, and is no part of the encoded state."""
         self._offering: dict[bytes, dict[bytes, Verification]] = {}
         self._unsorted: set[bytes] = set()
         """Capabilities whose entry in `_offering` is not in the order of its keys."""
@@ -168,7 +171,6 @@ class Books(Stages):
         """By the number of each open auction: whom it invited, and whose room it claims."""
         self._claims: dict[bytes, dict[bytes, int]] = {}
         """By agent and capability, the claimed room in `CLAIM_PARTS`."""
-        self._fee: Move | None = None
 
     @property
     def agreeing_min(self) -> int:
@@ -518,6 +520,13 @@ class Books(Stages):
                 self._begin_bidding(task)
             if task.executor is not None:
                 self.agents[task.executor].active += 1
+
+
+def _make_reputation(committee: Committee) -> ReputationView:
+    view = ReputationView()
+    if committee.semantics >= WORK_SINCE:
+        view.forget_counted()
+    return view
 
 
 def _list_kinds(task: Task, me: bytes) -> list[DutyKind]:

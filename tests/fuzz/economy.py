@@ -9,6 +9,7 @@ from devnet.vectors.cases import CASE_BYTES_MAX, StepCase
 from devnet.vectors.check_cases import load_request, read_genesis
 from devnet.vectors.kinds import list_kinds
 from devnet.vectors.places import CLIENT, MEMBERS, Seal
+from devnet.vectors.stories import drawn_bidders
 from identity import cbor, schema
 from identity.errors import InvalidBytes
 from identity.keys import PrivateKey
@@ -91,7 +92,14 @@ def record() -> list[bytes]:
 
 
 def list_states() -> list[bytes]:
-    return list({case.state for case in list_cases()})
+    """The states of the cases, and one of version 5, which has tables."""
+    return [*{case.state for case in list_cases()}, _make_state_5()]
+
+
+def _make_state_5() -> bytes:
+    """It names the switch to version 5, since the cases' genesis begins with version 1."""
+    state = cbor.decode(drawn_bidders().chain.dump_state(), size_max=CASE_BYTES_MAX)
+    return cbor.encode(state | {"switches": [[0, 5]]})
 
 
 def load_state(data: bytes) -> None:

@@ -118,5 +118,5 @@ def _make_fee(
 def _count_returned(books: Books) -> int:
     """Burned credits beyond the part of all credits that may stay burned."""
     total = books.stake.get_total
-    loose = sum(map(total, ("free", "locked", "escrow", "treasury", "burned")))
+    loose = total("free") + total("locked") + total("escrow") + total("treasury") + total("burned")
     return max(0, total("burned") - loose // BURNED_PART)
