@@ -7,7 +7,7 @@ from typing import Literal
 
 import msgspec
 
-from crdt.facts import OfferedCapability, Phase, TaskTerms, Verification
+from crdt.facts import OfferedCapability, OfferedQuote, Phase, TaskTerms, Verification
 from crdt.facts.tasks import PackRoot
 from identity import cbor
 from identity.errors import EconodeError
@@ -159,6 +159,10 @@ class Agent:
     """When it last gave no result as a verifier."""
     spot_tasks: tuple[bytes, ...] = field(default=(), compare=False)
     """An index of its spot-checked agreements, with some that have ended; see `spot_bonds.py`."""
+    quotes: tuple[OfferedQuote, ...] = ()
+    """As its newest offer named them."""
+    encoded: tuple[tuple[object, ...], bytes] = field(default=((), b""), compare=False, repr=False)
+    """A cache of `statefile_tables.py`."""
 
 
 @dataclass(slots=True)
@@ -287,6 +291,10 @@ class Task:
     beats: dict[bytes, int] = field(default_factory=dict)
     """When each of them was heard last."""
     spot: Spot = field(default_factory=Spot)
+    quotes: dict[bytes, int] = field(default_factory=dict)
+    """The most that each invited agent may bid, where that is less than the budget."""
+    stalled_by: tuple[bytes, ...] = ()
+    """The bidders that the auction waited for when it stalled, ascending; see `room.py`."""
 
     @property
     def under_v5(self) -> bool:
@@ -383,7 +391,7 @@ class Duty:
     credits. open_answer: open them. ask: the requester may have more agents vote. inventory: say
     whose statements for the overdue `phase` you hold. sample: run a sample of the items, or the
     disputed ones, and seal their results. open_sample: open them.
-    `deposit` is what a bid locks.
+    `deposit` is what a bid locks. For a bid, `budget` is at most the agent's own quote.
     """
 
     kind: DutyKind

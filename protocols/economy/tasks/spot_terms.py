@@ -6,16 +6,18 @@ from crdt.facts.tasks import SpotChecks, TaskTerms
 from protocols.economy.books import Books
 from protocols.economy.model import Refused
 from protocols.economy.operations.operation import TaskSpec
+from protocols.economy.tasks.room import count_eligible
 
 
 def choose_checks(
     books: Books, capability: bytes, requester: bytes, terms: TaskTerms
 ) -> SpotChecks | None:
     """The spot checks that a task would get now; None if fewer than two agents offer its work."""
-    able = books.select_able(books.list_eligible(capability, requester), capability, terms)
-    if sum(map(books.committee.is_member, able)) >= books.agreeing_min:
+    members = books.list_eligible_members(capability, requester)
+    if len(books.select_able(members, capability, terms)) >= books.agreeing_min:
         return "spot"
-    return "spot_by_workers" if len(able) > 1 else None
+    able = count_eligible(books, capability, requester, "exact", 2, packs=bool(terms.items))
+    return "spot_by_workers" if able > 1 else None
 
 
 def assign_checks(books: Books, requester: bytes, spec: TaskSpec) -> TaskSpec:

@@ -30,7 +30,7 @@ from protocols.economy.tasks.checks import begin_checks, has_refused, hurry, is_
 from protocols.economy.tasks.outputs import begin_delivery
 from protocols.economy.tasks.packs import check_opening
 from protocols.economy.tasks.retries import note_failure
-from protocols.economy.tasks.room import count_waves
+from protocols.economy.tasks.room import count_waves, draw_shortlist
 from protocols.economy.tasks.sealed import (
     end_withheld,
     is_unreadable,
@@ -307,14 +307,14 @@ def list_pool(books: Books, task: Task) -> list[bytes]:
     this task, or is paused, comes last: a fee for verifying others must not make up for failing.
     From version 5 on, who refused a check lately comes next to last, and the busy come after the
     idle."""
-    eligible = books.list_eligible(task.capability, task.requester)
-    pool = [
-        key
-        for key in books.select_able(eligible, task.capability, task.terms)
-        if task.is_checked_by_workers or books.committee.is_member(key)
-        if key != task.executor and key not in task.verifiers
-    ]
-    subject = task.id + task.round.to_bytes(2)
+    subject, asked = task.id + task.round.to_bytes(2), {task.executor or b"", *task.verifiers}
+    if task.is_checked_by_workers:
+        pool = draw_shortlist(books, task, subject, asked)
+    else:
+        members = books.list_eligible_members(task.capability, task.requester)
+        pool = [
+            k for k in books.select_able(members, task.capability, task.terms) if k not in asked
+        ]
     pool.sort(
         key=lambda key: (
             key in task.excluded,
