@@ -90,6 +90,7 @@ class NodeContext:
             frame_bytes_max=FRAME_BYTES_MAX,
             relay_limits=_read_limits(config),
             list_own=self._list_direct,
+            is_bonded=self._is_bonded,
         )
         self.blobs = Blobs(
             AsyncBlobStore(
@@ -116,6 +117,11 @@ class NodeContext:
     def is_account(self, key: bytes) -> bool:
         """Members, and whoever ever held credits: nobody else may send frames here."""
         return any(place.is_account(key) for place in self.places.values())
+
+    def _is_bonded(self, key: bytes) -> bool:
+        """Whether the account has the bond that an agent needs, in any committee of this node."""
+        states = (place.chain.state for place in self.places.values())
+        return any(x.get_standing_bond(key) >= max(x.parameters.bond_min, 1) for x in states)
 
     def send_to(self, peer: bytes, message: Hop | blob_messages.Message) -> None:
         self.transport.send(peer, encode_frame(message))

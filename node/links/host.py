@@ -5,9 +5,10 @@ does ends them: tasks that serve a peer are guarded, handshakes are bounded in t
 a connection gives its place back when it ends (py-libp2p 0.8.1 keeps each accepted connection's
 place for the life of the process, so 250 reconnects lock everybody out).
 
-Room for members ("reserved") is never taken by others: accounts have a budget of their own, and so
-have strangers. When it is full the oldest of them is disconnected, as is the oldest unfinished
-handshake. A flood therefore costs the flooder's own connections.
+Room for members ("reserved") is never taken by others: accounts have a budget of their own
+(`node/links/accounts.py`), and so have strangers. When theirs is full the oldest stranger is
+disconnected; unfinished handshakes make room alike. A flood therefore costs the flooder's own
+connections.
 """
 
 import logging
@@ -42,6 +43,7 @@ from multiaddr import Multiaddr  # type: ignore[import-untyped]
 from identity.errors import InvalidKey
 from identity.keys import PEER_ID_BYTES, compute_peer_id, parse_peer_id
 from node.links import libp2p_shims
+from node.links.accounts import Accounts
 from node.links.libp2p_shims import NoAutoConnector
 from node.links.names import resolve
 from node.links.rate import Pace, Sharing, Turnstile
@@ -58,12 +60,12 @@ STREAM_OPEN_SECONDS_MAX = 5
 CLOSE_SECONDS_MAX = 1.0
 PENDING_MAX = 128  # handshakes under way
 PENDING_PER_ADDRESS_MAX = 32
-STRANGERS_MAX = 128  # connections of peers that are not configured
+STRANGERS_MAX = 128  # connections of peers that are neither members nor accounts
 STRANGERS_PER_ADDRESS_MAX = 64
 STRANGERS_SHARE = 0.1  # of the time, for reading what they send: gossip alone is of use
 CONNECTION_SECONDS = 0.012  # what making and ending one takes of a slow machine's time
 CONNECTIONS_PER_PEER_MAX = 4  # both sides dialling at once makes two
-CONNECTIONS_MAX = 2048  # libp2p's own limit, above all of ours together
+CONNECTIONS_MAX = 4096  # libp2p's own limit, above all of ours together
 NO_STREAM = "no stream"
 """So begins the error of a peer that was reached, and refuses this node."""
 KEPT_OUT = "this node keeps it out"
@@ -77,7 +79,7 @@ class DialError(Exception):
     """A peer could not be reached at an address."""
 
 
-@lru_cache(1_024)
+@lru_cache(CONNECTIONS_MAX)
 def make_peer_id(public_key: bytes) -> ID:
     """The libp2p id of a 32-byte Ed25519 public key."""
     return ID.from_string(compute_peer_id(public_key))
@@ -163,6 +165,7 @@ class GuardedSwarm(Swarm):
         is_kept_out: Callable[[bytes, str], bool],
         is_account: Callable[[bytes], bool],
         on_violation: Callable[[bytes, str], None],
+        is_bonded: Callable[[bytes], bool] = lambda _peer: False,
         **options: Any,
     ) -> None:
         super().__init__(*args, **options)
@@ -174,7 +177,8 @@ class GuardedSwarm(Swarm):
         paces = [Turnstile(each, OTHERS_BURST_SECONDS / each, self.sharing) for each in shares]
         self._handshake_pace, self._stranger_pace, self._account_pace = paces
         self._pending: dict[_Pending, None] = {}  # oldest first, as all dicts here
-        self._strangers: dict[SwarmConn, tuple[bool, str]] = {}  # is it an account; where from
+        self._strangers: dict[SwarmConn, str] = {}  # where each is from
+        self._accounts = Accounts[SwarmConn](is_reserved, is_bonded)
 
     async def dial_peer(self, peer_id: ID) -> Any:
         """libp2p would dial where the peer, or another one, says that it is."""
@@ -217,9 +221,11 @@ class GuardedSwarm(Swarm):
         return pending
 
     def _drop_pending(self, entries: list[_Pending]) -> None:
-        """The oldest that has said nothing yet; without one, the oldest."""
+        """The oldest that has said nothing yet; without one, the oldest of the younger half. If
+        the older half could not finish, a crowd that dials at once would displace itself for ever.
+        """
         silent = (each for each in entries if not getattr(each.stream, "has_spoken", True))
-        pending = next(silent, entries[0])
+        pending = next(silent, entries[len(entries) // 2])
         del self._pending[pending]
         pending.scope.cancel()
 
@@ -252,8 +258,9 @@ class GuardedSwarm(Swarm):
                 if other.muxed_conn.relay:  # links move to the direct way
                     self._close_soon(other)
         if direction == "inbound":
-            if not self._is_reserved(key):
-                self._admit_stranger(connection, self._is_account(key))
+            if not self._admit(key, connection):
+                await connection.close()
+                raise DialError("this node has no room for another account")
             self._on_inbound(key)
         return connection
 
@@ -263,32 +270,46 @@ class GuardedSwarm(Swarm):
             return None
         return self._account_pace if self._is_account(key) else self._stranger_pace
 
-    def _admit_stranger(self, connection: SwarmConn, is_account: bool) -> None:
-        """Accounts have places of their own: a key costs nothing, credits do."""
-        place = is_account, _find_address(connection)
-        equals = [other for other, (kind, _) in self._strangers.items() if kind == is_account]
-        same = [other for other in equals if self._strangers[other] == place]
-        if len(same) >= STRANGERS_PER_ADDRESS_MAX:
-            self._close_oldest(same)
-        elif len(equals) >= STRANGERS_MAX:
-            self._close_oldest(equals)
-        self._strangers[connection] = place
+    def _admit(self, key: bytes, connection: SwarmConn) -> bool:
+        """Accounts have slots of their own: a key costs nothing, credits do."""
+        if self._is_reserved(key) or connection.is_closed:
+            return True
+        if not self._is_account(key):
+            self._admit_stranger(connection)
+            return True
+        losers = self._accounts.admit(key, connection)
+        if connection in losers:
+            return False
+        for loser in losers:
+            self._close_soon(loser)
+        return True
 
-    def _close_oldest(self, connections: Iterable[SwarmConn]) -> None:
-        for connection in connections:
-            key = read_public_key(connection.muxed_conn.peer_id)
-            if key is None or not self._is_reserved(key):
-                self._close_soon(connection)
-                return
-            del self._strangers[connection]  # it has become a member
+    def _admit_stranger(self, connection: SwarmConn) -> None:
+        address = _find_address(connection)
+        same = [other for other, its in self._strangers.items() if its == address]
+        if len(same) >= STRANGERS_PER_ADDRESS_MAX:
+            self._displace(same[0])
+        elif len(self._strangers) >= STRANGERS_MAX:
+            self._displace(next(iter(self._strangers)))
+        self._strangers[connection] = address
+
+    def _displace(self, stranger: SwarmConn) -> None:
+        """Close a stranger's connection, unless it has become a member or an account since."""
+        del self._strangers[stranger]
+        key = read_public_key(stranger.muxed_conn.peer_id)
+        is_known = key is not None and (self._is_reserved(key) or self._is_account(key))
+        if not (key and is_known and self._admit(key, stranger)):
+            self._close_soon(stranger)
 
     def _close_soon(self, connection: Any) -> None:
         self._strangers.pop(connection, None)
+        self._accounts.forget(connection)
         self.manager.run_task(connection.close)
 
     def remove_conn(self, swarm_conn: SwarmConn) -> None:
         super().remove_conn(swarm_conn)
         self._strangers.pop(swarm_conn, None)
+        self._accounts.forget(swarm_conn)
 
 
 def _find_address(connection: Any) -> str:
@@ -317,6 +338,7 @@ class Host:
         is_kept_out: Callable[[bytes, str], bool] = lambda _peer, _address: False,
         is_account: Callable[[bytes], bool] = lambda _peer: False,
         on_violation: Callable[[bytes, str], None] = lambda _peer, _reason: None,
+        is_bonded: Callable[[bytes], bool] = lambda _peer: False,
     ) -> None:
         libp2p_shims.install()
         keys = create_new_key_pair(seed)
@@ -352,6 +374,7 @@ class Host:
             is_kept_out=is_kept_out,
             is_account=is_account,
             on_violation=on_violation,
+            is_bonded=is_bonded,
         )
         self.libp2p = BasicHost(self.swarm, disable_identify_address_discovery=True)
         # What peers tell of themselves, up to 1 MiB each, is of no use here: it is not taken, and

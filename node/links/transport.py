@@ -97,6 +97,7 @@ class Transport:
         frame_bytes_max: the longest frame of peers that are no members.
         relay_limits: how far this node relays for peers named by `set_peers`; not at all without.
         list_own: where others dial this node, if not at the addresses listened on.
+        is_bonded: which accounts displace others when this node has no room for all.
     """
 
     def __init__(
@@ -111,6 +112,7 @@ class Transport:
         frame_bytes_max: int = FRAME_BYTES_MAX,
         relay_limits: RelayLimits | None = None,
         list_own: Callable[[], Iterable[str]] | None = None,
+        is_bonded: Callable[[bytes], bool] = lambda _key: False,
     ) -> None:
         self._seed, self._listen, self._frame_bytes_max = seed, list(listen), frame_bytes_max
         self._allow, self._is_member_key = allow, is_member
@@ -119,6 +121,8 @@ class Transport:
         self._links: dict[bytes, Link] = {}
         self._unflushed: dict[bytes, Link] | None = None
         self._readers: dict[bytes, trio.CancelScope] = {}
+        self._others_bytes = 0
+        """At least what waits for peers that are no members: they may all read nothing."""
         self._bans = Bans()
         self._host = Host(
             seed,
@@ -127,6 +131,7 @@ class Transport:
             is_kept_out=self._is_kept_out,
             is_account=allow,
             on_violation=lambda peer, reason: self.faults.note(peer, reason, VIOLATION),
+            is_bonded=is_bonded,
         )
         self.sharing = self._host.swarm.sharing
         """Of the time for those who are no members."""
@@ -238,7 +243,7 @@ class Transport:
             return False
         if not self.is_member(peer):
             self.inbound.charge(peer, len(frame) * BYTE_SECONDS)
-            if not fits(len(frame), link.queue.bytes, self._count_free_bytes()):
+            if not self._reserve_bytes(link, len(frame)):
                 link.drops += 1
                 return False
         if self._unflushed is not None:
@@ -265,10 +270,16 @@ class Transport:
             for link in links.values():
                 link.flush()
 
-    def _count_free_bytes(self) -> int:
-        """What may still wait for peers that are no members: they may all read nothing."""
-        links = self._links.values()
-        return OTHERS_BYTES_MAX - sum(x.queue.bytes for x in links if not self.is_member(x.peer))
+    def _reserve_bytes(self, link: Link, size: int) -> bool:
+        """Whether `size` more bytes may wait for a peer that is no member. All queues are counted
+        only when the estimate says no, or a frame to each peer would take quadratic time."""
+        if not fits(size, link.queue.bytes, OTHERS_BYTES_MAX - self._others_bytes):
+            busy = (each for each in self._links.values() if each.queue.bytes)
+            self._others_bytes = sum(x.queue.bytes for x in busy if not self.is_member(x.peer))
+            if not fits(size, link.queue.bytes, OTHERS_BYTES_MAX - self._others_bytes):
+                return False
+        self._others_bytes += size
+        return True
 
     def links(self) -> list[LinkInfo]:
         """One entry for each peer we keep or are kept by, or keep out."""

@@ -22,7 +22,7 @@ OTHERS_BURST_SECONDS = 0.02
 """What they may take at once, after a rest."""
 DEBT_SECONDS_MAX = 0.5
 """What they took beyond that is forgotten: it was rather the machine that was late."""
-KNOWN_MAX = 1_024
+KNOWN_MAX = 2_048
 FIRST_MAX, FIRST_BYTES_MAX = 16, 4_096
 PAUSE_SECONDS_MIN = 0.0001
 ROOM_SECONDS = 0.25

@@ -12,7 +12,8 @@ py-libp2p 0.8.1's `Yamux`, and why:
 - A writer without window waits for the update itself, not in 10 ms polls that give up after 5 s.
 - Inbound streams per connection are limited; a frame is parsed from a buffer, not read in two
   locked steps; credit goes back once per half window; no debug string is built per frame.
-- Every connection is pinged each second; one that stays silent is closed (SIGSTOP, cable pulled).
+- A quiet connection is pinged, and closed if it stays silent (SIGSTOP, cable pulled). The pings of
+  an idle peer that is no member wake no task and wait for no turn: a node may have a thousand.
 """
 
 import logging
@@ -69,6 +70,11 @@ PING_INTERVAL_SECONDS = 1.0
 """A peer that was silent for so long is asked whether it lives."""
 RTT_INTERVAL_SECONDS = 5.0
 """Any peer is asked so often, for the time it takes."""
+_CALLER_PING_SECONDS, _CALLER_RTT_SECONDS = 2.0, 60.0
+"""The same two for a peer that dialled this node and is no member. It pings by itself."""
+_CALLER_PHASES = 8
+"""Such peers are looked at in so many groups, so that no turn of the loop takes long."""
+IDLE_PINGS_PER_SECOND_MAX, IDLE_PINGS_BURST_MAX = 1.5, 4
 SILENCE_SECONDS_MAX = 4.0
 STALL_SECONDS = 1.0  # when our own loop stood still this long, silence proves nothing
 GO_AWAY_SECONDS_MAX = 0.2
@@ -106,7 +112,9 @@ class BoundedYamux(Yamux):
         self.on_read: Callable[[], None] = lambda: None
         """Is called when all of one read has reached its streams."""
         self._polled: Polled | None = None
-        """A member's socket is read by the poller, together with the others."""
+        """A member's socket is read by the poller, together with the others; so is an idle one."""
+        self._is_idle = False
+        self._idle_pings = RateLimit(IDLE_PINGS_PER_SECOND_MAX, IDLE_PINGS_BURST_MAX)
         self._replies = bytearray()
         self._rest = memoryview(b"")
         """What `write_now` could not write: it goes out before anything else."""
@@ -138,6 +146,8 @@ class BoundedYamux(Yamux):
         try:
             while not (self._broken or self.event_shutting_down.is_set()):
                 buffer += await self._wire.read(self.find_pace())
+                if isinstance(self._wire, DirectWire) and (pace := self.find_pace()) is not None:
+                    await self._stay_idle(self._wire, buffer, pace)
                 if (pace := self.find_pace()) is None:
                     self._parse(buffer)
                 else:
@@ -171,6 +181,37 @@ class BoundedYamux(Yamux):
             buffer += data
             self._parse(buffer)
             self.last_heard = now
+
+    async def _stay_idle(self, wire: DirectWire, buffer: bytearray, pace: Pace) -> None:
+        """Answer pings from the poller, until `buffer` holds anything else."""
+
+        def read(now: float) -> None:
+            buffer.extend(wire.read_now(pace))
+            if not self._take_ping(buffer, now):
+                polled.end()
+
+        if self._take_ping(buffer, trio.current_time()) and not self._broken:
+            polled = self._polled = Polled(wire.fileno(), read, lambda: None)
+            self._is_idle = True
+            try:
+                await polled.wait()
+            finally:
+                self._is_idle, self._polled = False, None
+
+    def _take_ping(self, buffer: bytearray, now: float) -> bool:
+        """Handle and remove a ping or its answer, if `buffer` holds only that and few came."""
+        if len(buffer) != HEADER_SIZE or not self.can_write_now():
+            return False
+        version, kind, flags, _, number = HEADER.unpack(buffer)
+        if (version, kind) != (0, TYPE_PING) or not self._idle_pings.take(now):
+            return False
+        buffer.clear()
+        self.last_heard = now
+        if flags & FLAG_SYN:
+            self.write_now(HEADER.pack(0, TYPE_PING, FLAG_ACK, 0, number))
+        else:
+            self._accept_control(kind, flags, 0, number)
+        return True
 
     async def _parse_in_turns(self, buffer: bytearray, pace: Pace) -> None:
         """The turn comes before the work, or all who rested could have theirs at one moment."""
@@ -335,8 +376,13 @@ class BoundedYamux(Yamux):
         self._rest = memoryview(b"")
 
     async def _watch(self) -> None:
+        phase = self.peer_id.to_bytes()[-1] % _CALLER_PHASES / _CALLER_PHASES
         while True:
-            due = find_beat(PING_INTERVAL_SECONDS)
+            ping_s, rtt_s = PING_INTERVAL_SECONDS, RTT_INTERVAL_SECONDS
+            due = find_beat(ping_s)
+            if self._ping_sent_at and not self.is_initiator_value and self.find_pace() is not None:
+                ping_s, rtt_s = _CALLER_PING_SECONDS, _CALLER_RTT_SECONDS
+                due = find_beat(ping_s, phase)
             await trio.sleep_until(due)
             if (now := trio.current_time()) - due > STALL_SECONDS:
                 self.last_heard = now
@@ -350,10 +396,9 @@ class BoundedYamux(Yamux):
                 )
                 self.abort()
                 return
-            if self._polled is not None and self.find_pace() is not None:
+            if self._polled is not None and not self._is_idle and self.find_pace() is not None:
                 self._polled.end()
-            is_heard = now - self.last_heard < PING_INTERVAL_SECONDS
-            if not is_heard or now - self._ping_sent_at >= RTT_INTERVAL_SECONDS:
+            if now - self.last_heard >= ping_s or now - self._ping_sent_at >= rtt_s:
                 self.ping(now)
 
     def ping(self, now: float) -> None:

@@ -4,9 +4,10 @@ more than most of them."""
 import trio
 
 
-def find_beat(seconds: float) -> float:
-    """The next multiple of `seconds` on trio's clock, which is another in each process."""
-    return (trio.current_time() // seconds + 1) * seconds
+def find_beat(seconds: float, phase: float = 0.0) -> float:
+    """The next multiple of `seconds` on trio's clock, which is another in each process. `phase`
+    shifts all beats by that share of `seconds`."""
+    return ((trio.current_time() - phase * seconds) // seconds + 1 + phase) * seconds
 
 
 async def await_beat(seconds: float) -> None:

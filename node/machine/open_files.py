@@ -16,6 +16,7 @@ LIMIT_MAX = 65_536
 """What is asked for; more helps nobody."""
 KEPT_SHARE, KEPT_MAX = 4, 256
 """A quarter of the limit is kept for the node itself, and so many at most."""
+_OWN_FILES, _SPARE_SHARE = 1_024, 8
 LOOK_SECONDS = 0.1
 TOLD_SECONDS = 60.0
 """How long after a shortage its owner is told of it."""
@@ -29,6 +30,15 @@ def raise_limit() -> None:
     wanted = LIMIT_MAX if hard == resource.RLIM_INFINITY else min(hard, LIMIT_MAX)
     if soft != resource.RLIM_INFINITY and soft < wanted:
         resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
+
+
+def count_spare() -> int:
+    """The number of sockets that lasting connections may hold without keeping members, clients or
+    work waiting: all beyond the first 1,024, or an eighth of a lower limit."""
+    limit = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
+    if limit == resource.RLIM_INFINITY:
+        return LIMIT_MAX
+    return max(limit - _OWN_FILES, limit // _SPARE_SHARE)
 
 
 def has_room(kept: float = 0.5) -> bool:

@@ -30,9 +30,9 @@ PING_SYN = struct.Struct("!BBHII")
 
 
 @contextlib.asynccontextmanager
-async def attacked():
+async def attacked(**options):
     """Two linked honest transports; the first is attacked. Afterwards both must still work."""
-    victim, witness = make(1), make(2)
+    victim, witness = make(1, **options), make(2)
     async with running(victim, witness):
         victim.set_peers([address_of(witness)])
         witness.set_peers([address_of(victim)])
@@ -180,14 +180,15 @@ async def test_strangers_cannot_take_the_places_of_accounts(monkeypatch):
         await exchange(account, victim)
         for number in range(100, 108):
             await stack.enter_async_context(attacker(victim, bytes([number]) * 32))
-        await until(lambda: len(victim._host.swarm._strangers) == 1 + 3)
+        await until(lambda: len(victim._host.swarm._strangers) == 3)
         assert find_link(victim, account.public_key).connected
 
 
 async def test_who_becomes_a_member_keeps_its_place(monkeypatch):
     monkeypatch.setattr("node.links.host.STRANGERS_MAX", 3)
     members: set[bytes] = set()
-    account, victim = make(2), make(1, is_member=members.__contains__)
+    account = make(2)
+    victim = make(1, is_member=members.__contains__, allow=account.public_key.__eq__)
     async with running(victim, account), contextlib.AsyncExitStack() as stack:
         account.set_peers([address_of(victim)])
         await exchange(account, victim)
@@ -386,7 +387,8 @@ async def test_broken_yamux_frames(frame):
 
 async def test_many_connections_of_one_peer_and_many_strangers(monkeypatch):
     monkeypatch.setattr("node.links.host.STRANGERS_PER_ADDRESS_MAX", 6)
-    async with attacked() as victim, contextlib.AsyncExitStack() as stack:
+    honest = {make(number).public_key for number in (2, 3)}
+    async with attacked(allow=honest.__contains__) as victim, contextlib.AsyncExitStack() as stack:
         for number in range(100, 110):
             enemy, _ = await stack.enter_async_context(attacker(victim, bytes([number]) * 32))
         for _ in range(host.CONNECTIONS_PER_PEER_MAX + 3):

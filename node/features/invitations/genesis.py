@@ -102,7 +102,7 @@ def explain_silence(links: list[LinkInfo]) -> Problem:
             "unknown-invitation",
             "the network refuses this invitation: its credits never arrived there (an invitation"
             " must carry a starting balance for the new node)",
-            remedy="ask for another invitation",
+            remedy="ask for another invitation; or try again later, if its nodes have no room",
             status=403,
         )
     tried = "; ".join(f"{compute_peer_id(link.peer)[-8:]}: {link.last_error}" for link in links)

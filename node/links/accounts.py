@@ -1,0 +1,91 @@
+"""Which accounts that are no members may keep a connection to this node.
+
+An account that is admitted stays for as long as it likes: closing one for the next only makes both
+dial again. One too many is refused, unless it has a bond and can displace an account without.
+"""
+
+import logging
+from collections.abc import Callable
+from typing import Generic, TypeVar
+
+import trio
+
+from node.links.rate import RateLimit
+from node.logger.lines import about
+from node.machine import open_files
+
+logger = logging.getLogger("econode.links")
+
+ACCOUNTS_MAX = 1_024
+SPARES_SHARE = 0.125
+"""Of the room for accounts: how many second and further connections they may have together."""
+_WARNING_SECONDS = 60.0
+
+C = TypeVar("C")
+
+
+def count_room() -> int:
+    """The number of accounts that this process admits, given its limit on open files."""
+    return min(ACCOUNTS_MAX, open_files.count_spare())
+
+
+class Accounts(Generic[C]):
+    """The inbound connections of accounts, by key and oldest first."""
+
+    def __init__(
+        self, is_reserved: Callable[[bytes], bool], is_bonded: Callable[[bytes], bool]
+    ) -> None:
+        self._is_reserved, self._is_bonded = is_reserved, is_bonded
+        self._held: dict[bytes, list[C]] = {}
+        self._keys: dict[C, bytes] = {}
+        self._warnings = RateLimit(1 / _WARNING_SECONDS, 1)
+
+    def __len__(self) -> int:
+        return len(self._held)
+
+    def admit(self, key: bytes, connection: C) -> list[C]:
+        """Count a new connection, and return the connections to close. That is the new one itself
+        if it is refused."""
+        room, losers = count_room(), []
+        if key in self._held:
+            if len(self._keys) - len(self._held) >= room * SPARES_SHARE:
+                losers = self._held[key][:1]
+        elif self._is_full(room):
+            unbonded = (other for other in self._held if not self._is_bonded(other))
+            displaced = next(unbonded, None) if self._is_bonded(key) else None
+            if displaced is None:
+                self._warn(room)
+                return [connection]
+            losers = self._held[displaced][:]
+        self._held.setdefault(key, []).append(connection)
+        self._keys[connection] = key
+        for loser in losers:
+            self.forget(loser)
+        return losers
+
+    def forget(self, connection: C) -> None:
+        """Free the slot of a connection, if it has one."""
+        key = self._keys.pop(connection, None)
+        if key is not None:
+            self._held[key].remove(connection)
+            if not self._held[key]:
+                del self._held[key]
+
+    def _is_full(self, room: int) -> bool:
+        """Accounts that have become members count no longer."""
+        if len(self._held) >= room:
+            for connection, key in tuple(self._keys.items()):
+                if self._is_reserved(key):
+                    self.forget(connection)
+        return len(self._held) >= room
+
+    def _warn(self, room: int) -> None:
+        if self._warnings.take(trio.current_time()):
+            remedy = "form another committee"
+            if room < ACCOUNTS_MAX:
+                remedy = "raise the limit on open files (ulimit -n; LimitNOFILE= of a service)"
+            logger.warning(
+                "refuses further accounts, because %d are connected: %s",
+                *(room, remedy),
+                extra=about("accounts_refused"),
+            )
