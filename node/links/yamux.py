@@ -187,10 +187,10 @@ class BoundedYamux(Yamux):
 
         def read(now: float) -> None:
             buffer.extend(wire.read_now(pace))
-            if not self._take_ping(buffer, now):
+            if not self._take_pings(buffer, now):
                 polled.end()
 
-        if self._take_ping(buffer, trio.current_time()) and not self._broken:
+        if self._take_pings(buffer, trio.current_time()) and not self._broken:
             polled = self._polled = Polled(wire.fileno(), read, lambda: None)
             self._is_idle = True
             try:
@@ -198,20 +198,22 @@ class BoundedYamux(Yamux):
             finally:
                 self._is_idle, self._polled = False, None
 
-    def _take_ping(self, buffer: bytearray, now: float) -> bool:
-        """Handle and remove a ping or its answer, if `buffer` holds only that and few came."""
-        if len(buffer) != HEADER_SIZE or not self.can_write_now():
-            return False
-        version, kind, flags, _, number = HEADER.unpack(buffer)
-        if (version, kind) != (0, TYPE_PING) or not self._idle_pings.take(now):
-            return False
-        buffer.clear()
-        self.last_heard = now
-        if flags & FLAG_SYN:
-            self.write_now(HEADER.pack(0, TYPE_PING, FLAG_ACK, 0, number))
-        else:
-            self._accept_control(kind, flags, 0, number)
-        return True
+    def _take_pings(self, buffer: bytearray, now: float) -> bool:
+        """Handle and remove the pings and answers that `buffer` begins with, while they are few.
+        True if it held those alone."""
+        while len(buffer) >= HEADER_SIZE and self.can_write_now():
+            version, kind, flags, _, number = HEADER.unpack_from(buffer)
+            if (version, kind) != (0, TYPE_PING) or not self._idle_pings.take(now):
+                break
+            del buffer[:HEADER_SIZE]
+            self.last_heard = now
+            if flags & FLAG_SYN:
+                self.write_now(HEADER.pack(0, TYPE_PING, FLAG_ACK, 0, number))
+            else:
+                self._accept_control(kind, flags, 0, number)
+            if not buffer:
+                return True
+        return False
 
     async def _parse_in_turns(self, buffer: bytearray, pace: Pace) -> None:
         """The turn comes before the work, or all who rested could have theirs at one moment."""
