@@ -8,6 +8,7 @@ ALLOWED = {
     "there is no Chromium": ".ci/run installs it only as root with apt-get",
     "there is no zsh": "as Chromium",
     "there is no fish": "as Chromium",
+    "there is no nginx": "as Chromium",
     "this system has no time zones": "as Chromium",
     "no network namespaces": "they need root, ip and nft, and a kernel that permits them",
     "only root": "mounting a small disk and making a device need privileges",

@@ -116,7 +116,7 @@ def _found(home: "Home", text: str) -> None:
     import trio
 
     from node.features.invitations.founding import Meeting, read_founders
-    from node.home.addresses import list_dialable
+    from node.home.addresses import is_websocket, list_dialable
     from node.home.config_file import load_config
     from node.problem import Problem
 
@@ -133,7 +133,7 @@ def _found(home: "Home", text: str) -> None:
         )
     meeting = Meeting(home, founders, own.pop(), lambda line: hint(line, False))
     try:
-        trio.run(meeting.run, network.listen[0])
+        trio.run(meeting.run, min(network.listen, key=is_websocket))
     except (BaseExceptionGroup, OSError) as error:
         from node.main import pick_error  # takes seconds on a slow machine
 

@@ -165,13 +165,13 @@ def _exists(path: Path) -> Exception:
 
 
 def _find_own(home: Any, address: str | None) -> tuple[str, str]:
-    from node.home.addresses import check_dialable, find_dialable
+    from node.home.addresses import check_dialable, find_dialable, has_any_port
     from node.home.config_file import load_config
     from node.problem import Problem
 
     network = load_config(home.config_path).network
     own = address or next(iter(network.announce), None) or find_dialable(network.listen[0])
-    if own.endswith("/tcp/0"):
+    if has_any_port(own):
         raise Problem(
             "invalid-address",
             "this node picks a random port at start, so peers could not reach it",

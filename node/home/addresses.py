@@ -1,9 +1,10 @@
-"""Addresses as people give and take them: multiaddrs, host:port, identity lines."""
+"""Addresses as people give and take them: multiaddrs, host:port, WebSocket URLs, identity lines."""
 
 import ipaddress
 import re
 import socket
 from collections.abc import Iterable
+from typing import NamedTuple
 
 from identity import keys
 from identity.errors import InvalidKey
@@ -11,7 +12,10 @@ from node.problem import Problem
 from node.text.quantities import Unclear, read_whole, tidy
 
 PORT_MAX = 65_535
-_TCP = re.compile(r"/(ip4|ip6|dns|dns4|dns6)/([^/\s]{1,253})/tcp/([^/\s]+)(?:/p2p/[^/\s]+)?")
+_TCP = re.compile(
+    r"/(ip4|ip6|dns|dns4|dns6)/([^/\s]{1,253})/tcp/([^/\s]+)(/ws|/wss|/tls/ws)?(?:/p2p/[^/\s]+)?"
+)
+_URL = re.compile(r"(wss?)://([^/\s]+?)(:[^:/\s\]]+)?/?", re.IGNORECASE)
 _HOST_PORT = re.compile(r"(?:\[([^\]/\s]+)\]|([^:/\s\[\]]{1,253})):([^:/\s]+)")
 _HOST = re.compile(r"(?!-)[\w-]{1,63}(?:\.(?!-)[\w-]{1,63})*\.?")
 _WILDCARD = re.compile(r"/ip4/0\.0\.0\.0/|/ip6/[0:]+/")
@@ -23,15 +27,63 @@ _EXAMPLE = "give a multiaddr such as /ip4/192.0.2.7/tcp/4710 or /dns4/node.examp
 _SOMEWHERE = {socket.AF_INET: "192.0.2.1", socket.AF_INET6: "2001:db8::1"}
 
 
+class WebAddress(NamedTuple):
+    """The parts of a WebSocket multiaddr. `host` is ASCII, and safe in an HTTP header."""
+
+    kind: str
+    host: str
+    port: int
+    is_secure: bool
+
+    @property
+    def tcp(self) -> str:
+        """The multiaddr of the TCP port below."""
+        return f"/{self.kind}/{self.host}/tcp/{self.port}"
+
+    @property
+    def authority(self) -> str:
+        """Host and port as HTTP writes them."""
+        return f"[{self.host}]:{self.port}" if self.kind == "ip6" else f"{self.host}:{self.port}"
+
+
+def is_websocket(address: str) -> bool:
+    """Whether a multiaddr ends as one of a WebSocket does."""
+    return address.endswith(("/ws", "/wss"))
+
+
+def read_websocket(address: str) -> WebAddress:
+    """Check and split a multiaddr for which `is_websocket` holds. Raises Unclear."""
+    _, kind, host, _, port, *rest = read_address(address).split("/")
+    try:
+        host = host.encode("idna").decode()
+    except UnicodeError:
+        host = ""
+    if not rest or not re.fullmatch(r"[\w.:-]+", host, re.ASCII):
+        raise Unclear(f"{address!r} is not the address of a WebSocket")
+    return WebAddress(kind, host, int(port), rest != ["ws"])
+
+
+def has_any_port(address: str) -> bool:
+    """Whether a multiaddr has port 0, which lets the system choose one."""
+    return address.split("/")[3:5] == ["tcp", "0"]
+
+
 def read_address(text: str) -> str:
-    """The multiaddr of a TCP address: /ip4/192.0.2.7/tcp/4710 as it is, 192.0.2.7:4710,
-    [2001:db8::7]:4710 and node.example:4710 as one. Raises Unclear."""
-    plain = tidy(text)
+    """The multiaddr of a TCP or WebSocket address: /ip4/192.0.2.7/tcp/4710 and
+    /dns4/node.example/tcp/443/wss as they are; 192.0.2.7:4710, [2001:db8::7]:4710,
+    node.example:4710 and wss://node.example as one. Raises Unclear."""
+    plain, above = tidy(text), ""
     if plain.startswith("/"):
         found = _TCP.fullmatch(plain)
         if found is None:
-            raise Unclear(f"{text!r} is not an address: only TCP is supported, /ip4/HOST/tcp/PORT")
-        kind, host, port = found[1], found[2], found[3]
+            raise Unclear(
+                f"{text!r} is not an address: only TCP is supported, /ip4/HOST/tcp/PORT, and"
+                " WebSocket, with /ws or /wss after that"
+            )
+        kind, host, port, above = found[1], found[2], found[3], found[4] or ""
+    elif url := _URL.fullmatch(plain):
+        above = f"/{url[1].lower()}"
+        kind, host, port = _split(url[2] + (url[3] or (":80" if above == "/ws" else ":443")), text)
     else:
         kind, host, port = _split(plain, text)
     if kind in _FAMILIES:
@@ -50,7 +102,7 @@ def read_address(text: str) -> str:
         raise Unclear(
             f"{text!r} is not an address: {port} is not a port from 0 to {PORT_MAX}"
         ) from None
-    return f"/{kind}/{host}/tcp/{number}"
+    return f"/{kind}/{host}/tcp/{number}{above}"
 
 
 def _split(plain: str, text: str) -> tuple[str, str, str]:
@@ -81,7 +133,7 @@ def check_dialable(text: str, where: str) -> str:
     """The multiaddr that `text` says, for others to dial: a host and a port of its own. Raises
     Problem."""
     address = check_address(text, where)
-    if is_wildcard(address) or address.endswith("/tcp/0"):
+    if is_wildcard(address) or has_any_port(address):
         raise Problem(
             "invalid-address",
             f"{text!r} works for listening, but peers cannot connect to it",

@@ -53,7 +53,8 @@ class Network(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
             min_length=1,
             max_length=ADDRESSES_MAX,
             description="Addresses to listen on (multiaddr). The default is every interface at"
-            " port 4710, so that peers on other machines reach this node; port 0 takes a free one.",
+            " port 4710, so that peers on other machines reach this node; port 0 takes a free one."
+            " With /ws at its end, an address accepts WebSocket connections.",
         ),
     ] = ("/ip4/0.0.0.0/tcp/4710",)
     announce: Annotated[
@@ -62,7 +63,7 @@ class Network(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
             max_length=ADDRESSES_MAX,
             description="Addresses at which peers reach this node, shown by `econode id`. Empty:"
             " the listening addresses, with 0.0.0.0 replaced by this machine's address. Set it if"
-            " a router forwards a port to this node.",
+            " a router forwards a port to this node, or a proxy its WebSocket connections.",
         ),
     ] = ()
     peers: Annotated[

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from identity import keys
 from identity.errors import EconodeError
+from node.home.addresses import has_any_port
 from node.home.config import MEMORY_BYTES_MIN, ApiSection, Capability, Config, Sell, Want
 from node.machine.installation import check_extra
 from node.machine.programs import find_flaw
@@ -20,7 +21,7 @@ _FORMS = {
     "python": '"module:function"',
     "http": 'a URL such as "http://127.0.0.1:8000/run", with a port up to 65535',
 }
-_LISTEN = re.compile(r"/ip[46]/([^/]+)/tcp/(\d+)")
+_LISTEN = re.compile(r"/ip[46]/([^/]+)/tcp/(\d+)(?:/ws)?")
 
 PRIVILEGED_PORTS = 1_024
 
@@ -31,8 +32,17 @@ one: it parses the file again to find the line."""
 
 def check_config(config: Config, place: Place) -> None:
     """What types cannot say. Raises Problem."""
+    for number, address in enumerate(config.network.listen):
+        if address.endswith(("/wss", "/tls/ws")):
+            raise Problem(
+                "invalid-config",
+                f"network.listen: {address} needs TLS, which a node only dials",
+                where=place(("network", "listen", number)),
+                remedy="listen on /ws, let a proxy such as nginx end TLS, and name the proxy's"
+                " address in [network] announce",
+            )
     for peer, address in config.network.peers.items():
-        if address.endswith("/tcp/0"):
+        if has_any_port(address):
             raise Problem(
                 "invalid-config",
                 f"network.peers: {address} has no port that can be dialled",

@@ -1,4 +1,4 @@
-"""The libp2p host of a node: one Ed25519 key, Noise, yamux and TCP, and who may connect.
+"""The libp2p host of a node: one Ed25519 key, Noise, yamux, TCP or WebSocket, and who may connect.
 
 `Host.run` keeps all of libp2p's services running and closes them in order. Nothing a remote peer
 does ends them: tasks that serve a peer are guarded, handshakes are bounded in time and number, and
@@ -36,18 +36,21 @@ from libp2p.security.noise.transport import PROTOCOL_ID as NOISE_PROTOCOL_ID
 from libp2p.security.noise.transport import Transport as NoiseTransport
 from libp2p.stream_muxer.yamux.yamux import PROTOCOL_ID as YAMUX_PROTOCOL_ID
 from libp2p.tools.anyio_service import TrioManager
-from libp2p.transport.tcp.tcp import TCP
+from libp2p.transport.tcp.tcp import TCP, TCPListener
 from libp2p.transport.upgrader import TransportUpgrader
 from multiaddr import Multiaddr  # type: ignore[import-untyped]
 
 from identity.errors import InvalidKey
 from identity.keys import PEER_ID_BYTES, compute_peer_id, parse_peer_id
+from node.home.addresses import is_websocket, read_websocket
 from node.links import libp2p_shims
 from node.links.accounts import Accounts
 from node.links.libp2p_shims import NoAutoConnector
 from node.links.names import resolve
 from node.links.rate import Pace, Sharing, Turnstile
 from node.links.turns import OTHERS_BURST_SECONDS, OTHERS_SHARE
+from node.links.web_dial import open_websocket
+from node.links.websocket import WebSocketStream
 from node.links.yamux import BoundedYamux, shield_for
 from node.logger.lines import about
 from node.text.causes import name_cause
@@ -188,6 +191,11 @@ class GuardedSwarm(Swarm):
         address = _read_remote_address(read_write_closer)
         await self.accept(RawConnection(read_write_closer, False), address, maddr)
 
+    async def accept_websocket(self, tcp: Any, maddr: Any) -> None:
+        """Serve a connection to a WebSocket port, until it ends."""
+        raw = _wrap_websocket(WebSocketStream(tcp.stream), is_initiator=False)
+        await self.accept(raw, _read_remote_address(tcp), maddr)
+
     async def accept(self, raw: RawConnection, address: str, maddr: Any) -> None:
         """Serve the connection that a peer made from `address`, until it ends."""
         stream: Any = raw.stream
@@ -326,6 +334,19 @@ def _read_remote_address(read_write_closer: Any) -> str:
         return ""
 
 
+def _wrap_websocket(stream: WebSocketStream, *, is_initiator: bool) -> RawConnection:
+    """Limits and bans by address go by the socket's other end, which may be a proxy: a header that
+    names another address could be anybody's."""
+    host, port = stream.stream.socket.getpeername()[:2]
+    remote = Multiaddr(f"/{'ip6' if ':' in host else 'ip4'}/{host.partition('%')[0]}/tcp/{port}/ws")
+    return RawConnection(stream, is_initiator, addresses=[remote])
+
+
+class _WebSocketListener(TCPListener):
+    def get_addrs(self) -> tuple[Multiaddr, ...]:
+        return tuple(each.encapsulate("/ws") for each in super().get_addrs())
+
+
 class Host:
     """A running libp2p host. `run` it in a nursery, wait for `started`, then use the rest."""
 
@@ -407,8 +428,9 @@ class Host:
         """Listen on every address or raise ListenError."""
         for text in addresses:
             try:
-                for place in await resolve(text):  # libp2p would listen everywhere for a name
-                    await self._listen(Multiaddr(place))
+                tcp = text.removesuffix("/ws")
+                for place in await resolve(tcp):  # libp2p would listen everywhere for a name
+                    await self._listen(Multiaddr(place + text.removeprefix(tcp)))
             # multiaddr and libp2p raise many types for what is one thing to a person.
             except Exception as error:
                 await trio.lowlevel.checkpoint_if_cancelled()  # libp2p wraps that, too
@@ -419,8 +441,14 @@ class Host:
                 ) from error
 
     async def _listen(self, maddr: Multiaddr) -> None:
-        handle = partial(self.swarm._handle_inbound_connection, maddr=maddr)
-        listener = self.swarm.transport_manager.add_listen_addr(maddr, handle)
+        listener: Any
+        if is_websocket(str(maddr)):
+            if read_websocket(str(maddr)).is_secure:
+                raise ValueError("a node only dials TLS; listen on /ws behind a proxy that ends it")
+            listener = _WebSocketListener(partial(self.swarm.accept_websocket, maddr=maddr))
+        else:
+            handle = partial(self.swarm._handle_inbound_connection, maddr=maddr)
+            listener = self.swarm.transport_manager.add_listen_addr(maddr, handle)
         if listener is None:
             raise ValueError("not a TCP address")
         await listener.listen(maddr)
@@ -472,16 +500,33 @@ class Host:
             reason = f"{address}: no answer in {DIAL_SECONDS_MAX:.0f} s"
             with trio.move_on_after(DIAL_SECONDS_MAX):
                 try:
-                    return await self.swarm.dial_addr(Multiaddr(place), make_peer_id(public_key))
+                    return await self._dial(make_peer_id(public_key), place)
                 # One failed dial is ordinary, whatever libp2p wraps it in; the caller tries again.
                 except Exception as error:
                     reason = f"{address}: {name_cause(error)}"
         raise DialError(reason)
 
+    async def _dial(self, peer_id: ID, address: str) -> Any:
+        if not is_websocket(address):
+            return await self.swarm.dial_addr(Multiaddr(address), peer_id)
+        raw = await self._connect(address)
+        try:
+            return await self.swarm.upgrade_outbound_raw_conn(raw, peer_id)
+        except BaseException:  # also when cancelled
+            with shield_for(CLOSE_SECONDS_MAX):
+                await raw.close()
+            raise
+
+    async def _connect(self, address: str) -> Any:
+        if is_websocket(address):
+            stream = await open_websocket(read_websocket(address))
+            return _wrap_websocket(stream, is_initiator=True)
+        return await self._tcp.dial(Multiaddr(address))
+
     async def is_at(self, public_key: bytes, address: str) -> bool:
         """Whether the peer answers at `address`. No connection is kept."""
         try:
-            raw = await self._tcp.dial(Multiaddr(address))
+            raw = await self._connect(address)
             try:
                 await self.swarm.upgrader.upgrade_security(raw, True, make_peer_id(public_key))
             finally:

@@ -14,8 +14,8 @@ _FAMILIES = {
 
 
 async def resolve(address: str) -> list[str]:
-    """The first few addresses that `address` stands for now; itself where it has no name. Raises
-    OSError."""
+    """The first few addresses that `address` stands for now; itself where it has no name, or is
+    a WebSocket's, which needs its name for TLS and proxies. Raises OSError."""
     named = _NAMED.fullmatch(address)
     if named is None:
         return [address]

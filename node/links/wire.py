@@ -8,7 +8,7 @@ write one.
 
 Both speak the same bytes, so each end of a connection may choose. `LIBRARY_VARIABLE` in the
 environment of a node chooses the library's way for the whole process. A connection through a relay
-has no socket of its own, and always takes the library's way.
+has no socket of its own, and always takes the library's way; so does a WebSocket inside TLS.
 """
 
 import os
@@ -21,9 +21,11 @@ from libp2p.io.exceptions import ConnectionClosedError
 
 from node.links.circuit import RelayedStream
 from node.links.rate import Pace
+from node.links.websocket import WebSocketStream
 
 LIBRARY_VARIABLE = "ECONODE_LIBRARY_LINKS"
 READ_BYTES, PACED_BYTES = 64 * 1024, 8 * 1024
+_PACED_FRAMES_BYTES = 32 * 1024
 PLAIN_BYTES_MAX = 65_535 - 16
 """What one Noise message holds beside its authentication tag."""
 _LENGTH_BYTES = 2
@@ -35,8 +37,9 @@ class Wire(Protocol):
     """One task reads. Several may write, one after the other."""
 
     async def read(self, pace: Pace | None = None) -> bytes:
-        """What has arrived, at least one byte. Raises what ended the connection. With `pace` it is
-        one large message or a few small ones, and decrypting them is owed there."""
+        """What has arrived. Raises what ended the connection. With `pace` it is one large message
+        or a few small ones, and decrypting them is owed there. It is at least one byte, except of
+        a WebSocket with `pace`: there each read of the socket needs a turn."""
 
     def write_now(self, data: bytes) -> memoryview:
         """Write what goes without waiting; gives what `write_rest` must still write. Raises
@@ -49,11 +52,15 @@ class Wire(Protocol):
 def open_wire(secured: Any) -> Wire:
     """The wire of a connection whose handshake is done. Nobody else may read or write it then."""
     is_library = os.environ.get(LIBRARY_VARIABLE, "0") not in ("", "0")
-    return LibraryWire(secured) if is_library or find_relay(secured) else DirectWire(secured)
+    below = find_tcp(secured)
+    has_tls = isinstance(below, WebSocketStream) and below.tls is not None
+    if is_library or has_tls or find_relay(secured):
+        return LibraryWire(secured)
+    return DirectWire(secured)
 
 
 def find_tcp(secured: Any) -> Any:
-    """libp2p's TCP stream below a secured connection; or a RelayedStream."""
+    """libp2p's TCP stream below a secured connection; or a WebSocketStream or RelayedStream."""
     return secured.conn.read_writer.read_write_closer.stream
 
 
@@ -95,6 +102,7 @@ class DirectWire:
     def __init__(self, secured: Any) -> None:
         tcp = find_tcp(secured)
         self._socket: trio.socket.SocketType = tcp.stream.socket
+        self._framing = tcp.framing if isinstance(tcp, WebSocketStream) else None
         noise = secured.conn.noise_state.noise_protocol
         self._inward, self._outward = noise.cipher_state_decrypt, noise.cipher_state_encrypt
         """Their counters go on here. The library's way to the cipher takes longer than that."""
@@ -111,11 +119,15 @@ class DirectWire:
         while not data:
             await trio.lowlevel.wait_readable(self._socket)
             data = self.read_now(pace)
+            if pace and self._framing:
+                break
         return data
 
     def read_now(self, pace: Pace | None = None) -> bytes:
         """`read` without waiting, so it may give nothing. Not before the first `read`."""
         size = max(PACED_BYTES, self._due - len(self._partial)) if pace else READ_BYTES
+        if pace and self._framing:
+            size = min(size, _PACED_FRAMES_BYTES)
         try:
             received = os.read(self._socket.fileno(), size)
         except BlockingIOError:
@@ -124,11 +136,10 @@ class DirectWire:
             raise ConnectionClosedError("reset by the peer", transport="tcp") from error
         if not received:
             raise ConnectionClosedError("closed by the peer", transport="tcp")
-        if pace is None:
-            return self._open(received)
-        began = time.thread_time()
-        data = self._open(received)
-        pace.owe(time.thread_time() - began)
+        began = time.thread_time() if pace else 0.0
+        data = self._open(self._framing.unwrap(received) if self._framing else received)
+        if pace:
+            pace.owe(time.thread_time() - began)
         return data
 
     def fileno(self) -> int:
@@ -167,7 +178,8 @@ class DirectWire:
             self._outward.n += 1
             sealed = self._encrypt(nonce, data[at : at + PLAIN_BYTES_MAX], None)
             parts += (len(sealed).to_bytes(_LENGTH_BYTES), sealed)
-        return self._send(memoryview(b"".join(parts)))
+        joined = b"".join(parts)
+        return self._send(memoryview(self._framing.wrap(joined) if self._framing else joined))
 
     async def write_rest(self, rest: memoryview) -> None:
         while rest:

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import closing
 
 from node.client import client
-from node.home.addresses import find_dialable
+from node.home.addresses import find_dialable, is_websocket, read_websocket
 from node.home.folder import Home
 from node.machine.local_time import tell_clock
 from node.maintenance.doctor import (
@@ -25,6 +25,7 @@ from node.maintenance.doctor import (
 from node.maintenance.doctor_clock import check_clock
 from node.problem import Problem
 from node.schemas.service import Status
+from node.text.causes import name_cause
 
 CONNECT_S_MAX = 2.0
 _TCP = re.compile(r"/(ip4|ip6|dns|dns4|dns6)/([^/]+)/tcp/(\d+)(?:/.*)?")
@@ -64,16 +65,26 @@ def check_reachable(home: Home) -> Iterator[Finding]:
     dialled = [*config.network.announce, *told] or [find_dialable(item) for item in listen]
     ports = {parse_tcp(item)[1] for item in listen}
     for address in dict.fromkeys(dialled):
-        host, port = parse_tcp(address)
-        error = try_connect(host, port) if is_running else ""
-        if error:
+        port = parse_tcp(address)[1]
+        error = _try_dial(address) if is_running else ""
+        is_proxied = is_websocket(address) and any(map(is_websocket, listen))
+        if is_websocket(address) and (error or not is_proxied):
+            yield Finding(
+                "reachable",
+                "warn",
+                f"others dial {address}, which opens no WebSocket from here:"
+                f" {error or 'this node listens on no /ws address'}",
+                "listen on an address that ends in /ws, and have the proxy pass Upgrade requests"
+                " on to it (docs/deploy.md)",
+            )
+        elif error:
             yield Finding(
                 "reachable",
                 "warn",
                 f"others dial {address}, which does not answer from here: {error}",
                 "forward that port to this machine, or announce another: [network] announce",
             )
-        elif port not in ports and 0 not in ports:
+        elif port not in ports and 0 not in ports and not is_proxied:
             yield Finding(
                 "reachable",
                 "warn",
@@ -194,6 +205,27 @@ def try_connect(host: str, port: int) -> str:
         return error.strerror or str(error)
     except UnicodeError:
         return "no host has such a name"
+
+
+def _try_dial(address: str) -> str:
+    """`try_connect` for a multiaddr. A proxy accepts connections whether or not a node is behind
+    it, so a WebSocket is opened as a peer would."""
+    if not is_websocket(address):
+        return try_connect(*parse_tcp(address))
+    import trio
+
+    from node.links.web_dial import open_websocket  # takes seconds on a slow machine
+
+    async def look() -> str:
+        with trio.move_on_after(CONNECT_S_MAX):
+            await (await open_websocket(read_websocket(address))).close()
+            return ""
+        return f"no answer in {CONNECT_S_MAX:.0f} s"
+
+    try:
+        return trio.run(look)
+    except Exception as error:  # names, sockets, TLS and HTTP each have their own
+        return name_cause(error)
 
 
 def _try_bind(host: str, port: int) -> str:

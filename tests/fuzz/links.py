@@ -10,6 +10,7 @@ from typing import Any
 
 from libp2p.host.autonat.pb.autonat_pb2 import Message as AutoNat
 from libp2p.identity.identify.pb.identify_pb2 import Identify
+from libp2p.io.exceptions import ConnectionClosedError
 from libp2p.peer.id import ID
 from libp2p.pubsub.pb import rpc_pb2
 from libp2p.pubsub.validators import signature_validator
@@ -22,12 +23,14 @@ from zeroconf import DNSIncoming
 
 from devnet.vectors.places import CLIENT
 from identity.errors import InvalidBytes
+from node.home.addresses import is_websocket, read_websocket
 from node.links import gossip, gossip_control, libp2p_shims
 from node.links.circuit import RelayedStream, is_circuit, read_circuit, receive_message
 from node.links.host import make_peer_id, read_public_key
 from node.links.punch import read_place
 from node.links.relayed import _read_place as read_first_place
 from node.links.stream import BoundedStream
+from node.links.websocket import Framing
 from node.links.yamux import INBOUND_STREAMS_MAX, REPLY_BYTES_MAX, BoundedYamux
 from node.nearby.packets import PACKET_BYTES_MAX, is_question, list_statements
 from node.nearby.places import is_near
@@ -125,7 +128,33 @@ def read_packet(data: bytes) -> str:
 
 def read_address(data: bytes) -> object:
     """An address in a card or an invitation."""
-    return read_circuit(data.decode(errors="replace"))
+    text = data.decode(errors="replace")
+    if is_websocket(text):
+        assert read_websocket(text).authority.isprintable()
+    return read_circuit(text)
+
+
+def make_websocket() -> list[bytes]:
+    """What a client sends: its request alone, and with data, a ping and its goodbye."""
+    request = (
+        b"GET / HTTP/1.1\r\nHost: a\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
+        b"Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\nSec-WebSocket-Version: 13\r\n\r\n"
+    )
+    frames = b"\x82\x84mask data" + b"\x89\x80mask" + b"\x88\x80mask"
+    refusal = b"HTTP/1.1 502 Bad Gateway\r\nContent-Length: 2\r\n\r\nno"
+    return [request, request + frames.replace(b" ", b""), refusal]
+
+
+def read_websocket_stream(data: bytes) -> object:
+    """As a response to a client; and as a request to a server, with the frames that follow."""
+    with suppress(ConnectionClosedError):
+        Framing("a").unwrap(data)
+    server = Framing()
+    head, end, frames = data.partition(b"\r\n\r\n")
+    found = b"".join(server.unwrap(part) for part in (head + end, frames[:7], frames[7:]) if part)
+    assert len(found) <= len(data)
+    assert len(server.take_owed()) <= 512
+    return f"open: {server.is_open}"
 
 
 def read_yamux(data: bytes) -> None:

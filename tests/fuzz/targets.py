@@ -181,6 +181,9 @@ TARGETS: dict[str, Target] = {
         links.read_negotiation, BAD_STREAM, lambda: [b"\x13/multistream/1.0.0\n"]
     ),
     "yamux": Target(links.read_yamux, (YamuxViolation, ConnectionClosedError), seeds.make_yamux),
+    "websocket": Target(
+        links.read_websocket_stream, (ConnectionClosedError,), links.make_websocket
+    ),
     "identify": Target(links.read_identify, BAD_STREAM, lambda: seeds.make_libp2p()["identify"]),
     "autonat": Target(links.read_dial_request, BAD_STREAM, lambda: seeds.make_libp2p()["autonat"]),
     "relay": Target(links.read_relay_request, BAD_STREAM, lambda: seeds.make_libp2p()["relay"]),
@@ -240,7 +243,11 @@ TARGETS: dict[str, Target] = {
     "evidence-file": Target(decode_file, (InvalidBytes,), lambda: [seeds.make_evidence()]),
     "genesis": Target(decode_genesis, (InvalidGenesis,), seeds.make_genesis),
     "invitation": Target(read_invitation, (InvalidInvitation,), seeds.make_invitations),
-    "address": Target(links.read_address, (ValueError,), lambda: [seeds.make_circuit()]),
+    "address": Target(
+        links.read_address,
+        (ValueError,),
+        lambda: [seeds.make_circuit(), b"/dns4/a.example/tcp/443/tls/ws"],
+    ),
     "account": Target(read_account, (InvalidKey,), lambda: seeds.list_vectors("peer-ids")),
     "sealed": Target(open_sealed, (InvalidSeal,), seeds.make_sealed),
 }

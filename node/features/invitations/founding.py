@@ -14,7 +14,7 @@ import msgspec
 import trio
 
 from identity.schema import TimeMs
-from node.home.addresses import check_dialable
+from node.home.addresses import check_dialable, is_websocket
 from node.home.credits import FOUNDER_BOND, FOUNDER_FREE
 from node.home.folder import Home
 from node.problem import Problem
@@ -56,6 +56,10 @@ def read_founders(text: str) -> Founders:
         remedy = "such as village=a.example:4710,b.example:4710"
         detail = f"expected NAME=ADDRESS,ADDRESS, got {text!r}"
         raise Problem("invalid-founders", detail, where=where, remedy=remedy)
+    for address in filter(is_websocket, found):
+        remedy = "name their TCP ports, or make the genesis with `econode genesis`"
+        detail = f"founders meet over plain TCP, and {address} is a WebSocket"
+        raise Problem("invalid-founders", detail, where=where, remedy=remedy)
     return Founders(name.strip(), tuple(found))
 
 
@@ -82,7 +86,7 @@ class Meeting:
 
     async def run(self, listen: str) -> None:
         """Raises Problem and OSError."""
-        _, _, host, _, port = listen.split("/")
+        host, port = listen.split("/")[2:5:2]
         async with trio.open_nursery() as nursery:
             serve = partial(trio.serve_tcp, self._answer, int(port), host=host)
             await nursery.start(serve)

@@ -5,11 +5,13 @@ import contextlib
 import tempfile
 from pathlib import Path
 
+import msgspec
 import trio
 
 from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id
-from node.links.host import NO_STREAM
+from node.links.host import DIAL_SECONDS_MAX, NO_STREAM, Host
+from node.links.names import resolve
 from node.links.transport import LinkInfo, PeerAddress, Transport
 from node.machine.clock import read_timer_ms
 from node.problem import Problem
@@ -19,7 +21,7 @@ from node.replication.blobs import Blobs
 from protocols.blob_messages import BlobWant, Message
 from protocols.economy.operations.operation import BLOB_BYTES_MAX
 from protocols.genesis import GENESIS_BYTES_MAX, Genesis, InvalidGenesis, decode_genesis
-from protocols.invitation import Invitation
+from protocols.invitation import Contact, Invitation
 from protocols.router import decode_frame, encode_frame
 
 LISTEN = "/ip4/127.0.0.1/tcp/0"
@@ -27,6 +29,28 @@ LISTEN = "/ip4/127.0.0.1/tcp/0"
 FETCH_SECONDS_MAX = 30.0
 ASK_SECONDS = 1.0
 LOOK_SECONDS = 0.05
+
+
+async def choose_contacts(invitation: Invitation) -> Invitation:
+    """The invitation with one address for each node: the first, if the node answers there, and
+    otherwise the last, which is its WebSocket."""
+    chosen = {each.peer: each for each in invitation.contacts}
+    first = {each.peer: each for each in reversed(invitation.contacts)}
+    host = Host(invitation.seed, is_reserved=lambda _: True, on_inbound=lambda _: None)
+
+    async def look(contact: Contact) -> None:
+        with contextlib.suppress(OSError):  # a name that nobody knows here
+            for place in await resolve(contact.address):
+                if await host.is_at(contact.peer, place):
+                    chosen[contact.peer] = contact
+                    return
+
+    with trio.move_on_after(DIAL_SECONDS_MAX):
+        async with trio.open_nursery() as nursery:
+            for peer, contact in first.items():
+                if contact != chosen[peer]:
+                    nursery.start_soon(look, contact)
+    return msgspec.structs.replace(invitation, contacts=tuple(chosen.values()))
 
 
 async def fetch_genesis(invitation: Invitation) -> Genesis:

@@ -6,7 +6,7 @@ import secrets
 
 from node.features.invitations.book import ID_DIGITS, InvitationBook, derive_key
 from node.features.invitations.schemas import Invitation, InvitationLine, InvitationOrder
-from node.home.addresses import is_wildcard
+from node.home.addresses import is_websocket, is_wildcard
 from node.links.circuit import is_circuit
 from node.place import NodeContext
 from node.problem import Problem
@@ -78,7 +78,8 @@ class InvitationService:
 
 
 def _list_contacts(node: NodeContext) -> tuple[Contact, ...]:
-    """This node, and members that are linked now. Raises Problem."""
+    """This node, and members that are linked now: the first address of each, and its first
+    WebSocket, for newcomers that may only speak HTTP. Raises Problem."""
     told = {peer.public_key: peer.multiaddr for peer in reversed(node.list_peers())}
     addresses = {node.key.public: node.list_own_addresses()}
     for link in node.transport.links():
@@ -86,9 +87,10 @@ def _list_contacts(node: NodeContext) -> tuple[Contact, ...]:
             card = node.logs.directory.get_card(link.peer)
             addresses[link.peer] = (*(card.addresses if card else ()), told.get(link.peer, ""))
     contacts = [
-        Contact(peer, dialable[0])
+        Contact(peer, address)
         for peer, listed in addresses.items()
         if (dialable := [a for a in listed if a and not is_wildcard(a) and not is_circuit(a)])
+        for address in dict.fromkeys([dialable[0], max(dialable, key=is_websocket)])
     ]
     if not contacts:
         raise Problem(

@@ -144,6 +144,10 @@ def enter(home: "Home", invitation: "Invitation", listen: list[str], as_json: bo
 
     is_begun = _is_begun(home, invitation)
     listen = choose_listening(home, listen)
+    if len({each.peer for each in invitation.contacts}) < len(invitation.contacts):
+        from node.features.invitations.genesis import choose_contacts
+
+        invitation = _run(choose_contacts, invitation)
     if is_begun:
         genesis = home.load_genesis()
     else:
