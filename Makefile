@@ -1,7 +1,7 @@
 # Everything a person or CI does with Econode; `make` lists it. Needs Python 3.11 to 3.14 with venv.
 .SUFFIXES:
 .NOTPARALLEL:
-.PHONY: help setup setup-dev setup-market setup-mcp setup-a2a setup-otel setup-scripts example examples-test guest test test-full lint types api-test browser-test check devnet jobs soak chaos bench sim-nightly market-nightly fuzz fuzz-nightly lock debian-test image-test install-test clean alerts-check deploy-check
+.PHONY: help setup setup-dev setup-market setup-mcp setup-a2a setup-otel setup-dask setup-scripts example examples-test guest test test-full lint types api-test browser-test check devnet jobs soak chaos bench sim-nightly market-nightly fuzz fuzz-nightly lock debian-test image-test install-test clean alerts-check deploy-check
 
 BIN = .venv/bin
 ARGS =
@@ -12,7 +12,7 @@ WORKERS = 3
 PYTEST = $(BIN)/python -m pytest -n $(WORKERS) --dist loadfile
 
 # The extras that .venv has: `make setup` lifts them with the rest, and puts them into a new .venv.
-EXTRAS := $(wildcard $(patsubst %,.venv/%.stamp,market mcp a2a otel scripts))
+EXTRAS := $(wildcard $(patsubst %,.venv/%.stamp,market mcp a2a otel dask scripts))
 
 # What was made by a Python that has gone, or in another folder, is made anew.
 ifneq ($(wildcard .venv/run.stamp),)
@@ -27,7 +27,7 @@ help: ## List these targets
 setup: .venv/project.stamp $(EXTRAS) ## Make .venv with the locked dependencies and the command econode
 	@:
 
-setup-dev: .venv/project.stamp .venv/dev.stamp .venv/mcp.stamp .venv/a2a.stamp .venv/otel.stamp .venv/scripts.stamp ## The same, with the tools for tests and checks
+setup-dev: .venv/project.stamp .venv/dev.stamp .venv/mcp.stamp .venv/a2a.stamp .venv/otel.stamp .venv/dask.stamp .venv/scripts.stamp ## The same, with the tools for tests and checks
 	@:
 
 setup-market: .venv/project.stamp .venv/market.stamp ## The same as setup, with the solver CP-SAT for auctions of bundles
@@ -40,6 +40,9 @@ setup-a2a: .venv/project.stamp .venv/a2a.stamp ## The same as setup, with what `
 	@:
 
 setup-otel: .venv/project.stamp .venv/otel.stamp ## The same as setup, with what sends spans to OpenTelemetry
+	@:
+
+setup-dask: .venv/project.stamp .venv/dask.stamp ## The same as setup, with what `econode serve --dask` needs
 	@:
 
 setup-scripts: .venv/project.stamp .venv/scripts.stamp ## The same as setup, with what runs scripts that come with tasks
@@ -68,6 +71,10 @@ setup-scripts: .venv/project.stamp .venv/scripts.stamp ## The same as setup, wit
 
 .venv/otel.stamp: .venv/run.stamp requirements/requirements-otel.lock
 	@sh requirements/install.sh otel
+	@touch $@
+
+.venv/dask.stamp: .venv/run.stamp requirements/requirements-dask.lock
+	@sh requirements/install.sh dask
 	@touch $@
 
 .venv/scripts.stamp: .venv/project.stamp requirements/requirements-scripts.lock

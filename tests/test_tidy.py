@@ -204,7 +204,7 @@ def test_the_build_is_pinned_as_in_the_input_file():
     assert _pins("build.in") == set(_pyproject()["build-system"]["requires"])
 
 
-@pytest.mark.parametrize("extra", [None, "market", "mcp", "a2a", "otel"])
+@pytest.mark.parametrize("extra", [None, "market", "mcp", "a2a", "otel", "dask"])
 def test_locked_versions_lie_within_the_ranges(extra):
     project = _pyproject()["project"]
     ranges = project["optional-dependencies"][extra] if extra else project["dependencies"]

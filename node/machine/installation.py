@@ -16,6 +16,7 @@ EXTRAS = {
     "mcp": ["mcp>=2.4,<3"],
     "a2a": ["a2a-sdk[http-server]>=1.4,<2"],
     "otel": ["opentelemetry-sdk>=1.45,<2", "opentelemetry-exporter-otlp-proto-http>=1.45,<2"],
+    "dask": ["distributed>=2026.11,<2028"],
     "scripts": ["wasmtime==51.0.0"],
 }
 """As in pyproject.toml, which an installation does not have; a test compares them."""

@@ -21,6 +21,7 @@ def test_the_extras_are_those_of_the_package():
     [
         *(("mcp", "1.26.0", False), ("mcp", "2.4", True), ("mcp", "2.10.1", True)),
         *(("mcp", "3.0.0", False), ("a2a-sdk", "0.3.1", False), ("wasmtime", "45.0.0", False)),
+        *(("distributed", "2024.1.0", False), ("distributed", "2027.1.0", True)),
     ],
 )
 def test_versions_are_compared_by_their_numbers(monkeypatch, package, version, fits):

@@ -3,6 +3,7 @@ node restarts, and prints each task that the program finishes."""
 
 import signal
 import time
+from collections.abc import Callable
 from contextlib import closing
 from queue import Empty, SimpleQueue
 from typing import Any
@@ -31,9 +32,19 @@ Events = SimpleQueue[Ended | None]
 """What was done, and None for Ctrl-C: a signal may come while something else is put."""
 
 
-def lend(home: Home, program: Program, terms: dict[str, Any], as_json: bool) -> dict[str, Any]:
+def lend(
+    home: Home,
+    program: Program,
+    terms: dict[str, Any],
+    as_json: bool,
+    count_room: Callable[[], int] | None = None,
+) -> dict[str, Any]:
     """Lend the program with these terms until Ctrl-C or SIGTERM; then what it was and did. Raises
-    Problem for what the node refuses."""
+    Problem for what the node refuses.
+
+    `count_room` says how many of the terms' `jobs` can run now. While none can, the offer is
+    withdrawn.
+    """
     events: Events = SimpleQueue()
     host = Host(program.run, program.judge, jobs=terms["jobs"], tell=events.put)
     given: dict[str, Any] = {
@@ -43,7 +54,7 @@ def lend(home: Home, program: Program, terms: dict[str, Any], as_json: bool) -> 
     }
     wanted = OfferRequest(**terms, **given)
     host.start()
-    with closing(host), closing(_Lease(home, host, wanted, as_json)) as lease:
+    with closing(host), closing(_Lease(home, host, wanted, as_json, count_room)) as lease:
         return _Session(lease, events, as_json).run(program.tried[0] if program.tried else None)
 
 
@@ -54,7 +65,15 @@ class _Lease:
     `offer` is the node's last response; None while the node is unreachable.
     """
 
-    def __init__(self, home: Home, host: Host, wanted: OfferRequest, as_json: bool) -> None:
+    def __init__(
+        self,
+        home: Home,
+        host: Host,
+        wanted: OfferRequest,
+        as_json: bool,
+        count_room: Callable[[], int] | None = None,
+    ) -> None:
+        self._count_room, self._jobs_max, self._room = count_room, wanted.jobs, -1
         self._home, self._host, self._wanted, self._as_json = home, host, wanted, as_json
         self._client: NodeClient | None = None
         self._obstacle = self._warning = ""
@@ -62,6 +81,7 @@ class _Lease:
 
     def begin(self, sample: OfferSample | None) -> Offer:
         """Raises Problem for what is refused."""
+        self._follow_room()
         self.offer = self._lend()
         # A node that is started again must not choose anew: that would be another capability.
         self._wanted = msgspec.structs.replace(self._wanted, verification=self.offer.verification)
@@ -71,6 +91,9 @@ class _Lease:
 
     def renew(self) -> None:
         """Raises Problem for what is refused from now on."""
+        if not self._follow_room():
+            self.withdraw()
+            return
         try:
             offer = self._lend()
         except Problem as problem:
@@ -104,6 +127,17 @@ class _Lease:
         if self._client is not None:
             self._client.close()
             self._client = None
+
+    def _follow_room(self) -> bool:
+        """Adopt the room that there is now; False if there is none."""
+        if self._count_room is None:
+            return True
+        before, self._room = self._room, min(self._count_room(), self._jobs_max)
+        self._wanted = msgspec.structs.replace(self._wanted, jobs=max(self._room, 1))
+        if self._room != before:
+            none = "the cluster has no room: the offer is withdrawn until it has"
+            hint(f"tasks at once: {self._room}" if self._room else none, self._as_json)
+        return self._room > 0
 
     def _lend(self) -> Offer:
         offer = self._connect().offers.lend(self._wanted)

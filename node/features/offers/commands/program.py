@@ -71,16 +71,35 @@ def open_program(
     limits that replace those of config.toml. Raises Problem for a program that cannot run."""
     limits = read_limits(load_config(home.config_path), own)
     targets = [target] if judge is None else [target, judge]
-    with ExitStack() as stack:
-        try:
-            if kind == "function":
-                yield _open_functions(stack, targets, jobs, limits, own or {})
-            elif kind == "mcp":
-                yield _open_tool(stack, target, tool, limits)
-            else:
-                yield _open_services(stack, kind, targets, jobs, limits)
-        except CannotServe as error:
-            raise Problem("cannot-serve", str(error), remedy="nothing was offered") from None
+    with refusing(), ExitStack() as stack:
+        if kind == "mcp":
+            yield _open_tool(stack, target, tool, limits)
+        else:
+            yield open_processes(stack, kind, targets, jobs, limits, own or {}, Path.cwd())
+
+
+@contextmanager
+def refusing() -> Iterator[None]:
+    """Turn CannotServe into a Problem."""
+    try:
+        yield
+    except CannotServe as error:
+        raise Problem("cannot-serve", str(error), remedy="nothing was offered") from None
+
+
+def open_processes(
+    stack: ExitStack,
+    kind: Literal["function", "command", "http"],
+    targets: list[str],
+    jobs: int,
+    limits: Limits,
+    own: Iterable[str],
+    folder: Path,
+) -> Program:
+    """Start the program and its judge on this machine, in `folder`. Raises CannotServe."""
+    if kind == "function":
+        return _open_functions(stack, targets, jobs, limits, own, folder)
+    return _open_services(stack, kind, targets, jobs, limits, folder)
 
 
 def check_terms(name: str, version: str, verification: str | None, answers: str = "") -> None:
@@ -131,11 +150,16 @@ def _try(program: Program, sample: bytes) -> bytes:
 
 
 def _open_functions(
-    stack: ExitStack, targets: list[str], jobs: int, limits: Limits, own: Iterable[str]
+    stack: ExitStack,
+    targets: list[str],
+    jobs: int,
+    limits: Limits,
+    own: Iterable[str],
+    folder: Path,
 ) -> Program:
     """A function's process gets only the limits that were named: it may hold a large model."""
     named = {key: getattr(limits, key) for key in own if key in rlimits.KEYS}
-    found = [Workers(each, Path.cwd(), jobs, limits.wall_s, named) for each in targets]
+    found = [Workers(each, folder, jobs, limits.wall_s, named) for each in targets]
     said = [stack.enter_context(closing(each)).start() for each in found]
     return Program(
         found[0].run,
@@ -168,8 +192,8 @@ def _open_services(
     targets: list[str],
     jobs: int,
     limits: Limits,
+    folder: Path,
 ) -> Program:
-    folder = Path.cwd()
     specs = [_make_spec(kind, each, folder) for each in targets]
     scratch = stack.enter_context(tempfile.TemporaryDirectory(prefix="econode-serve-"))
     executor = Executor(specs, limits, jobs * len(specs), Path(scratch), folder)

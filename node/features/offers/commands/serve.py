@@ -1,18 +1,23 @@
 """econode serve: offers a function, a command or a URL to the network for as long as it runs."""
 
+import re
+from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, NamedTuple
 
 import typer
 
-from node.commands.common import HomeOption, JsonOption, open_client, open_home, show
+from node.commands.common import HomeOption, JsonOption, hint, open_client, open_home, show
 from node.features.tasks.commands.inputs import read_file
 from node.features.tasks.commands.verdicts import AMOUNT_MAX
 
 if TYPE_CHECKING:
     from node.features.offers.commands.program import Kind
+    from node.home.folder import Home
 
 SAMPLE = b"to be or not to be\n"
+_JOBS_MAX = 256
 
 FunctionArgument = Annotated[
     str | None,
@@ -91,7 +96,22 @@ JudgeOption = Annotated[
 SampleOption = Annotated[
     Path | None, typer.Option(metavar="FILE", help="An input for a test run before offering.")
 ]
-JobsOption = Annotated[int, typer.Option(min=1, max=256, help="Number of tasks to run at once.")]
+JobsOption = Annotated[
+    int | None,
+    typer.Option(
+        min=1,
+        max=_JOBS_MAX,
+        help="Number of tasks to run at once. [1; with --dask, the threads of its workers]",
+    ),
+]
+DaskOption = Annotated[
+    str | None,
+    typer.Option(
+        metavar="ADDRESS",
+        help="Run the function or command on the workers of your Dask scheduler. Needs the extra"
+        " `dask`: make setup-dask.",
+    ),
+]
 LimitOption = Annotated[
     list[str] | None,
     typer.Option(
@@ -116,10 +136,11 @@ def serve(
     answers: AnswersOption = "",
     judge: JudgeOption = None,
     sample: SampleOption = None,
-    jobs: JobsOption = 1,
+    jobs: JobsOption = None,
     home: HomeOption = None,
     json: JsonOption = False,
     limit: LimitOption = None,
+    dask: DaskOption = None,
 ) -> None:
     """Offer a function of yours to the network.
 
@@ -136,32 +157,89 @@ def serve(
       econode serve words:count_words --price 5
       econode serve --command "wc -w" --name word-count
       econode serve model:train --jobs 4 --limit wall_s=2h
+      econode serve model:train --dask tcp://127.0.0.1:8786
       econode serve mood:label --answers glad,sad,angry
       econode serve --mcp "python weather.py" --tool forecast --sample city.json
     """
     kind, target = _choose(function, command, http, mcp)
     _check_company(kind, name, tool, judge, verification)
     given = SAMPLE if sample is None else read_file(sample)
+    _check_dask(kind, dask)
     open_client(home).close()  # whether the node runs is said before anything starts
 
+    from node.features.offers.commands.program import check_terms
+
+    check_terms(name or "function", version, verification, answers)
+    terms: dict[str, Any] = {"name": name, "version": version, "answers": answers, "price": price}
+    terms |= {"specification": specification, "verification": verification}
+    terms |= {"jobs": jobs or (1 if dask is None else _JOBS_MAX)}
+    source = _Source(kind, target, judge, tool, dask, limit or [])
+    show(_offer(open_home(home), source, terms, given, json), json, list)
+
+
+class _Source(NamedTuple):
+    """The options that say what runs, where, and under which limits."""
+
+    kind: "Kind"
+    target: str
+    judge: str | None
+    tool: str | None
+    dask: str | None
+    limits: list[str]
+
+
+def _offer(
+    home: "Home", source: _Source, terms: dict[str, Any], sample: bytes, as_json: bool
+) -> dict[str, Any]:
+    """Start the program, test it, and lend it until Ctrl-C."""
     from node.features.offers.commands.lease import lend
     from node.features.offers.commands.limits import read_own_limits, select_for_node
     from node.features.offers.commands.program import check_terms, open_program, try_program
 
-    check_terms(name or "function", version, verification, answers)
-    node_home = open_home(home)
-    own = read_own_limits(node_home, kind, limit or [])
-    with open_program(node_home, kind, target, jobs, judge=judge, tool=tool, own=own) as program:
-        name = name or program.name
-        check_terms(name, version, verification, answers)
-        terms: dict[str, Any] = {"name": name, "version": version, "answers": answers}
-        terms |= {"price": price, "jobs": jobs, "limits": select_for_node(own)}
-        terms |= {
-            "specification": program.specification if specification is None else specification,
-            "verification": try_program(program, given, "votes" if answers else verification),
-        }
-        document = lend(node_home, program, terms, json)
-    show(document, json, list)
+    kind, target, judge, tool, dask, limits = source
+    own, cluster = read_own_limits(home, kind, limits), None
+    with ExitStack() as stack:
+        if dask is None:
+            opened = open_program(
+                home, kind, target, terms["jobs"], judge=judge, tool=tool, own=own
+            )
+            program = stack.enter_context(opened)
+        else:
+            from node.features.offers.commands.cluster import open_cluster
+
+            assert kind in ("function", "command")
+            targets = (target,) if judge is None else (target, judge)
+            tell = partial(hint, as_json=as_json)
+            cluster = stack.enter_context(open_cluster(home, dask, kind, targets, own, tell))
+            program = cluster.start()
+        terms = terms | {"name": terms["name"] or program.name, "limits": select_for_node(own)}
+        check_terms(terms["name"], terms["version"], terms["verification"], terms["answers"])
+        if terms["specification"] is None:
+            terms["specification"] = program.specification
+        way = try_program(program, sample, "votes" if terms["answers"] else terms["verification"])
+        if cluster is not None:
+            digest = program.tried[0].output if way in (None, "exact") else None
+            cluster.admit_workers(sample, digest)
+        count_room = None if cluster is None else cluster.count_room
+        return lend(home, program, terms | {"verification": way}, as_json, count_room)
+
+
+def _check_dask(kind: str, address: str | None) -> None:
+    if address is None:
+        return
+    if kind not in ("function", "command"):
+        raise typer.BadParameter(
+            "only a function or a command can run on a cluster", param_hint="--dask"
+        )
+    if not re.fullmatch(r"(\w+://)?[^\s/@]+:\d+(/\S*)?", address):
+        raise typer.BadParameter(
+            f"expected the address of a Dask scheduler, such as tcp://127.0.0.1:8786, got"
+            f" {address!r}",
+            param_hint="--dask",
+        )
+    from node.machine.installation import check_extra
+
+    check_extra("distributed", "dask")
 
 
 def _choose(

@@ -1,0 +1,247 @@
+"""Sends the runs of `econode serve --dask` to the owner's Dask cluster, and counts its room.
+
+A worker gets runs once it has passed the sample. One that lacks a file could otherwise reject good
+inputs, and the owner would be fined for that.
+"""
+
+import hashlib
+import logging
+import secrets
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager, suppress
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+from typing import Any, Literal
+
+import dask
+from distributed import Client
+
+from econode.runs import Control, get_control
+from econode.serving import CannotServe, RunFailed
+from node.features.offers.commands import cluster_worker
+from node.features.offers.commands.cluster_worker import Job, Recipe
+from node.features.offers.commands.program import Program, refusing
+from node.home.config import Config
+from node.home.config_file import load_config
+from node.home.folder import Home
+from node.text.causes import name_cause
+
+SILENT_SECONDS_MAX, LOST_SECONDS_MAX = 3.0, 15.0
+"""After the first the cluster has no room; after the second its runs fail."""
+_CONNECT_SECONDS, _RESULT_SECONDS, _END_SECONDS = 5.0, 120.0, 2.0
+_LOOK_SECONDS = 0.5
+_NEEDS = "the scheduler and each worker need the same releases of Python, Dask and Econode as here"
+
+
+@dataclass(slots=True)
+class _Log:
+    """Copies a run's standard error, parts of which may come twice, to its `Control`."""
+
+    control: Control
+    offset: int = 0
+
+    def write(self, start: int, text: bytes) -> None:
+        self.control.errors.write(text[max(self.offset - start, 0) :])
+        self.offset = max(self.offset, start + len(text))
+
+
+class Cluster:
+    """A connection to a Dask scheduler, made again whenever it is lost.
+
+    `tell` gets lines for the owner, from any thread. Raises CannotServe if no scheduler answers.
+    """
+
+    def __init__(self, address: str, recipe: Recipe, tell: Callable[[str], None]) -> None:
+        self._address, self._recipe, self._tell = address, recipe, tell
+        self._logs: dict[str, _Log] = {}
+        self._lock, self._closing = threading.Lock(), threading.Event()
+        self._sample: tuple[bytes, str | None] | None = None
+        self._trials: dict[str, Any] = {}
+        self._verdicts: dict[str, bool] = {}
+        """Whether each worker that is there passed the sample; only `_follow` uses these two."""
+        self._fit: frozenset[str] = frozenset()
+        self._room, self._heard_at = 0, time.monotonic()
+        self._has_judged = False
+        for handler in logging.getLogger("distributed").handlers:
+            handler.setLevel(logging.CRITICAL)  # failures are told here, without tracebacks
+        dask.config.set({"distributed.admin.large-graph-warning-threshold": "1GiB"})
+        try:
+            self._client: Any = self._connect()
+        except Exception as error:  # as in `_follow`
+            raise CannotServe(
+                f"no Dask scheduler answers at {address}: {name_cause(error)}. Give the address"
+                " that `dask scheduler` prints, such as tcp://127.0.0.1:8786"
+            ) from None
+        self._thread = threading.Thread(target=self._follow, daemon=True)
+        self._thread.start()
+
+    def start(self) -> Program:
+        """Load the program on a worker, as soon as there is one. Raises CannotServe."""
+        self._tell(f"waiting for a worker of {self._address} to load the program")
+        try:
+            found = self._compute(partial(cluster_worker.describe, self._recipe), _make_key())
+        except RunFailed as failed:
+            raise CannotServe(f"{failed}; {_NEEDS}") from None
+        if isinstance(found, CannotServe):
+            raise CannotServe(f"on a worker of the Dask cluster: {found}")
+        judge = partial(self._run, True) if len(self._recipe.targets) > 1 else None
+        return replace(found, run=partial(self._run, False), judge=judge)
+
+    def admit_workers(self, sample: bytes, digest: str | None) -> None:
+        """From now on use only workers that run `sample`, with a result of this SHA-256 if one is
+        given. Returns once there is one. Raises CannotServe if all workers fail."""
+        self._sample = sample, digest
+        while not self.count_room():
+            if self._has_judged and not self._fit:
+                raise CannotServe("no worker of the Dask cluster passed the sample")
+            time.sleep(_LOOK_SECONDS / 5)
+
+    def count_room(self) -> int:
+        """The threads of the workers that take runs now."""
+        return self._room if time.monotonic() - self._heard_at < SILENT_SECONDS_MAX else 0
+
+    def close(self) -> None:
+        self._closing.set()
+        self._thread.join(_END_SECONDS)
+        if (client := self._client) is not None:
+            with suppress(Exception):  # the workers then end the processes by themselves, later
+                end = partial(cluster_worker.end_session, self._recipe.session)
+                client.run(end, on_error="ignore", callback_timeout=_END_SECONDS)
+            self._drop()
+
+    # -- runs ----------------------------------------------------------------------------------
+
+    def _run(self, is_judge: bool, data: bytes) -> bytes:
+        """Raises RunFailed."""
+        key = _make_key()
+        log = self._logs[key] = _Log(get_control())
+        try:
+            outcome, start, text = self._compute(Job(self._recipe, key, data, is_judge), key)
+        finally:
+            with self._lock:
+                del self._logs[key]
+        log.write(start, text)
+        if isinstance(outcome, RunFailed):
+            raise outcome
+        return outcome
+
+    def _compute(self, function: Callable[[], Any], key: str) -> Any:
+        """Raises RunFailed. Dask's own errors never reject an input: they are the cluster's."""
+        client, control, woken = self._client, get_control(), threading.Event()
+        workers = None if self._sample is None else self._fit
+        future = None
+        try:
+            self._check(client, workers)
+            future = client.submit(function, key=key, workers=workers and sorted(workers))
+            future.add_done_callback(lambda _: woken.set())
+            with control.stopped_by(woken.set):
+                while not woken.wait(_LOOK_SECONDS):
+                    self._check(client, workers)
+            if control.is_cancelled:
+                raise RunFailed("crashed", "the run was cancelled")
+            return future.result(_RESULT_SECONDS)
+        except RunFailed:
+            raise
+        except Exception as error:  # as in `_follow`
+            raise _fail(f"{type(error).__name__}: {error}") from None
+        finally:
+            if future is not None:
+                future.release()  # which cancels it, if it still runs
+
+    def _check(self, client: Any, workers: frozenset[str] | None) -> None:
+        if client is None or client is not self._client:
+            raise _fail("its scheduler is lost")
+        if workers is not None and workers.isdisjoint(self._fit):
+            raise _fail("its workers have gone")
+
+    def _take_news(self, event: tuple[float, Any]) -> None:
+        key, start, text, progress = event[1]
+        with self._lock:
+            if (log := self._logs.get(key)) is not None:
+                log.write(start, text)
+                log.control.report(progress)
+
+    # -- following the cluster -----------------------------------------------------------------
+
+    def _connect(self) -> Any:
+        client = Client(self._address, timeout=_CONNECT_SECONDS, set_as_default=False)
+        client.subscribe_topic(self._recipe.session, self._take_news)
+        return client
+
+    def _follow(self) -> None:
+        while not self._closing.wait(_LOOK_SECONDS):
+            try:
+                self._client = self._client or self._connect()
+                self._look(self._client)
+            # Dask reports a lost connection in many types, asyncio's cancellation among them.
+            except BaseException as error:
+                if self._client is not None and not self._closing.is_set():
+                    self._tell(f"the Dask scheduler is lost: {name_cause(error)}")
+                    self._drop()
+
+    def _drop(self) -> None:
+        client, self._client = self._client, None
+        self._room, self._fit, self._trials, self._verdicts = 0, frozenset(), {}, {}
+        if client is not None:
+            with suppress(Exception):  # it is lost already
+                client.close(_END_SECONDS)
+
+    def _look(self, client: Any) -> None:
+        if client.status != "running":
+            raise ConnectionError("it closed the connection")
+        ask = partial(client.sync, callback_timeout=LOST_SECONDS_MAX)
+        present, running = ask(client.scheduler.ncores), ask(client.scheduler.ncores_running)
+        self._verdicts = {x: verdict for x, verdict in self._verdicts.items() if x in present}
+        self._trials = {x: future for x, future in self._trials.items() if x in present}
+        if self._sample is not None:
+            for worker in present.keys() - self._verdicts.keys():
+                self._try(client, worker, *self._sample)
+        self._fit = frozenset(worker for worker, is_fit in self._verdicts.items() if is_fit)
+        self._room = sum(running.get(worker, 0) for worker in self._fit)
+        self._has_judged = bool(self._verdicts) and not self._trials
+        self._heard_at = time.monotonic()
+
+    def _try(self, client: Any, worker: str, sample: bytes, digest: str | None) -> None:
+        """Give a new worker the sample, or note its verdict once it has finished."""
+        if worker not in self._trials:
+            key = _make_key()
+            job = Job(self._recipe, key, sample)
+            self._trials[worker] = client.submit(job, key=key, workers=[worker])
+        if not self._trials[worker].done():
+            return
+        try:
+            outcome = self._trials.pop(worker).result(LOST_SECONDS_MAX)[0]
+        except Exception as error:  # as in `_follow`
+            outcome = f"{type(error).__name__}: {error}; {_NEEDS}"
+        if isinstance(outcome, bytes) and digest not in (None, hashlib.sha256(outcome).hexdigest()):
+            outcome = "its result differs from the first worker's"
+        self._verdicts[worker] = isinstance(outcome, bytes)
+        if not self._verdicts[worker]:
+            self._tell(f"the worker {worker} gets no runs, as it failed the sample: {outcome!s}")
+
+
+@contextmanager
+def open_cluster(
+    home: Home,
+    address: str,
+    kind: Literal["function", "command"],
+    targets: tuple[str, ...],
+    own: dict[str, Any],
+    tell: Callable[[str], None],
+) -> Iterator[Cluster]:
+    """The cluster, until the end of the block. Raises Problem in place of CannotServe."""
+    settings = Config(limits=load_config(home.config_path).limits)
+    recipe = Recipe(_make_key(), kind, targets, Path.cwd(), settings, own)
+    with refusing(), closing(Cluster(address, recipe, tell)) as cluster:
+        yield cluster
+
+
+def _make_key() -> str:
+    return f"econode-{secrets.token_hex(16)}"
+
+
+def _fail(reason: str) -> RunFailed:
+    return RunFailed("unreachable", f"the Dask cluster failed: {reason}", is_passing=True)

@@ -1,0 +1,165 @@
+"""The part of `econode serve --dask` that runs on the workers of a Dask cluster.
+
+Dask cannot stop a running task, so the owner's program runs in processes of its own, as it does
+without a cluster: with the same limits, and the same codes for rejected inputs.
+"""
+
+import multiprocessing
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any, Literal
+
+from distributed import Reschedule, get_worker
+
+from econode.runs import Control
+from econode.serving import CannotServe, RunFailed, attempt
+from node.features.offers.commands.program import Program, open_processes
+from node.home.config import Config
+from node.work.limits import read_limits
+
+IDLE_SECONDS_MAX = 600.0
+"""Then a program's processes end: the `econode serve` that started them may have been killed."""
+_LOOK_SECONDS, _TELL_SECONDS = 0.2, 1.0
+_NEWS_BYTES_MAX = 4_096
+_ENDING = ("closing", "closed", "failed")
+
+Outcome = tuple[bytes | RunFailed, int, bytes]
+"""A run's result or failure, and the end of its standard error with that part's offset."""
+
+
+@dataclass(frozen=True, slots=True)
+class Recipe:
+    """What a worker needs to start the owner's program. `session` names one `econode serve`, and
+    `settings` has only its [limits]. `targets` are the program and its judge."""
+
+    session: str
+    kind: Literal["function", "command"]
+    targets: tuple[str, ...]
+    folder: Path
+    settings: Config
+    own: dict[str, Any]
+
+
+class Job:
+    """One run. Dask looks into a task's arguments for keys and further tasks, and never into its
+    function: so the buyer's bytes travel in here."""
+
+    def __init__(self, recipe: Recipe, key: str, data: bytes, is_judge: bool = False) -> None:
+        self._recipe, self._key, self._data, self._is_judge = recipe, key, data, is_judge
+
+    def __call__(self) -> Outcome:
+        worker, control = get_worker(), Control()
+        try:
+            with self._watching(worker, control), _use(self._recipe, worker) as program:
+                run = program.judge if self._is_judge else program.run
+                assert run is not None
+                with control.as_current():
+                    outcome = attempt(run, self._data)
+        except CannotServe as error:
+            outcome = RunFailed("unreachable", str(error), is_passing=True)
+        if control.is_cancelled:
+            raise Reschedule  # to another worker, if anybody still wants it
+        return outcome, *control.errors.read(0)
+
+    @contextmanager
+    def _watching(self, worker: Any, control: Control) -> Iterator[None]:
+        """Pass on the run's standard error and progress, and cancel the run when Dask drops it."""
+        has_ended = threading.Event()
+
+        def watch() -> None:
+            offset, progress, told_at = 0, 0, time.monotonic()
+            while not has_ended.wait(_LOOK_SECONDS):
+                task = worker.state.tasks.get(self._key)
+                if task is None or task.state == "cancelled" or worker.status.name in _ENDING:
+                    control.cancel()
+                    return
+                if time.monotonic() - told_at >= _TELL_SECONDS:
+                    start, text = control.errors.read(offset, _NEWS_BYTES_MAX)
+                    before, progress = progress, control.read_progress()
+                    if text or progress != before:
+                        worker.log_event(self._recipe.session, (self._key, start, text, progress))
+                    offset, told_at = start + len(text), time.monotonic()
+
+        threading.Thread(target=watch, daemon=True).start()
+        try:
+            yield
+        finally:
+            has_ended.set()
+
+
+class _Started:
+    """A session's program on one worker. A thread ends it once it is not needed."""
+
+    def __init__(self, recipe: Recipe, worker: Any) -> None:
+        self._recipe, self._worker = recipe, worker
+        self._stack, self._starting = ExitStack(), threading.Lock()
+        self._program: Program | None = None
+        self.users, self.needed_until = 0, 0.0
+
+    def start(self) -> Program:
+        """Raises CannotServe."""
+        with self._starting:
+            if self._program is None:
+                # A nanny's worker is a daemon, which may have no children. Ours end with it.
+                multiprocessing.current_process().daemon = False
+                recipe, jobs = self._recipe, self._worker.state.nthreads
+                folder = recipe.folder if recipe.folder.is_dir() else Path.cwd()
+                limits = read_limits(recipe.settings, recipe.own)
+                given = (recipe.kind, list(recipe.targets), jobs, limits, recipe.own, folder)
+                with ExitStack() as stack:
+                    self._program = open_processes(stack, *given)
+                    self._stack = stack.pop_all()
+            return self._program
+
+    def end_when_idle(self, name: tuple[str, str]) -> None:
+        while True:
+            time.sleep(_TELL_SECONDS)
+            with _lock:
+                is_over = self._worker.status.name in _ENDING
+                if not self.users and (is_over or time.monotonic() > self.needed_until):
+                    del _started[name]
+                    break
+        self._stack.close()
+
+
+_started: dict[tuple[str, str], _Started] = {}
+"""By session and worker: a process may hold several workers."""
+_lock = threading.Lock()
+
+
+@contextmanager
+def _use(recipe: Recipe, worker: Any) -> Iterator[Program]:
+    name = recipe.session, worker.address
+    with _lock:
+        if name not in _started:
+            _started[name] = _Started(recipe, worker)
+            threading.Thread(target=_started[name].end_when_idle, args=[name], daemon=True).start()
+        started = _started[name]
+        started.users += 1
+    try:
+        yield started.start()
+    finally:
+        with _lock:
+            started.users -= 1
+            started.needed_until = time.monotonic() + IDLE_SECONDS_MAX
+
+
+def describe(recipe: Recipe) -> Program | CannotServe:
+    """Start the program, and return it without its functions, which work only here."""
+    try:
+        with _use(recipe, get_worker()) as program:
+            return replace(program, run=bytes, judge=None)
+    except CannotServe as error:
+        return error
+
+
+def end_session(session: str) -> None:
+    """Have the processes of a session end."""
+    with _lock:
+        for (its, _), started in _started.items():
+            if its == session:
+                started.needed_until = 0.0
