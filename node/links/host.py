@@ -24,6 +24,7 @@ from libp2p.crypto.x25519 import create_new_key_pair as create_new_noise_key_pai
 from libp2p.custom_types import TProtocol
 from libp2p.host.basic_host import BasicHost
 from libp2p.identity.identify_push.identify_push import ID_PUSH as IDENTIFY_PUSH_PROTOCOL_ID
+from libp2p.io.exceptions import ConnectionClosedError
 from libp2p.network.config import ConnectionConfig, RetryConfig
 from libp2p.network.connection.raw_connection import RawConnection
 from libp2p.network.connection.swarm_connection import SwarmConn
@@ -80,6 +81,16 @@ class ListenError(OSError):
 
 class DialError(Exception):
     """A peer could not be reached at an address."""
+
+
+class TurnedAway(DialError):
+    """A peer accepted the connection and closed it before it was of use: it may have no room."""
+
+
+def _was_cut(error: BaseException | None) -> bool:
+    while error is not None and not isinstance(error, ConnectionClosedError):
+        error = error.__cause__
+    return error is not None
 
 
 @lru_cache(CONNECTIONS_MAX)
@@ -495,7 +506,7 @@ class Host:
             raise DialError(
                 f"{address}: the host name cannot be resolved: {name_cause(error)}"
             ) from error
-        reason = ""
+        reason, kind = "", DialError
         for place in places:
             reason = f"{address}: no answer in {DIAL_SECONDS_MAX:.0f} s"
             with trio.move_on_after(DIAL_SECONDS_MAX):
@@ -504,7 +515,8 @@ class Host:
                 # One failed dial is ordinary, whatever libp2p wraps it in; the caller tries again.
                 except Exception as error:
                     reason = f"{address}: {name_cause(error)}"
-        raise DialError(reason)
+                    kind = TurnedAway if _was_cut(error) else kind
+        raise kind(reason)
 
     async def _dial(self, peer_id: ID, address: str) -> Any:
         if not is_websocket(address):

@@ -15,7 +15,7 @@ from identity.keys import compute_peer_id
 from node.links.backlog import Backlog
 from node.links.circuit import is_circuit
 from node.links.framing import OutQueue
-from node.links.host import DialError, Host
+from node.links.host import DialError, Host, TurnedAway
 from node.links.relayed import dial
 from node.links.stream import BoundedStream
 from node.links.yamux import shield_for
@@ -61,9 +61,12 @@ class Link:
         peer: bytes,
         on_change: Callable[[bool], None] = lambda _is_up: None,
         on_refused: Callable[[], None] = lambda: None,
+        is_patient: Callable[[], bool] = lambda: False,
     ) -> None:
         """`on_change` is told when the stream is there (True) and when it has ended (False),
-        `on_refused` when it could not be restored at once."""
+        `on_refused` when it could not be restored at once. While `is_patient`, a peer that turns
+        this node away is left alone for longer."""
+        self._is_patient, self._was_turned_away = is_patient, False
         self.peer = peer
         self._on_change = on_change
         self._on_refused = on_refused
@@ -170,13 +173,14 @@ class Link:
                 if is_hurried:
                     hurried_at = now
                     continue
-                with trio.move_on_after(compute_retry(failures, now - lost_at)):
+                is_crowded = self._was_turned_away and self._is_patient()
+                with trio.move_on_after(compute_retry(failures, now - lost_at, is_crowded)):
                     await self._poked.wait()
         finally:
             self.drops += self.queue.clear()
 
     async def _hold(self, host: Host, protocol: str, connection: Any, failures: int) -> None:
-        stream = None
+        stream, self._was_turned_away = None, False
         try:
             if connection is None:
                 connection = await self._dial(host, self.addresses[failures % len(self.addresses)])
@@ -193,6 +197,7 @@ class Link:
             await self._write(host, stream.muxed_stream)
         except* DialError as errors:
             self.last_error = str(errors.exceptions[0])
+            self._was_turned_away = isinstance(errors.exceptions[0], TurnedAway)
             logger.debug(
                 "no link to %s: %s",
                 compute_peer_id(self.peer),
@@ -210,6 +215,8 @@ class Link:
                 extra=about("link_failed", peer=compute_peer_id(self.peer)),
             )
         finally:
+            if stream is None and connection is not None:
+                self._was_turned_away = bool(connection.muxed_conn.ended_because)
             if self._connection is not None:
                 self.last_error = connection.muxed_conn.ended_because or self.last_error
                 self._connection = None
@@ -277,7 +284,11 @@ class Link:
         scope.cancel()
 
 
-def compute_retry(failures: int, away_seconds: float) -> float:
-    """Seconds before the next attempt: doubling, with jitter below."""
+def compute_retry(failures: int, away_seconds: float, is_crowded: bool = False) -> float:
+    """Seconds before the next attempt: doubling, with jitter below. A crowded peer is dialled
+    seldom and at scattered times, or turning a thousand callers away would take all its time."""
+    if is_crowded:
+        longest = min(RETRY_SLOW_SECONDS_MAX, RETRY_SECONDS_MIN * 2 ** min(failures, 10))
+        return longest * random.uniform(0.2, 1.0)
     limit = RETRY_SLOW_SECONDS_MAX if away_seconds > AWAY_SECONDS else RETRY_SECONDS_MAX
     return min(limit, RETRY_SECONDS_MIN * 2 ** min(failures, 10)) * random.uniform(0.7, 1.0)

@@ -366,7 +366,12 @@ class Transport:
         return self._bans.is_out(address) and not (self.is_member(peer) or self._allow(peer))
 
     def _make_link(self, peer: bytes) -> Link:
-        return Link(peer, lambda is_up: self.on_link(peer, is_up), lambda: self.on_refused(peer))
+        return Link(
+            peer,
+            lambda is_up: self.on_link(peer, is_up),
+            lambda: self.on_refused(peer),
+            is_patient=lambda: not self._is_member_key(self.public_key),
+        )
 
     def _start(self, link: Link) -> None:
         if self._nursery is not None and not link.is_running:

@@ -8,9 +8,11 @@ import pytest
 import trio
 from linking import address_of, exchange, find_link, make, running
 
-from node.links import accounts, host, transport, yamux
+from devnet.manifest import choose_ports
+from node.links import accounts, host, link, transport, yamux
 from node.links.accounts import Accounts
 from node.links.host import Host
+from node.links.transport import PeerAddress
 from tests.waiting import until
 
 
@@ -90,6 +92,34 @@ async def test_a_full_node_refuses_an_account_and_admits_a_bonded_one_and_a_memb
         for each in early[1:]:
             await exchange(each, node)
         assert lost == [early[0].public_key]
+
+
+@pytest.mark.parametrize("is_member", [False, True])
+@pytest.mark.parametrize("fault", ["no room", "handshake dropped", "nobody there"])
+async def test_only_an_account_that_is_turned_away_waits_longer(monkeypatch, fault, is_member):
+    def note(_failures, _away_seconds, is_crowded):
+        seen.append(is_crowded)
+        return 0.01
+
+    seen: list[bool] = []
+    monkeypatch.setattr(link, "compute_retry", note)
+    monkeypatch.setattr(accounts, "ACCOUNTS_MAX", 0)
+    if fault == "handshake dropped":
+        monkeypatch.setattr(host, "HANDSHAKE_SECONDS_MAX", 1e-9)
+    node = make(1)
+    monkeypatch.setattr(host, "HANDSHAKE_SECONDS_MAX", 5.0)
+    caller = make(2, is_member=lambda _: is_member)
+    async with running(node, caller):
+        nowhere = PeerAddress(node.public_key, f"/ip4/127.0.0.1/tcp/{choose_ports(1)[0]}")
+        caller.set_peers([nowhere if fault == "nobody there" else address_of(node)])
+        await until(lambda: len(seen) >= 5)
+    assert any(seen) == (fault != "nobody there" and not is_member)
+
+
+def test_a_crowded_peer_is_dialled_seldom_and_at_scattered_times():
+    waits = sorted(link.compute_retry(20, 0.0, True) for _ in range(1_000))
+    assert link.RETRY_SECONDS_MAX < waits[0] < waits[-1] / 3
+    assert waits[-1] <= link.RETRY_SLOW_SECONDS_MAX
 
 
 async def test_a_stranger_that_got_credits_is_not_closed_for_the_next_stranger(monkeypatch):
