@@ -17,7 +17,7 @@ from node.machine import open_files
 logger = logging.getLogger("econode.links")
 
 ACCOUNTS_MAX = 1_024
-SPARES_SHARE = 0.125
+SPARES_SHARE = 0.1
 """Of the room for accounts: how many second and further connections they may have together."""
 _WARNING_SECONDS = 60.0
 

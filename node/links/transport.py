@@ -121,9 +121,8 @@ class Transport:
         self._links: dict[bytes, Link] = {}
         self._unflushed: dict[bytes, Link] | None = None
         self._readers: dict[bytes, trio.CancelScope] = {}
-        self._others_bytes = 0
-        """At least what waits for peers that are no members: they may all read nothing."""
-        self._bans = Bans()
+        self._others_bytes = 0  # at least what waits for peers that are no members
+        self._bans, self.faults = Bans(), Faults()
         self._host = Host(
             seed,
             is_reserved=self.is_member,
@@ -133,13 +132,11 @@ class Transport:
             on_violation=lambda peer, reason: self.faults.note(peer, reason, VIOLATION),
             is_bonded=is_bonded,
         )
-        self.sharing = self._host.swarm.sharing
-        """Of the time for those who are no members."""
+        self.sharing = self._host.swarm.sharing  # of the time for those who are no members
         self.inbound: Turns[Inbound] = Turns(
             self.is_member, inbound_frames_max, INBOUND_BYTES_MAX, sharing=self.sharing
         )
         self.reach = Reach(self._host, self._list_members, list_own or self._host.list_addresses)
-        """How others reach this node."""
         self._relay = relay_limits and Relay(
             self._host,
             relay_limits,
@@ -149,7 +146,6 @@ class Transport:
         )
         self._puncher = Puncher(self._host, self.public_key, self._list_members)
         self.features = Features(self._host, self.protocol.removesuffix("/frames"))
-        self.faults = Faults()
         self._gossip = Gossip(self._host, self.public_key, self.faults)
         self.gossip = self._gossip.messages
         self._nursery: trio.Nursery | None = None

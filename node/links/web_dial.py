@@ -34,9 +34,11 @@ async def open_websocket(address: WebAddress) -> WebSocketStream:
     try:
         if proxy is not None:
             await _ask_for_tunnel(stream, proxy, address)
-        tls = context and trio.SSLStream(
-            stream, context, server_hostname=address.host, https_compatible=True
-        )
+        tls = None
+        if context is not None:
+            tls = trio.SSLStream(
+                stream, context, server_hostname=address.host, https_compatible=True
+            )
         is_usual = address.port == (443 if address.is_secure else 80)
         host = address.authority.rpartition(":")[0] if is_usual else address.authority
         opened = WebSocketStream(stream, host, tls)

@@ -74,7 +74,7 @@ _CALLER_PING_SECONDS, _CALLER_RTT_SECONDS = 2.0, 60.0
 """The same two for a peer that dialled this node and is no member. It pings by itself."""
 _CALLER_PHASES = 8
 """Such peers are looked at in so many groups, so that no turn of the loop takes long."""
-IDLE_PINGS_PER_SECOND_MAX, IDLE_PINGS_BURST_MAX = 1.5, 4
+IDLE_PINGS_PER_SECOND_MAX, IDLE_PINGS_BURST_MAX = 2.0, 4
 SILENCE_SECONDS_MAX = 4.0
 STALL_SECONDS = 1.0  # when our own loop stood still this long, silence proves nothing
 GO_AWAY_SECONDS_MAX = 0.2

@@ -29,7 +29,7 @@ NOT_FUZZED = {
     "node/nearby/search.py": {"find_nodes", "listen"},
     "node/replication/peer_logs.py": {"_take_gossip"},
     # The address is checked, and whatever is wrong with it is one dial that fails.
-    "node/links/host.py": {"dial", "is_at", "listen"},
+    "node/links/host.py": {"_dial", "_connect", "_wrap_websocket", "listen"},
     # What this node wrote itself.
     "node/monitoring/evidence.py": {"load"},
     "protocols/pbft/restore.py": {"_restore_accepted", "_restore_prepared", "_restore_stable"},

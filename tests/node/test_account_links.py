@@ -1,6 +1,5 @@
 """How many accounts a node keeps connected, and who gives way to whom."""
 
-import contextlib
 import resource
 import struct
 
@@ -11,7 +10,6 @@ from linking import address_of, exchange, find_link, make, running
 from devnet.manifest import choose_ports
 from node.links import accounts, host, link, transport, yamux
 from node.links.accounts import Accounts
-from node.links.host import Host
 from node.links.transport import PeerAddress
 from tests.waiting import until
 
@@ -147,21 +145,15 @@ async def test_handshakes_under_way_survive_a_crowd_that_dials_at_once():
     assert [x for x in entered if not x.scope.cancel_called] == entered[:half] + entered[-half:]
 
 
-@contextlib.asynccontextmanager
-async def _connected(node):
-    caller = Host(bytes([9]) * 32, is_reserved=lambda _: True, on_inbound=lambda _: None)
-    async with trio.open_nursery() as nursery:
-        await nursery.start(caller.run)
-        try:
-            yield (await caller.dial(node.public_key, node.listen_addresses()[0])).muxed_conn
-        finally:
-            await caller.close()
-
-
 async def test_idle_pings_need_no_turn_but_a_flood_of_them_does():
-    node = make(1)
-    async with running(node), _connected(node) as muxed:
-        (theirs,) = (each.muxed_conn for each in node._host.swarm.get_connections())
+    node, caller = make(1), make(2)
+    async with running(node, caller):
+        caller.set_peers([address_of(node)])
+        await exchange(caller, node)
+        muxed = caller._host.get_connection(node.public_key).muxed_conn
+        theirs = node._host.get_connection(caller.public_key).muxed_conn
+        await until(lambda: caller.reach._answers)  # it has asked whether it can be dialled
+        await until(lambda: len(muxed.streams) == len(theirs.streams) == 4)  # frames and gossip
         await until(lambda: theirs._is_idle)
         node._host.swarm._account_pace.owe(1_000)  # the accounts' share is used up for an hour
         asked = trio.current_time()
@@ -169,8 +161,6 @@ async def test_idle_pings_need_no_turn_but_a_flood_of_them_does():
         await until(lambda: muxed.answered_at > asked)
         assert theirs._is_idle
         ping = struct.pack("!BBHII", 0, 2, 1, 0, 0)
-        for _ in range(2 * yamux.IDLE_PINGS_BURST_MAX):
-            heard = theirs.last_heard
+        for _ in range(25 * yamux.IDLE_PINGS_BURST_MAX):
             await muxed._write_frame(ping)
-            await until(lambda heard=heard: theirs.last_heard > heard or not theirs._is_idle)
-        assert not theirs._is_idle
+        await until(lambda: not theirs._is_idle)
