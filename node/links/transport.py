@@ -97,6 +97,7 @@ class Transport:
         frame_bytes_max: the longest frame of peers that are no members.
         relay_limits: how far this node relays for peers named by `set_peers`; not at all without.
         list_own: where others dial this node, if not at the addresses listened on.
+        is_bonded: which accounts displace others when this node has no room for all.
     """
 
     def __init__(
@@ -111,6 +112,7 @@ class Transport:
         frame_bytes_max: int = FRAME_BYTES_MAX,
         relay_limits: RelayLimits | None = None,
         list_own: Callable[[], Iterable[str]] | None = None,
+        is_bonded: Callable[[bytes], bool] = lambda _key: False,
     ) -> None:
         self._seed, self._listen, self._frame_bytes_max = seed, list(listen), frame_bytes_max
         self._allow, self._is_member_key = allow, is_member
@@ -119,7 +121,8 @@ class Transport:
         self._links: dict[bytes, Link] = {}
         self._unflushed: dict[bytes, Link] | None = None
         self._readers: dict[bytes, trio.CancelScope] = {}
-        self._bans = Bans()
+        self._others_bytes = 0  # at least what waits for peers that are no members
+        self._bans, self.faults = Bans(), Faults()
         self._host = Host(
             seed,
             is_reserved=self.is_member,
@@ -127,14 +130,13 @@ class Transport:
             is_kept_out=self._is_kept_out,
             is_account=allow,
             on_violation=lambda peer, reason: self.faults.note(peer, reason, VIOLATION),
+            is_bonded=is_bonded,
         )
-        self.sharing = self._host.swarm.sharing
-        """Of the time for those who are no members."""
+        self.sharing = self._host.swarm.sharing  # of the time for those who are no members
         self.inbound: Turns[Inbound] = Turns(
             self.is_member, inbound_frames_max, INBOUND_BYTES_MAX, sharing=self.sharing
         )
         self.reach = Reach(self._host, self._list_members, list_own or self._host.list_addresses)
-        """How others reach this node."""
         self._relay = relay_limits and Relay(
             self._host,
             relay_limits,
@@ -144,7 +146,6 @@ class Transport:
         )
         self._puncher = Puncher(self._host, self.public_key, self._list_members)
         self.features = Features(self._host, self.protocol.removesuffix("/frames"))
-        self.faults = Faults()
         self._gossip = Gossip(self._host, self.public_key, self.faults)
         self.gossip = self._gossip.messages
         self._nursery: trio.Nursery | None = None
@@ -238,7 +239,7 @@ class Transport:
             return False
         if not self.is_member(peer):
             self.inbound.charge(peer, len(frame) * BYTE_SECONDS)
-            if not fits(len(frame), link.queue.bytes, self._count_free_bytes()):
+            if not self._reserve_bytes(link, len(frame)):
                 link.drops += 1
                 return False
         if self._unflushed is not None:
@@ -265,10 +266,16 @@ class Transport:
             for link in links.values():
                 link.flush()
 
-    def _count_free_bytes(self) -> int:
-        """What may still wait for peers that are no members: they may all read nothing."""
-        links = self._links.values()
-        return OTHERS_BYTES_MAX - sum(x.queue.bytes for x in links if not self.is_member(x.peer))
+    def _reserve_bytes(self, link: Link, size: int) -> bool:
+        """Whether `size` more bytes may wait for a peer that is no member. All queues are counted
+        only when the estimate says no, or a frame to each peer would take quadratic time."""
+        if not fits(size, link.queue.bytes, OTHERS_BYTES_MAX - self._others_bytes):
+            busy = (each for each in self._links.values() if each.queue.bytes)
+            self._others_bytes = sum(x.queue.bytes for x in busy if not self.is_member(x.peer))
+            if not fits(size, link.queue.bytes, OTHERS_BYTES_MAX - self._others_bytes):
+                return False
+        self._others_bytes += size
+        return True
 
     def links(self) -> list[LinkInfo]:
         """One entry for each peer we keep or are kept by, or keep out."""
@@ -355,7 +362,12 @@ class Transport:
         return self._bans.is_out(address) and not (self.is_member(peer) or self._allow(peer))
 
     def _make_link(self, peer: bytes) -> Link:
-        return Link(peer, lambda is_up: self.on_link(peer, is_up), lambda: self.on_refused(peer))
+        return Link(
+            peer,
+            lambda is_up: self.on_link(peer, is_up),
+            lambda: self.on_refused(peer),
+            is_patient=lambda: not self._is_member_key(self.public_key),
+        )
 
     def _start(self, link: Link) -> None:
         if self._nursery is not None and not link.is_running:
