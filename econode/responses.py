@@ -11,7 +11,8 @@ class TaskOptions(TypedDict):
     Durations are milliseconds; 0 means the network's default. If `verification` is None, results
     are checked by the method that the sellers offer. Most other fields are explained under `Terms`
     in the Python reference. `pool` credits are split among the request's tasks that are graded
-    excellent. The node chooses `mechanism` and `check_fee` if they are None.
+    excellent. The node chooses `mechanism` and `check_fee` if they are None. `checks`: verifiers of
+    an `exact` task run "all" inputs again, or each a "spot" sample of one in 32.
 
     If several nodes run the task and vote on its result, `votes` is the number of voters (None:
     five, or as many as there are), and `votes_max` the limit if the outcome is unclear (None: add

@@ -166,8 +166,8 @@ def count_eligible(
 def draw_shortlist(
     books: Books, task: Task, subject: bytes, barred: Iterable[bytes]
 ) -> list[bytes]:
-    """The eligible agents among which judges, voters or checking workers are chosen, without the `barred` ones.
-    Paused agents fill a drawn list only where the others are too few."""
+    """The eligible agents among which judges, voters or checking workers are chosen, without the
+    `barred` ones. Paused agents fill a drawn list only where the others are too few."""
     sellers, capability = books.get_sellers(), task.capability
     fit, barred = (
         partial(_offers, task.terms.verification, 0, task.items > 1),

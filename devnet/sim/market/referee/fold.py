@@ -340,10 +340,13 @@ class LogFold:
         quote = self.quotes.get(key, {}).get(job.capability)
         if quote is None or not job.under_v5:
             return job.budget
-        cost = quote.base + quote.per_kib * ((job.input_bytes + 1_023) // 1_024)
-        cost += quote.per_mib * (job.input_bytes // 1_024**2)
+        size = job.input_bytes
+        if job.items > 1:  # a pack has 20 bytes of head, and 4 for the size of each item
+            size = max(0, (size - 20 + job.items - 1) // job.items - 4)
+        cost = quote.base + quote.per_kib * ((size + 1_023) // 1_024)
+        cost += quote.per_mib * (size // 1_024**2)
         cost += quote.per_second * max(0, (job.lease_ms + 999) // 1_000 - 15)
-        return max(1, cost * (MILLION + quote.margin_ppm) // MILLION)
+        return job.items * max(1, cost * (MILLION + quote.margin_ppm) // MILLION)
 
     def _on_bidcommitted(self, fact: BidCommitted) -> None:
         round_ = self.jobs[fact.task].round
