@@ -460,7 +460,7 @@ def _dump_pacing(task: Task) -> PacingRecord:
         checks_ms=task.checks_ms,
         beats=tuple(sorted(task.beats.items())),
         rejections=tuple(sorted((k, w.rejection) for k, w in task.works.items() if w.rejection)),
-        packs=tuple((k, w.pack) for k, w in sorted(task.works.items()) if w.pack),
+        packs=tuple((k, _to_plain(w.pack)) for k, w in sorted(task.works.items()) if w.pack),
         spot=task.spot,
         quotes=tuple(sorted(task.quotes.items())),
         stalled_by=task.stalled_by,
