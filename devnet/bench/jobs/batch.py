@@ -68,7 +68,7 @@ def run_takeover(full: bool, directory: Path | None, progress: Progress) -> Iter
         sell_naps(lab)
         progress(f"takeover: a task of {item.seconds} s")
         with lab.connect() as node:
-            free = _read_free(lab, node)
+            free = read_free(lab, node)
             task = node.submit("nap", item.make_input(0))
             first = _wait_executor(node, task, None)
             time.sleep((item.seconds or 0) / 2)
@@ -81,7 +81,7 @@ def run_takeover(full: bool, directory: Path | None, progress: Progress) -> Iter
                 price = node.wait(task).price
             except econode.TaskFailed as error:
                 faults.append(str(error))
-            failed, cost = len(faults), free - _read_free(lab, node)
+            failed, cost = len(faults), free - read_free(lab, node)
         if taken_s > TAKEOVER_S_MAX:
             faults.append(f"another agent had the task after {taken_s:.0f} s only")
         yield Part(
@@ -100,12 +100,17 @@ def run_takeover(full: bool, directory: Path | None, progress: Progress) -> Iter
 
 
 def sell_naps(lab: Lab) -> None:
+    lab.sell(SELLERS, *describe_naps(lab))
+
+
+def describe_naps(lab: Lab) -> tuple[str, ...]:
+    """Write the program that waits; the options of `econode serve` that offer it."""
     program, sample = lab.folder / "nap", lab.folder / "sample"
     program.write_text(NAP)
     program.chmod(0o755)
     sample.write_bytes(Item(0).make_input(0))
     offer = ("--command", str(program), "--name", "nap", "--verification", "exact")
-    lab.sell(SELLERS, *offer, "--sample", str(sample))
+    return (*offer, "--sample", str(sample))
 
 
 def map_items(
@@ -115,7 +120,7 @@ def map_items(
     small input."""
     burned, faults, prices, rejected = lab.count_burned(), [], [0], 0
     with lab.connect() as node:
-        free, began_s = _read_free(lab, node), time.monotonic()
+        free, began_s = read_free(lab, node), time.monotonic()
         inputs = (item.make_input(number) for number, item in enumerate(items))
         for done in node.map("nap", inputs):
             item = items[done.number]
@@ -125,7 +130,7 @@ def map_items(
                 rejected += 1
             else:
                 prices.append(done.outcome.price)
-        seconds, cost = time.monotonic() - began_s, free - _read_free(lab, node)
+        seconds, cost = time.monotonic() - began_s, free - read_free(lab, node)
     failed, burned = len(faults), lab.count_burned() - burned
     runs_s = [RUNS * (item.seconds or 0) for item in items]
     least_s = max(sum(runs_s) / len(SELLERS), *runs_s)
@@ -178,7 +183,7 @@ def _find_fault(item: Item, done: Done, ask: int) -> str | None:
     return f"it cost {outcome.price} credits, where sellers ask {ask}" if is_dear else None
 
 
-def _read_free(lab: Lab, node: Node) -> int:
+def read_free(lab: Lab, node: Node) -> int:
     found = node.ask("GET", "/v1/stake", params={"account": lab.peer_ids[NAMES[0]]})
     return int(found["accounts"][0]["free"])
 

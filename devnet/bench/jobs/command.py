@@ -7,7 +7,7 @@ import typer
 
 from node.commands.common import JsonOption, hint, show
 
-NAMES = ("batch", "takeover")
+NAMES = ("batch", "takeover", "crowd")
 
 
 def jobs(
@@ -34,13 +34,13 @@ def jobs(
     Example:
       econode bench jobs batch --full
     """
-    from devnet.bench.jobs import batch
+    from devnet.bench.jobs import batch, crowd
     from devnet.bench.jobs.result import JobsReport, render
     from devnet.bench.report import Recorder
 
     if name not in (None, *NAMES):
         raise typer.BadParameter(f"expected one of {', '.join(NAMES)}, got {name!r}")
-    runs = {"batch": batch.run_batch, "takeover": batch.run_takeover}
+    runs = {"batch": batch.run_batch, "takeover": batch.run_takeover, "crowd": crowd.run_crowd}
     recorder = Recorder("jobs", {})
     parts = [
         part

@@ -18,6 +18,7 @@ from econode.connection import Connection
 from econode.node import Node
 from node.machine.installation import make_command
 from node.problem import Problem
+from protocols.genesis import Parameters
 
 START_S_MAX = 120.0
 POLL_S = 0.1
@@ -76,7 +77,23 @@ class Lab:
         """Run `econode serve` in these homes, and wait until the buyer sees all offers."""
         for name in names:
             self.sellers[name] = self._start(name, f"serve-{name}.log", "serve", *words)
-        self.wait_offers(len(names))
+        self.wait_offers(len(self.sellers))
+
+    def stop_selling(self) -> None:
+        stop_all(list(self.sellers.values()))
+        self.sellers.clear()
+        self.wait_offers(0)
+
+    def invite(self, names: Sequence[str]) -> None:
+        """Make homes that join by the founder's default invitation, start their nodes, and bond
+        what `econode serve` asks for."""
+        for name, port in zip(names, choose_ports(len(names)), strict=True):
+            line = self.type(self.names[0], "invite")["line"]
+            self.type(name, "join", line, "--listen", f"/ip4/127.0.0.1/tcp/{port}", "--no-start")
+            self.start(name)
+        for name in names:
+            self.wait_linked(name)
+            self.type(name, "stake", "bond", str(Parameters().bond_min))
 
     def wait_offers(self, count: int) -> None:
         def has_offers(node: Node) -> bool:

@@ -23,6 +23,9 @@ class Part(msgspec.Struct, frozen=True, kw_only=True):
     burned: int
     faults: tuple[str, ...] = ()
 
+    def add_fault(self, fault: str) -> "Part":
+        return msgspec.structs.replace(self, faults=(*self.faults, fault))
+
 
 class JobsReport(msgspec.Struct, frozen=True, kw_only=True):
     full: bool

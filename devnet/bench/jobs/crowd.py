@@ -1,0 +1,115 @@
+"""The job `crowd`: very many small items, and then more and more invited workers for long ones."""
+
+import time
+from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
+
+import econode
+from devnet.bench.jobs.batch import (
+    ASK,
+    NAMES,
+    PRICE_RATIO_MAX,
+    SELLERS,
+    Item,
+    Progress,
+    describe_naps,
+    read_free,
+)
+from devnet.bench.jobs.lab import Lab, open_lab
+from devnet.bench.jobs.result import Part
+from econode.work import Terms
+
+SMALL = "devnet.bench.work.others:empty"
+SMALL_S_LEAST = 1e-4
+"""An item's round trips to the served function, at its executor and at its verifier."""
+SPEED_UP_MIN = 12 * 0.85
+"""Of 16 workers over one, in the full form."""
+MEMBERS_ASK = 2 * ASK
+LONG: Terms = {"checks": "spot", "budget": int(PRICE_RATIO_MAX * ASK)}
+"""The members check the long items. The budget is below their price, so only workers run them."""
+
+
+def run_crowd(full: bool, directory: Path | None, progress: Progress) -> Iterator[Part]:
+    """Raises Problem where the network does not come up."""
+    progress("founding a network of four")
+    with open_lab(NAMES, directory) as lab:
+        lab.sell(SELLERS, SMALL, "--verification", "exact")
+        count = 100_000 if full else 10_000
+        progress(f"crowd: {count} small items")
+        small = [b"%d" % number for number in range(count)]
+        yield _map(lab, "small", "empty", small, {}, count * SMALL_S_LEAST)
+        lab.stop_selling()
+        yield from _run_workers(lab, full, progress)
+
+
+def _run_workers(lab: Lab, full: bool, progress: Progress) -> Iterator[Part]:
+    offer, workers, rates = describe_naps(lab), list[str](), list[float]()
+    lab.sell(SELLERS, *offer, "--price", str(MEMBERS_ASK))
+    item, each = (Item(5), 30) if full else (Item(1), 4)
+
+    def run(name: str, working: int, halfway: Callable[[], None] | None = None) -> Part:
+        progress(f"crowd, {name}: {each * len(workers)} items of {item.seconds} s")
+        inputs = [item.make_input(time.time_ns()) for _ in range(each * len(workers))]
+        least_s = len(inputs) * (item.seconds or 0) * (1 / len(workers) + 1 / working) / 2
+        return _map(lab, name, "nap", inputs, LONG, least_s, halfway)
+
+    for count in (1, 4, 16) if full else (1, 3):
+        invited = [f"worker-{number}" for number in range(len(workers), count)]
+        lab.invite(invited)
+        lab.sell(invited, *offer)
+        workers += invited
+        part = run(f"{count} workers" if count > 1 else "1 worker", count)
+        rates.append(part.tasks / part.seconds)
+        if count == 16 and rates[-1] < SPEED_UP_MIN * rates[0]:
+            part = part.add_fault(f"only {rates[-1] / rates[0]:.1f} times as fast as one worker")
+        yield part
+    leaving = workers[: len(workers) // 3]
+
+    def kill() -> None:
+        for name in leaving:
+            lab.kill(name)
+
+    yield run("a third killed", len(workers) - len(leaving), kill)
+
+
+def _map(
+    lab: Lab,
+    name: str,
+    capability: str,
+    inputs: Sequence[bytes],
+    terms: Terms,
+    least_s: float,
+    halfway: Callable[[], None] | None = None,
+) -> Part:
+    """Every input must come back once. Credits may burn only where `halfway` kills workers."""
+    burned, faults, price_max, missing = lab.count_burned(), [], 0, set(range(len(inputs)))
+    with lab.connect() as node:
+        free, began_s = read_free(lab, node), time.monotonic()
+        for done in node.map(capability, inputs, **terms):
+            missing.remove(done.number)
+            if isinstance(done.outcome, econode.TaskFailed) or done.outcome != done.input:
+                faults.append(f"item {done.number}: {done.outcome!s:.300}")
+            else:
+                price_max = max(price_max, done.outcome.price)
+            if halfway and len(missing) == len(inputs) // 2:
+                halfway()
+        seconds, cost = time.monotonic() - began_s, free - read_free(lab, node)
+    failed, burned = len(faults) + len(missing), lab.count_burned() - burned
+    faults = faults[:3] + ([f"{len(missing)} items have no outcome"] if missing else [])
+    if burned and not halfway:
+        faults.append(f"{burned} credits burned")
+    if price_max > PRICE_RATIO_MAX * ASK:
+        faults.append(f"an item cost {price_max} credits, where sellers ask {ASK}")
+    return Part(
+        job="crowd",
+        name=name,
+        tasks=len(inputs),
+        seconds=seconds,
+        least_s=least_s,
+        cost=cost,
+        price_max=price_max,
+        rejected=0,
+        failed=failed,
+        burned=burned,
+        faults=tuple(faults),
+    )
