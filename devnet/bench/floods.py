@@ -228,7 +228,7 @@ def _read_memory(pid: int) -> int:
 
 def find_kept_out(log: str) -> frozenset[str]:
     """The peers and addresses that nodes kept out, by their logs."""
-    return frozenset(re.findall(r"keeps (\S+) out for", log))
+    return frozenset(re.findall(r"peer (\S+) is banned for", log))
 
 
 def list_culprits(names: Sequence[str]) -> frozenset[str]:

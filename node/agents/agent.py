@@ -233,7 +233,7 @@ class Agent(Woken):
             return refuse_unreadable(duty, error), False
         except (BlobUnavailable, StoreFull) as error:
             logger.warning(
-                "task %s: %s",
+                "this node cannot run task %s: %s",
                 duty.task.hex()[:8],
                 error,
                 extra=about("work_failed_here", task=duty.task),

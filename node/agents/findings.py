@@ -176,7 +176,10 @@ class Finder:
             self._wake()
         except NotHeld as error:  # it is tried again, as long as the duty stays
             logger.warning(
-                "task %s: %s", task.hex()[:8], error, extra=about("delivery_failed", task=task)
+                "cannot deliver the result of task %s: %s",
+                task.hex()[:8],
+                error,
+                extra=about("delivery_failed", task=task),
             )
         finally:
             self._delivering.discard(task)
@@ -198,7 +201,7 @@ class Finder:
             output = await node.blobs.fetch(duty.output, duty.output_bytes, holders)
         except (BlobUnavailable, StoreFull) as error:
             logger.warning(
-                "task %s, to judge: %s",
+                "cannot score the result of task %s: %s",
                 duty.task.hex()[:8],
                 error,
                 extra=about("judge_failed", task=duty.task),
@@ -217,7 +220,7 @@ class Finder:
         score = await run_judge(node.executor, duty.capability, judge, given, output)
         if isinstance(score, Failed):
             logger.warning(
-                "task %s, judge: %s: %s",
+                "the program that scores the result of task %s failed: %s: %s",
                 duty.task.hex()[:8],
                 score.reason,
                 score.detail,
@@ -249,7 +252,9 @@ class Finder:
 
 def _warn(duty: Duty, why: str) -> None:
     extra = about("vote_failed", task=duty.task)
-    logger.warning("task %s, to vote on: %s", duty.task.hex()[:8], why, extra=extra)
+    logger.warning(
+        "cannot answer task %s, on which nodes vote: %s", duty.task.hex()[:8], why, extra=extra
+    )
 
 
 def refuse_unreadable(duty: Duty, error: InvalidSeal) -> Failure:

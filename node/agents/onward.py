@@ -48,7 +48,7 @@ async def _order_on(place: Place) -> None:
                 await ordered.wait()
             except EconodeError as error:
                 logger.warning(
-                    "this member observes %s until others order something there: %s",
+                    "this restored member has no vote in committee %s until its log grows: %s",
                     *(place.name, error),
                     extra=about("observing_stuck", committee=place.name),
                 )

@@ -144,4 +144,6 @@ def _compares(task: Task, duty: Duty) -> bool:
 
 def _warn(duty: Duty, why: str) -> None:
     extra = about("work_failed_here", task=duty.task)
-    logger.warning("task %s, spot check: %s", duty.task.hex()[:8], why, extra=extra)
+    logger.warning(
+        "cannot check a sample of the inputs of task %s: %s", duty.task.hex()[:8], why, extra=extra
+    )

@@ -43,11 +43,13 @@ def read_circuit(address: str) -> tuple[bytes, str] | None:
         return None
     found = _CIRCUIT.fullmatch(address)
     if found is None:
-        raise ValueError(f"{address} names no relay")
+        raise ValueError(f"{address} is not the address of a relay, which forwards connections")
     try:
         return parse_peer_id(found[2]), found[1]
     except InvalidKey as error:
-        raise ValueError(f"{address} names no relay: {error}") from None
+        raise ValueError(
+            f"{address} is not the address of a relay, which forwards connections: {error}"
+        ) from None
 
 
 async def send_message(stream: Any, message: Message) -> None:

@@ -34,7 +34,7 @@ class Faults:
         if count & (count - 1) == 0:
             name = compute_peer_id(peer)
             logger.warning(
-                "refused from %s (fault %d): %s",
+                "refused a message from peer %s (its fault number %d): %s",
                 name,
                 count,
                 reason[:REASON_CHARS_MAX],

@@ -25,7 +25,7 @@ def cut_frames(data: bytes | bytearray, size_max: int = FRAME_BYTES_MAX) -> tupl
         start = at + _LENGTH_BYTES
         size = int.from_bytes(data[at:start])
         if not 0 < size <= size_max:
-            raise FrameViolation(f"a frame of {size} bytes, allowed are 1 to {size_max}")
+            raise FrameViolation(f"expected a peer message of 1 to {size_max} bytes, got {size}")
         if end - start < size:
             break
         at = start + size

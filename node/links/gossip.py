@@ -283,7 +283,7 @@ class Gossip:
     ) -> None:
         """Deliver `topic` from now on. Only while `run` does."""
         if self._nursery is None:
-            raise RuntimeError("the transport is not running")
+            raise RuntimeError("this node's networking is not running")
         if topic in self.pubsub.topic_ids:
             return
         if len(self.pubsub.topic_ids) >= TOPICS_MAX or len(topic) > TOPIC_CHARS_MAX:

@@ -72,7 +72,7 @@ CONNECTIONS_PER_PEER_MAX = 4  # both sides dialling at once makes two
 CONNECTIONS_MAX = 4096  # libp2p's own limit, above all of ours together
 NO_STREAM = "no stream"
 """So begins the error of a peer that was reached, and refuses this node."""
-KEPT_OUT = "this node keeps it out"
+KEPT_OUT = "this node has banned the peer for a while"
 
 
 class ListenError(OSError):
@@ -265,7 +265,7 @@ class GuardedSwarm(Swarm):
         connection = await super().add_conn(muxed_conn, direction)
         if key is None or key == read_public_key(self.self_id):
             await connection.close()
-            raise DialError("the peer's key is not an Ed25519 key, or is our own")
+            raise DialError("the peer's key is not an Ed25519 key, or is this node's own")
         if self.is_kept_out(key, _find_address(connection)):
             await connection.close()
             raise DialError(KEPT_OUT)
@@ -279,7 +279,7 @@ class GuardedSwarm(Swarm):
         if direction == "inbound":
             if not self._admit(key, connection):
                 await connection.close()
-                raise DialError("this node has no room for another account")
+                raise DialError("this node has reached its limit of connected accounts")
             self._on_inbound(key)
         return connection
 

@@ -117,7 +117,7 @@ async def _read_tcp_stream(self: Any, n: int | None = None) -> bytes:
 async def _read_negotiation(reader: Any) -> bytes:
     line = await read_varint_prefixed_bytes_limited(reader, NEGOTIATION_BYTES_MAX)
     if not line.endswith(b"\n"):
-        raise ParseError("a negotiation line without its end")
+        raise ParseError("the peer's protocol negotiation has a line without a newline")
     return line[:-1]
 
 

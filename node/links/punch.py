@@ -117,7 +117,7 @@ class Puncher:
             with trio.fail_after(AGREE_SECONDS_MAX):
                 named = await (_follow if asked else _lead)(stream, own)
             if below.peer_place not in named:
-                raise DialError("the relay sees the peer elsewhere than it says")
+                raise DialError("the peer claims another address than the one the relay sees")
             await self._meet(peer, source, target, is_client=bool(asked))
         except Exception as error:  # as in `Host.dial`; the link stays on its relay
             cause = name_cause(error)
@@ -151,7 +151,7 @@ class Puncher:
             with trio.fail_after(DIAL_SECONDS_MAX):
                 secured = await swarm.upgrader.upgrade_security(raw, is_client, peer_id)
                 if secured.get_remote_peer() != peer_id:
-                    raise DialError("somebody else is there")
+                    raise DialError("another peer answered at that address")
                 muxed: Any = await swarm.upgrader.upgrade_connection(secured, peer_id)
                 muxed.punched = "/ip4/{}/tcp/{}".format(*target)
                 await swarm.add_conn(muxed, "inbound")  # as such it wakes the link to the peer
@@ -169,7 +169,7 @@ def read_place(address: bytes) -> Place:
     host, port = ipaddress.IPv4Address(found[1]), int(found[2])
     is_local = host.is_loopback or host.is_link_local or host.is_unspecified
     if is_local or host.is_multicast or host.is_reserved or port < PORT_MIN:
-        raise ValueError(f"no router has a peer at {host} port {port}")
+        raise ValueError(f"no peer can be reached directly at {host} port {port}")
     return str(host), port
 
 

@@ -206,7 +206,9 @@ class Relay:
             )
             answer = await receive_message(stream, StopMessage)
             if answer.status != Status.OK:
-                raise ValueError(f"the target says {Status.Name(answer.status)}")
+                raise ValueError(
+                    f"the target peer refused the connection: {Status.Name(answer.status)}"
+                )
         except BaseException:  # also when cancelled
             with shield_for(RESET_SECONDS_MAX):
                 await stream.reset()

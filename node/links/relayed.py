@@ -87,7 +87,7 @@ async def _ask(host: Host, to_relay: Any, message: HopMessage, what: str) -> tup
             await send_message(stream, message)
             answer = await receive_message(stream, HopMessage)
         if answer.type != HopMessage.STATUS or answer.status != Status.OK:
-            raise DialError(f"the relay says {Status.Name(answer.status)}")
+            raise DialError(f"the relay refused the connection: {Status.Name(answer.status)}")
     except Exception as error:  # as in `Host.dial`
         if stream is not None:
             await stream.reset()

@@ -131,7 +131,7 @@ class BoundedStream(YamuxStream):
         with trio.move_on_after(WINDOW_WAIT_SECONDS_MAX) as scope:
             await self._writable.wait()
         if scope.cancelled_caught:
-            raise MuxedStreamError(f"the peer took nothing for {WINDOW_WAIT_SECONDS_MAX:.0f} s")
+            raise MuxedStreamError(f"the peer read no data for {WINDOW_WAIT_SECONDS_MAX:.0f} s")
 
     async def close(self) -> None:
         """End our direction; the peer's stays readable."""

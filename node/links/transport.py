@@ -350,7 +350,7 @@ class Transport:
             return False
         name = who if isinstance(who, str) else compute_peer_id(who)
         logger.warning(
-            "keeps %s out for %.0f s: too many faults",
+            "peer %s is banned for %.0f s: it sent too many invalid messages",
             *(name, KEPT_OUT_SECONDS),
             extra=about("kept_out", peer=name, seconds=KEPT_OUT_SECONDS),
         )

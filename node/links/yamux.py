@@ -267,7 +267,7 @@ class BoundedYamux(Yamux):
                 self._rtt = self.answered_at - self._ping_sent_at
             return
         if kind == TYPE_GO_AWAY:
-            raise ConnectionClosedError("the peer said goodbye")
+            raise ConnectionClosedError("the peer closed the connection")
         if flags & FLAG_SYN:
             self._open_inbound(stream_id)
         stream = self.streams.get(stream_id)
@@ -374,7 +374,7 @@ class BoundedYamux(Yamux):
         with shield_for(seconds_max) as scope:
             await self._wire.write_rest(self._rest)
         if scope.cancelled_caught:
-            raise ConnectionClosedError(f"the peer took no byte for {seconds_max} s")
+            raise ConnectionClosedError(f"the peer read no data for {seconds_max} s")
         self._rest = memoryview(b"")
 
     async def _watch(self) -> None:

@@ -370,7 +370,7 @@ class Executor:
         if slots.statistics().tasks_waiting >= WAITING_MAX:
             return Failed(Reason.REFUSED, f"{WAITING_MAX} calls are waiting already")
         if self._client is None:
-            raise ExecutorClosed("the executor is not running")
+            raise ExecutorClosed("this node's task runner is not running")
         scope = trio.CancelScope()
         self._calls.add(scope)
         try:
@@ -388,7 +388,7 @@ class Executor:
             self._calls.remove(scope)
             if not self._calls:
                 self._last_call_ended.set()
-        raise ExecutorClosed("the executor stopped during the call")
+        raise ExecutorClosed("this node's task runner stopped during the run")
 
     def _note_health(self, spec: CapabilitySpec, ran: Ran) -> None:
         if isinstance(ran, bytes):
@@ -414,7 +414,7 @@ class Executor:
                 ran = failed
             # No process could be started (files, memory, a bad program), or a name is no host's.
             except (OSError, UnicodeError) as error:
-                ran = RunFailed("unreachable", f"cannot start: {error}", True)
+                ran = RunFailed("unreachable", f"cannot start the task's program: {error}", True)
         self._note_health(spec, ran)
         return ran
 

@@ -130,7 +130,7 @@ async def test_who_breaks_rules_again_and_again_is_kept_out_for_a_while():
         await break_rules(victim, enemy, connection)
         key = read_public_key(enemy.libp2p.get_id())
         assert find_link(victim, key).last_error.startswith("kept out until")
-        with pytest.raises(DialError, match="keeps it out"):
+        with pytest.raises(DialError, match="has banned the peer"):
             await victim._host.dial(key, "/ip4/127.0.0.1/tcp/1")
         again = await enemy.dial(victim.public_key, victim.listen_addresses()[0])
         await until(lambda: again.is_closed)

@@ -35,7 +35,7 @@ def test_addresses_of_circuits():
     assert str(Multiaddr(circuit)) == circuit
     assert (read_circuit(circuit), read_circuit(NOWHERE)) == ((key, NOWHERE), None)
     for bad in ("/p2p-circuit", f"{NOWHERE}/p2p-circuit", f"{NOWHERE}/p2p/x/p2p-circuit"):
-        with pytest.raises(ValueError, match="names no relay"):
+        with pytest.raises(ValueError, match="not the address of a relay"):
             read_circuit(bad)
 
 
@@ -99,7 +99,7 @@ def test_nobody_is_sought_where_no_router_puts_a_peer():
 
     assert read("/ip4/198.51.100.2/tcp/4001") == ("198.51.100.2", 4001)
     for host in ("127.0.0.1", "0.0.0.0", "169.254.1.1", "224.0.0.1", "255.255.255.255"):
-        with pytest.raises(ValueError, match=f"no router has a peer at {host}"):
+        with pytest.raises(ValueError, match=f"no peer can be reached directly at {host}"):
             read(f"/ip4/{host}/tcp/4001")
     with pytest.raises(ValueError, match="port 80"):
         read("/ip4/198.51.100.2/tcp/80")

@@ -141,7 +141,7 @@ async def test_who_does_not_read_a_stream_holds_back_that_stream_alone(ways, mon
     async with connected(ways) as (one, other):
         full, unread = await open_stream(one, other)
         free, read = await open_stream(one, other)
-        with pytest.raises(MuxedStreamError, match="took nothing"):
+        with pytest.raises(MuxedStreamError, match="read no data"):
             await full.write(bytes(2 * WINDOW))
         await free.write(b"goes on")
         assert await read.read() == b"goes on"
@@ -176,7 +176,7 @@ async def test_a_peer_that_reads_nothing_is_left(ways, monkeypatch):
     with pytest.RaisesGroup(ConnectionClosedError):
         async with stuck(ways) as (muxer, _, _):
             await muxer.event_closed.wait()
-    assert "took no byte" in muxer.ended_because
+    assert "read no data" in muxer.ended_because
 
 
 async def test_a_cancelled_write_leaves_no_half_message(ways):

@@ -96,7 +96,9 @@ class Cluster:
         self._sample = sample, digest
         while not self.count_room():
             if self._has_judged and not self._fit:
-                raise CannotServe("no worker of the Dask cluster passed the sample")
+                raise CannotServe(
+                    "no worker of the Dask cluster gave the right result for the test input"
+                )
             time.sleep(_LOOK_SECONDS / 5)
 
     def count_room(self) -> int:
