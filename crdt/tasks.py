@@ -98,8 +98,10 @@ def fold_task(row: TaskRow | None, fact: Fact, time_ms: int) -> TaskRow | None:
         return row
     if isinstance(fact, facts.TaskOpened):
         return _open_row(fact, time_ms)
-    if row is None:
-        return None
+    return None if row is None else _change_row(row, fact, time_ms)
+
+
+def _change_row(row: TaskRow, fact: Fact, time_ms: int) -> TaskRow:
     replace = msgspec.structs.replace
     match fact:
         case facts.BiddingOpened(round=number):

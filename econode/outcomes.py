@@ -53,7 +53,7 @@ class Result(bytes):
     executor: str
     sure_ppm: int
     checked: bool
-    checks: str
+    checks: str = "all"
 
 
 @dataclass(frozen=True, slots=True)

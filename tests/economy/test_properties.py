@@ -76,6 +76,7 @@ from protocols.economy.unbondings import UNBONDINGS_PER_ACCOUNT_MAX
 from protocols.genesis import PPM
 from tests.economy.world import World, check_receipt, digest
 
+LEAVES = st.just((bytes(65),))
 PHASES = (
     *("bid_commit", "bid_reveal", "lease", "work_commit", "work_reveal"),
     *("extra_commit", "extra_reveal"),
@@ -278,9 +279,7 @@ def bodies(world: World) -> st.SearchStrategy[Any]:
         ),
         st.builds(AnswersOpening, task, round_, salt).map(lambda item: OpenAnswers((item,))),
         st.builds(SampleOpening, task, round_, salt, some).map(lambda item: OpenSamples((item,))),
-        st.builds(RecheckOpening, task, round_, salt, st.just((bytes(65),))).map(
-            lambda item: OpenRechecks((item,))
-        ),
+        st.builds(RecheckOpening, task, round_, salt, LEAVES).map(lambda i: OpenRechecks((i,))),
         st.builds(AskedVoters, task, round_, st.integers(0, 4)).map(lambda i: AskVoters((i,))),
         st.builds(Held, task, round_, st.sampled_from(PHASES), st.tuples(key, key)).map(
             lambda item: Inventory((item,))

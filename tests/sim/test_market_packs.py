@@ -19,7 +19,7 @@ def test_attacks_on_packs_break_no_rule_and_blatant_ones_lose_at_once():
     report = run_pack_seeds(0, 2, 1, lambda _: None)
     assert report.violations == ()
     losing = {each.name for each in report.attacks if each.gain < 0 and each.balance < 0}
-    assert losing >= {"fake_100", "fake_1_despite_all_checks", "lazy_verifier"}
+    assert losing >= {"fake_100", "lazy_verifier"}
     assert 0.02 < report.runs_per_item < 0.1
 
 

@@ -21,7 +21,7 @@ from crdt.facts import (
 )
 from crdt.subjects import RoundFact
 from devnet.sim.market.packs.parties import PackParty, make_leaf
-from devnet.sim.market.referee.blame import UNFINED, Blame
+from devnet.sim.market.referee.blame import STRIKES, UNFINED, Blame
 from devnet.sim.market.referee.fold import Breach, Job
 from devnet.sim.market.referee.referee import Referee
 from identity import cbor
@@ -49,11 +49,17 @@ class _Checks:
 
 
 class _PackBlame(Blame):
-    """Leaves the fines of spot checks to `PackReferee`."""
+    """Counts the strikes of spot checks, and leaves their fines to `PackReferee`."""
 
     def check(self, fact: Fact) -> None:
         if not isinstance(fact, Outvoted | Settled) or not self.fold.jobs[fact.task].is_spot:
             super().check(fact)
+        elif isinstance(fact, Outvoted):
+            key = (fact.party, fact.capability)
+            if fact.strike == (key in self._strikes):
+                raise Breach(STRIKES, "a first wrong result is no strike, or a later one is")
+            self._strikes.setdefault(key, None)
+            self._struck_ms.setdefault(key, self.world.state.time_ms)
 
 
 class PackReferee(Referee):
