@@ -78,14 +78,15 @@ def market(
 
 
 def _run_packs(start: int, seeds: int, jobs: int, as_json: bool) -> None:
-    from devnet.sim.market.packs.trial import run_pack_seeds
+    from devnet.sim.market.packs.trial import SEEDS_MIN, run_pack_seeds
 
     with open_progress("seeds", seeds, as_json) as advance:
         report = run_pack_seeds(start, seeds, jobs, advance)
+    gaining = ", ".join(report.gaining) or "no attack"
     pairs = [
         ("seeds", f"{seeds} from {start}"),
         ("violations", len(report.violations)),
-        ("clear gain on average", ", ".join(report.gaining) or "no attack"),
+        ("clear gain on average", gaining if seeds >= SEEDS_MIN else f"needs {SEEDS_MIN} seeds"),
         ("verifiers' runs for an item", f"{report.runs_per_item:.3f}"),
     ]
     heads = ["attack", "gain, mean", "error", "without lost business", "error"]

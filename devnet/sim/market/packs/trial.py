@@ -24,6 +24,8 @@ TASKS, BUNDLE, ALL_CHECKED_ONE_IN = 8, 4, 5
 """The tasks of a world, and how many are opened together."""
 WORKERS = ("s0", "s1", "s2")
 MEMBER = "m0"
+SEEDS_MIN = 50
+"""Fewer seeds name no attack as gaining: a small lie often gains little, and rarely loses much."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,7 +169,7 @@ def make_report(verdicts: Sequence[PackVerdict]) -> PackReport:
             each.name
             for each in means
             if each.gain > 2 * each.gain_error or each.balance > 2 * each.balance_error
-            if len(verdicts) > 1
+            if len(verdicts) >= SEEDS_MIN
         ),
     )
 
