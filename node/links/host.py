@@ -280,6 +280,9 @@ class GuardedSwarm(Swarm):
             if not self._admit(key, connection):
                 await connection.close()
                 raise DialError("this node has no room for another account")
+            for other in same_peer:
+                if other is not connection and not self._is_reserved(key):
+                    other.muxed_conn.end_if_silent()
             self._on_inbound(key)
         return connection
 

@@ -75,7 +75,8 @@ _CALLER_PING_SECONDS, _CALLER_RTT_SECONDS = 2.0, 60.0
 _CALLER_PHASES = 8
 """Such peers are looked at in so many groups, so that no turn of the loop takes long."""
 IDLE_PINGS_PER_SECOND_MAX, IDLE_PINGS_BURST_MAX = 2.0, 4
-SILENCE_SECONDS_MAX = 4.0
+SILENCE_SECONDS_MAX, CALLER_SILENCE_SECONDS_MAX = 4.0, 12.0
+"""The second is for such a caller: a busy worker may stall, and nothing waits for its vote."""
 STALL_SECONDS = 1.0  # when our own loop stood still this long, silence proves nothing
 GO_AWAY_SECONDS_MAX = 0.2
 TEARDOWN_SECONDS_MAX = 1.0
@@ -380,16 +381,16 @@ class BoundedYamux(Yamux):
     async def _watch(self) -> None:
         phase = self.peer_id.to_bytes()[-1] % _CALLER_PHASES / _CALLER_PHASES
         while True:
-            ping_s, rtt_s = PING_INTERVAL_SECONDS, RTT_INTERVAL_SECONDS
+            ping_s, rtt_s, end_s = PING_INTERVAL_SECONDS, RTT_INTERVAL_SECONDS, SILENCE_SECONDS_MAX
             due = find_beat(ping_s)
             if self._ping_sent_at and not self.is_initiator_value and self.find_pace() is not None:
                 ping_s, rtt_s = _CALLER_PING_SECONDS, _CALLER_RTT_SECONDS
-                due = find_beat(ping_s, phase)
+                due, end_s = find_beat(ping_s, phase), CALLER_SILENCE_SECONDS_MAX
             await trio.sleep_until(due)
             if (now := trio.current_time()) - due > STALL_SECONDS:
                 self.last_heard = now
-            if now - self.last_heard > SILENCE_SECONDS_MAX:
-                self.ended_because = f"silent for {SILENCE_SECONDS_MAX:.0f} s"
+            if now - self.last_heard > end_s:
+                self.ended_because = f"silent for {end_s:.0f} s"
                 logger.info(
                     "closing the connection of %s: %s",
                     self.peer_id,
@@ -402,6 +403,12 @@ class BoundedYamux(Yamux):
                 self._polled.end()
             if now - self.last_heard >= ping_s or now - self._ping_sent_at >= rtt_s:
                 self.ping(now)
+
+    def end_if_silent(self) -> None:
+        """Cut the connection if a member's would be by now. For a peer that has dialled anew."""
+        if trio.current_time() - self.last_heard > SILENCE_SECONDS_MAX:
+            self.ended_because = "silent, and the peer has connected again"
+            self.abort()
 
     def ping(self, now: float) -> None:
         """Measure the round trip, behind all that is written so far."""

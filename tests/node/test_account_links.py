@@ -164,3 +164,21 @@ async def test_idle_pings_need_no_turn_but_a_flood_of_them_does():
         for _ in range(25 * yamux.IDLE_PINGS_BURST_MAX):
             await muxed._write_frame(ping)
         await until(lambda: not theirs._is_idle)
+
+
+async def test_a_stalled_account_keeps_its_connection_until_it_dials_again(monkeypatch):
+    node, caller = make(1), make(2)
+    async with running(node, caller):
+        caller.set_peers([address_of(node)])
+        await exchange(caller, node)
+        theirs = node._host.get_connection(caller.public_key).muxed_conn
+        await until(lambda: theirs._is_idle and theirs.answered_at)
+        ours = caller._host.get_connection(node.public_key).muxed_conn
+        monkeypatch.setattr(ours, "reply", lambda *_: None)
+        monkeypatch.setattr(ours, "ping", lambda now: setattr(ours, "last_heard", now))
+        silence_s = yamux.SILENCE_SECONDS_MAX + 3
+        await until(lambda: trio.current_time() - theirs.last_heard > silence_s)
+        assert not theirs.is_closed
+        await caller._host.dial(node.public_key, address_of(node).multiaddr)
+        await until(lambda: theirs.is_closed)
+        assert "connected again" in theirs.ended_because
