@@ -343,5 +343,5 @@ async def test_three_large_broken_frames_keep_their_sender_out(siege):
     node = siege.network.nodes[0]
     async with open_frames(siege, OTHER_ACCOUNT, node) as stream:
         await stream.write(b"".join(len(frame).to_bytes(4) + frame for frame in frames))
-        while f"keeps {compute_peer_id(OTHER_ACCOUNT.public)} out" not in node.read_log():
+        while f"peer {compute_peer_id(OTHER_ACCOUNT.public)} is banned" not in node.read_log():
             await trio.sleep(POLL_S)
