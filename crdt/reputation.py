@@ -214,8 +214,8 @@ def split_snapshot(snapshot: Snapshot) -> list[Snapshot]:
         msgspec.structs.replace(
             snapshot,
             scores=scores[at : at + size],
-            start=scores[at].agent if at else msgspec.UNSET,
-            stop=scores[at + size].agent if at + size < len(scores) else msgspec.UNSET,
+            first_agent=scores[at].agent if at else msgspec.UNSET,
+            next_agent=scores[at + size].agent if at + size < len(scores) else msgspec.UNSET,
         )
         for at in range(0, max(1, len(scores)), size)
     ]
@@ -370,7 +370,7 @@ class ReputationView:
 
     def _apply_snapshot(self, fact: Snapshot) -> None:
         whole = self.compute_snapshot()
-        parts = self._parts or (split_snapshot(whole) if fact.stop else [whole])
+        parts = self._parts or (split_snapshot(whole) if fact.next_agent else [whole])
         if fact != parts[0]:
             raise InvalidSnapshot(f"snapshot {fact.number}: {whole.number} follows otherwise")
         self._parts = parts[1:]

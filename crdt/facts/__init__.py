@@ -405,18 +405,19 @@ class Snapshot(Fact, frozen=True, tag="snapshot"):
     snapshot.
 
     `root` covers all scores. From version 5 of the rules on, a large snapshot is a run of such
-    facts in one entry: each holds the agents from `start` on and below `stop`.
+    facts in one entry: each holds the agents from `first_agent` on and below `next_agent`.
     """
 
     number: Amount
     root: Digest
     scores: tuple[Score, ...]
-    start: Mentioned | msgspec.UnsetType = msgspec.UNSET
-    stop: Mentioned | msgspec.UnsetType = msgspec.UNSET
+    first_agent: Mentioned | msgspec.UnsetType = msgspec.UNSET
+    next_agent: Mentioned | msgspec.UnsetType = msgspec.UNSET
 
     def covers(self, agent: bytes) -> bool:
         """Whether this part of the snapshot holds the agent's score, if the agent has one."""
-        return (self.start or b"") <= agent and (not self.stop or agent < self.stop)
+        is_beyond = self.next_agent and agent >= self.next_agent
+        return (self.first_agent or b"") <= agent and not is_beyond
 
 
 AnyFact = (

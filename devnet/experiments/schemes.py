@@ -33,7 +33,7 @@ class History:
         self.ratings += ratings
         for fact in facts:
             if isinstance(fact, Snapshot):
-                if not fact.stop:  # its last part
+                if not fact.next_agent:  # its last part
                     self.unweighted.apply(self.unweighted.compute_snapshot())
             elif isinstance(fact, Settled):
                 # The same fact, of a rater whose bond covers everything.

@@ -160,6 +160,8 @@ class Books(Stages):
     def _begin_indexes(self) -> None:
         """What follows from agents and tasks, and is no part of the encoded state."""
         self._offering: dict[bytes, dict[bytes, Verification]] = {}
+        self.profiles: dict[bytes, bytes] = {}
+        """The encoded agents that have not changed since; see `statefile_tables.py`."""
         self._unsorted: set[bytes] = set()
         """Capabilities whose entry in `_offering` is not in the order of its keys."""
         self._sellers, self._ascending = Sellers(), Ascending()
@@ -256,9 +258,10 @@ class Books(Stages):
         return self._ascending.list_keys(self.agents)
 
     def note_change(self, key: bytes) -> None:
-        """The agent's room, standing bond or standing may have changed. Moves of bonded credits
+        """The agent's offer, slots, standing or standing bond changed. Moves of bonded credits
         and the stages of tasks say so by themselves."""
         self._changed.add(key)
+        self.profiles.pop(key, None)
 
     def get_sellers(self) -> Sellers:
         """The index of eligible agents, brought up to date."""
@@ -459,7 +462,7 @@ class Books(Stages):
         if task.number in self.bidding:
             self._end_bidding(task)
         if task.executor is not None:  # its agreement may have ended
-            self.note_change(task.executor)
+            self._changed.add(task.executor)
 
     def set_overdue(self, task: Task) -> None:
         """The stage's deadline has passed: members are asked for inventories."""

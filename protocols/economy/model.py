@@ -155,8 +155,6 @@ class Agent:
     """When it last gave no result as a verifier."""
     quotes: tuple[OfferedQuote, ...] = ()
     """As its newest offer named them."""
-    encoded: tuple[tuple[object, ...], bytes] = field(default=((), b""), compare=False, repr=False)
-    """A cache of `statefile_tables.py`."""
 
 
 @dataclass(slots=True)

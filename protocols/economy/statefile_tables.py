@@ -56,13 +56,13 @@ def dump_tables(books: Books) -> Tables:
     accounts, agents = list(books.stake.accounts()), books.list_agents()
     free, bonded = (_pack(books.stake.list_held(accounts, bucket)) for bucket in COLUMN_BUCKETS)
     nonces = _pack(map(books.nonces.get, accounts, repeat(0)))
-    profiles: dict[bytes, int] = {}
-    indexes = [profiles.setdefault(_get_profile(books.agents[k]), len(profiles)) for k in agents]
+    profiles = _list_profiles(books, agents)
+    indexes = {profile: index for index, profile in enumerate(dict.fromkeys(profiles))}
     rated, good, bad, scores = books.reputation.list_columns()
     return Tables(
         accounts=(b"".join(accounts), free, bonded, nonces),
-        agents=(b"".join(agents), _pack(indexes)),
-        profiles=tuple(profiles),
+        agents=(b"".join(agents), _pack(map(indexes.__getitem__, profiles))),
+        profiles=tuple(indexes),
         scores=(b"".join(rated), _pack(good), _pack(bad), _pack(scores)),
         ratings=books.reputation.pack_uncounted(),
     )
@@ -83,21 +83,21 @@ def load_tables(tables: Tables, books: Books) -> None:
     for key, index in _read_rows(tables.agents):
         if not 0 <= index < len(profiles):
             raise InvalidSchema(f"an agent has profile {index}, and there are {len(profiles)}")
-        each = profiles[index]
+        each, books.profiles[key] = profiles[index], tables.profiles[index]
         books.agents[key] = Agent(
             each.capabilities, each.paused, each.banned, slots=dict(each.slots), quotes=each.quotes
         )
     books.reputation.restore([Score(*row) for row in _read_rows(tables.scores)], tables.ratings)
 
 
-def _get_profile(agent: Agent) -> bytes:
-    """The agent's encoded profile. It is kept with the values that it was made of."""
-    fields = (agent.capabilities, agent.quotes, agent.slots, agent.paused, agent.banned)
-    if fields != agent.encoded[0]:
+def _list_profiles(books: Books, keys: list[bytes]) -> list[bytes]:
+    """The encoded profiles of these agents, which are all; only changed ones are encoded anew."""
+    for key in books.agents.keys() - books.profiles.keys():
+        agent = books.agents[key]
         slots = tuple(sorted(agent.slots.items()))
-        data = _encode_profile(_Profile(*fields[:2], slots, *fields[3:]))
-        agent.encoded = ((*fields[:2], dict(slots), *fields[3:]), data)
-    return agent.encoded[1]
+        profile = _Profile(agent.capabilities, agent.quotes, slots, agent.paused, agent.banned)
+        books.profiles[key] = _encode_profile(profile)
+    return list(map(books.profiles.__getitem__, keys))
 
 
 _encode_profile = lru_cache(PROFILES_CACHED_MAX)(schema.encode)

@@ -230,6 +230,7 @@ def test_a_loaded_state_draws_what_the_running_one_draws():
         market.open(rng.randrange(4), budget=rng.choice([300, BUDGET]))
         market.answer(silent=[market.workers[0], *rng.sample(market.workers, 3)])
         loaded = market.load()
+        assert loaded.books.agents == market.state.books.agents
         assert list_sellers(loaded) == list_sellers(market.state)
         if rng.randrange(10) == 0:
             batch = (loaded.position + 1, loaded.time_ms + 1_000, rng.randbytes(32), ())

@@ -328,8 +328,10 @@ def commit_bid(books: Books, signer: bytes, item: BidCommitment) -> None:
     task.bids[signer] = Bid(item.commitment)
     if item.slots and task.under_v5:
         task.bids[signer].is_busy = item.commitment is None
-        books.agents[signer].slots[task.capability] = item.slots
-        books.note_change(signer)
+        slots = books.agents[signer].slots
+        if slots.get(task.capability) != item.slots:
+            slots[task.capability] = item.slots
+            books.note_change(signer)
     books.emit(
         BidCommitted(
             task=task.id,

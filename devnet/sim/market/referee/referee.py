@@ -157,7 +157,7 @@ class Referee(Results):
         loaded = EconomyState.load(
             data, world.genesis, world.committee, world.state.books.check_receipt
         )
-        if loaded.dump() != data:
+        if loaded.dump() != data or loaded.books.agents != world.state.books.agents:
             self.report("S5 states agree", "a loaded state differs")
         world.state = loaded
 
