@@ -161,8 +161,6 @@ class Agent:
     """An index of its spot-checked agreements, with some that have ended; see `spot_bonds.py`."""
     quotes: tuple[OfferedQuote, ...] = ()
     """As its newest offer named them."""
-    encoded: tuple[tuple[object, ...], bytes] = field(default=((), b""), compare=False, repr=False)
-    """A cache of `statefile_tables.py`."""
 
 
 @dataclass(slots=True)
