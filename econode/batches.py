@@ -96,7 +96,8 @@ class Feeder(Generic[T]):
         return bool(self._stored or self._again) or not self._is_read
 
     def put_back(self, inputs: Sequence[Item[T]]) -> None:
-        """Submit inputs of a pack again, in smaller tasks and before any new input."""
+        """Queue inputs again whose shared task (a pack) was refused or gave them no result. They go
+        into smaller tasks, before any new input."""
         size = 1 if len(inputs) <= TASKS_PER_REQUEST else -(-len(inputs) // RETRY_PARTS)
         self._again += (inputs[start : start + size] for start in range(0, len(inputs), size))
 

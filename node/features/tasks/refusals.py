@@ -79,8 +79,9 @@ EXPLAINED = {
     ),
     "bonds_too_small_to_sample": (
         (
-            "no seller's bond (security deposit) covers the fine for a result that is checked so"
-            " rarely; with spot checks that is 64 times the budget of one input"
+            "results may be checked this rarely only if the seller's bond (security deposit) covers"
+            " the fine for a wrong one, and no seller's does; with spot checks the fine is up to 64"
+            " times the budget of one input"
         ),
         "use --checks all or a higher --audit-ppm, or have sellers bond more",
     ),
