@@ -49,7 +49,7 @@ READERS: tuple[Defect, ...] = (
         "cancelled_stays_open",
         "a cancelled task stays under way in the ledger",
         (
-            "crdt.tasks:fold_task",
+            "crdt.tasks:_change_row",
             "return replace(row, state=outcome,",
             'return row if outcome == "cancelled" else replace(row, state=outcome,',
         ),
@@ -198,7 +198,7 @@ DEFECTS: tuple[Defect, ...] = (
     make(
         "executor_verifies",
         "an executor may verify its own work",
-        (f"{VERIFICATION}:list_pool", "key != task.executor and ", ""),
+        (f"{VERIFICATION}:list_pool", 'task.executor or b"", ', ""),
     ),
     make(
         "one_result_is_enough",
@@ -237,8 +237,8 @@ DEFECTS: tuple[Defect, ...] = (
         "a verifier that did not open its result is slashed",
         (
             f"{SETTLEMENT}:settle",
-            "if work.output is not None and (work.output, work.output_bytes) != result",
-            "if (work.output, work.output_bytes) != result",
+            "if work.output is not None\n",
+            "if True\n",
         ),
     ),
     make(
