@@ -192,8 +192,9 @@ def _open_services(
     targets: list[str],
     jobs: int,
     limits: Limits,
-    folder: Path,
+    folder: Path | None = None,
 ) -> Program:
+    folder = folder or Path.cwd()
     specs = [_make_spec(kind, each, folder) for each in targets]
     scratch = stack.enter_context(tempfile.TemporaryDirectory(prefix="econode-serve-"))
     executor = Executor(specs, limits, jobs * len(specs), Path(scratch), folder)
