@@ -260,6 +260,7 @@ def drawn_bidders() -> Village:
         village.act(wait_ms=wait_ms)
         village.play(dict.fromkeys((*village.members, *workers), RIGHT))
     village.open_task(budget=100)
+    village.act()
     return village
 
 

@@ -58,6 +58,7 @@ class Market(Crowd):
         for _ in range(count // at_once):
             self.open(at_once, **more)
             self.finish()
+            self.run([])
 
     def count_invitations(self):
         return Counter(key for fact in self.of(facts.BiddingOpened) for key in fact.bidders)
@@ -274,6 +275,8 @@ def test_a_task_that_no_quote_fits_fails_at_once_for_lack_of_bids():
     market = Market((10_000, 100))
     free = market.state.stake.get(market.buyer, "free")
     market.open(1, budget=99)
+    assert market.state.next_deadline_ms() == market.state.time_ms + 1
+    market.run([])
     row = None
     for fact in market.log:
         row = fold_task(row, fact, 0) if fact.topic == "task" else row

@@ -56,8 +56,9 @@ from protocols.economy.state import EconomyState
 from protocols.genesis import Parameters
 
 SCENARIO_SEED = 5
-OTHER_SEEDS = {"idle_holder": 1}
-"""Where the attack comes to nothing in that one: nobody lets it."""
+OTHER_SEEDS = {"idle_holder": 1, "withheld_delivery": 6, "shill_bid": 9}
+"""Where the attack comes to nothing in that one: nobody lets it. The shill is drawn once in that
+world, and its twin loses more by reopening tasks than the attack does."""
 LASTING = ("staller", "slow_executor", "copying_verifier")
 QUICK = {
     "deposit_returned_twice": (22, "A5"),

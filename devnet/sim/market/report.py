@@ -65,12 +65,15 @@ class SeedVerdict(msgspec.Struct, frozen=True, kw_only=True):
     versions: tuple[str, ...] = ()
     """Of the rules, in each of its worlds."""
     earnings: tuple[Earnings, ...] = ()
+    has_draws: bool = False
+    """Whether the attack's world has so many agents that bidders are drawn."""
 
     @property
     def counts_alone(self) -> bool:
         """Whether this seed's gain says by itself that the attack pays. Where work waits for
-        workers, any change of timing gives tasks to other agents, so only the mean does."""
-        return self.is_plain and get_counting(self.attack) == "each"
+        workers, or bidders are drawn, any change gives tasks to other agents, so only the mean
+        does."""
+        return self.is_plain and not self.has_draws and get_counting(self.attack) == "each"
 
     @property
     def has_paid(self) -> bool:

@@ -31,6 +31,7 @@ from devnet.sim.market.report import MarketReport, SeedVerdict, make_report
 from devnet.sim.market.world import MarketWorld
 from devnet.sim.run import map_in_processes
 from protocols.economy.semantics import SUPPORTED, WORK_SINCE
+from protocols.economy.tasks.room import BIDDERS_DRAWN
 from protocols.genesis import Parameters
 
 SPARES = 4
@@ -233,6 +234,8 @@ def run_market_seed(seed: int) -> SeedVerdict:
         operations=sum(world.operations for world in worlds),
         view_changes=sum(world.view_changes for world in worlds),
         is_plain=attacked.plan.is_plain,
+        has_draws=attacked.state.committee.semantics >= WORK_SINCE
+        and len(attacked.state.books.agents) > BIDDERS_DRAWN,
         versions=tuple(_name_version(world.plan) for world in worlds),
         earnings=tuple(
             compute_earnings(world, name)

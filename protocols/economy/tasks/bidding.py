@@ -179,6 +179,8 @@ def _open_task(
         )
     )
     books.add_task(task)
+    if task.under_v5 and verification != "votes":
+        room.check_budget(books, task)
 
 
 def fail_task(books: Books, task: Task, *, deserted: bool = False) -> None:
@@ -249,9 +251,6 @@ def _open_round_by_room(books: Books, task: Task) -> Literal["left", "blocked", 
         return bidders
     if bidders == "failed":
         fail_task(books, task)
-        return "left"
-    if bidders == "too_dear":
-        fail_underpaid(books, task)
         return "left"
     task.round += 1
     task.is_deserted = False

@@ -40,7 +40,7 @@ last for days."""
 _QUOTE_INCLUDED_S = 15
 """Seconds of a named lease that a quote's base price includes."""
 
-_Outcome = Literal["blocked", "full", "failed", "too_dear"]
+_Outcome = Literal["blocked", "full", "failed"]
 
 
 def fits(task: Task, seller: Seller, bond: int) -> bool:
@@ -65,7 +65,7 @@ def choose_bidders(books: Books, task: Task) -> dict[bytes, int] | _Outcome:
     """The agents to invite for a queued task now, ascending, with the most that each may bid.
 
     full: the queue waits for room and keeps its order. blocked: a task behind this one may find
-    room. failed: every agent that fits has failed the task. too_dear: no quote fits a new task.
+    room. failed: every agent that fits has failed the task.
     """
     sellers, capability, fit = books.get_sellers(), task.capability, partial(fits, task)
     barred = _list_barred(books, task)
@@ -92,11 +92,15 @@ def _explain_wait(books: Books, task: Task, barred: set[bytes]) -> _Outcome:
         return "blocked" if sellers.has(capability, ("free",), _anybody, ignored) else "full"
     if sellers.has(capability, ("paused",), fit, barred):
         return "blocked"
-    if sellers.has(capability, ELIGIBLE, fit, (task.requester,)):
-        return "failed"
-    # An older task may have lost a cheaper agent to a restart, and waits for it.
-    is_new = task.opened_ms == books.time_ms
-    return "too_dear" if is_new and is_underpaid(books, task) else "blocked"
+    return "failed" if sellers.has(capability, ELIGIBLE, fit, (task.requester,)) else "blocked"
+
+
+def check_budget(books: Books, task: Task) -> None:
+    """Have a new task that no quote fits fail in the next batch, instead of after two looks. Not in
+    this batch: whoever follows a task begins after the batch that opened it."""
+    if not _has(books, task, ELIGIBLE, {task.requester}) and is_underpaid(books, task):
+        task.is_deserted = True
+        books.schedule(task, books.time_ms + 1)
 
 
 def is_underpaid(books: Books, task: Task) -> bool:

@@ -156,6 +156,8 @@ class Party:
         """A trader that bids its costs quotes its most expensive run; others quote nothing."""
         if self.trader is None or type(self).price is not Party.price:
             return []
+        if self.world.plan.attack == "shill_bid":  # its twin's budgets lie between the runs' costs
+            return []
         return [OfferedQuote(each.id, self.trader.cost_max, 0, 0, 0, 0) for each in OFFER]
 
     def accepts_check_fee(self, duty: Duty) -> bool:
