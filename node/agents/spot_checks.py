@@ -119,7 +119,7 @@ class SpotChecker:
         """The leaves of a pack's delivered output; none if that is no result of the pack. Raises
         BlobUnavailable or StoreFull."""
         holders = [key for key in duty.holders if key != self._planner.me]
-        data = await self._place.node.blobs.fetch(duty.output, duty.output_bytes, holders)
+        data = await self._place.node.blobs.fetch_stated(duty.output, duty.output_bytes, holders)
         try:
             results = decode_results(data, duty.items)
         except InvalidPack:

@@ -411,8 +411,9 @@ class CommitteeCheck:
             return True
         if stored is None or told is None:
             return False
-        # The task of a ledger before schema 6 lacks its last column, which has a default.
         if len(told) == 1 + len(TaskRow.__struct_fields__) and stored[1] not in self._older:
+            if len(stored) < len(told):  # before schema 6: one input, and no spot checks
+                stored = (*stored, 1, b"")
             return tasks.drop_repeated_scores(TaskRow(*stored[1:])) == TaskRow(*told[1:])
         if stored[1] not in self._older:
             return False

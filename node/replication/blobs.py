@@ -139,6 +139,16 @@ class Blobs:
         now = self._clock_ms
         return await self._pull(digest, lambda: self._transfers.seek(digest, holder, now()))
 
+    async def fetch_stated(self, digest: bytes, size: int, holders: Sequence[bytes]) -> bytes:
+        """`fetch` where `size` is one peer's word: if it is wrong, each holder is asked for it."""
+        try:
+            return await self.fetch(digest, size, holders)
+        except BlobUnavailable:
+            for holder in holders:
+                with contextlib.suppress(BlobUnavailable):
+                    return await self.seek(digest, holder)
+            raise
+
     async def _pull(self, digest: bytes, begin: Work) -> bytes:
         if self.store.store.has(digest):
             with contextlib.suppress(BlobAbsent):  # lost on disk: from others, then

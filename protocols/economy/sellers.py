@@ -24,6 +24,8 @@ Status = Literal["paused", "full", "claimed", "free"]
 """full: the seller has no room. claimed: open auctions claim all of its room."""
 ELIGIBLE: tuple[Status, ...] = ("free", "claimed", "full", "paused")
 PRESENT: tuple[Status, ...] = ("free", "claimed", "full")
+MISSES_MAX = 128
+"""A draw gives up after so many sellers that it cannot take; the next batch draws anew."""
 
 
 class Seller(NamedTuple):
@@ -157,14 +159,19 @@ class Sellers:
 
         Their bonds are laid along a line, and one point is drawn in each of `count` equal parts of
         it. So the seats that a bond can expect do not depend on how many keys hold it. Seats that
-        stay empty are then drawn by bond among the sellers that are left.
+        stay empty are then drawn by bond among the sellers that are left, until `MISSES_MAX` of
+        them were barred or did not fit.
         """
         spans = list(self._list_spans(capability, statuses, fits))
         if sum(span.count for span in spans) <= count:
             return list(_iterate(spans, fits, barred))
         drawn: list[Seller] = []
-        parts = count
-        while len(drawn) < count and (total := sum(span.count * span.ceiling for span in spans)):
+        parts, misses = count, 0
+        while (
+            len(drawn) < count
+            and misses < MISSES_MAX
+            and (total := sum(span.count * span.ceiling for span in spans))
+        ):
             hits = set()
             for part in range(parts):
                 seed = hashlib.sha256(seed).digest()
@@ -173,6 +180,8 @@ class Sellers:
                 seller = spans[place].take(index)
                 if seller.key not in barred and fits(seller, seller.bond):
                     drawn.append(seller)
+                else:
+                    misses += 1
             parts = 1
         return drawn
 

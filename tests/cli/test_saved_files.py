@@ -207,11 +207,13 @@ def test_a_genesis_whose_members_cannot_be_dialled_is_refused_before_the_first_s
     file.write_text(file.read_text().replace("/ip4/127.0.0.1/tcp/4710", "127.0.0.1:4710"))
     for verb in (("genesis", "show", file), ("start", "--allow-single")):
         error = founder.run(*verb, "--json").document["error"]
-        assert "it is /ip4/127.0.0.1/tcp/4710" in error["detail"], verb
+        assert "write it as /ip4/127.0.0.1/tcp/4710" in error["detail"], verb
 
 
 def test_a_result_that_an_editor_saved_is_told_apart_from_another_one(tmp_path):
-    proven = SimpleNamespace(facts=[{"output": hashlib.sha256(b"one\ntwo\n").hexdigest()}])
+    proven = SimpleNamespace(
+        facts=[{"output": hashlib.sha256(b"one\ntwo\n").hexdigest()}], item=None
+    )
     file = tmp_path / "result"
     file.write_bytes(b"one\ntwo\n")
     check_result(file, proven)

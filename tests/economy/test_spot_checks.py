@@ -7,6 +7,7 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from crdt import facts
+from crdt.facts import OfferedQuote
 from crdt.log import compute_path
 from econode.pack_format import LEFT_OUT, PACK_ITEMS_MAX, REJECTED
 from identity import schema
@@ -30,6 +31,7 @@ from protocols.economy.operations.tasks import AcceptWork, Heartbeat
 from protocols.economy.semantics import check_operation
 from protocols.genesis import MEMBERS_MAX
 from tests.economy.spot_town import PRICE, SpotTown, make_leaf
+from tests.economy.town import HOUR_MS
 from tests.economy.world import CAPABILITY, digest
 
 WORKERS = ("w1", "w2", "w3", "w4")
@@ -371,3 +373,27 @@ def test_a_buyer_pays_all_or_nothing_for_a_disputed_result():
     town.until(facts.SampleOpened)
     town.run(town.sign("alice", AcceptWork(town.of(facts.TaskOpened)[0].task, 1, 500_000)))
     assert list_reasons(town) == ["all_or_nothing"]
+
+
+def leave_free(town, name, credits):
+    free = town.state.stake.get(town.keys[name], "free") - town.state.parameters.operation_fee
+    town.run(town.sign(name, Transfer(town.keys["alice"], free - credits)))
+
+
+def test_a_bid_deposit_counts_towards_the_deposit_that_covers_the_fine():
+    town = SpotTown(("m1", "m2", "w1"))
+    leave_free(town, "w1", 285)
+    town.run(town.open("alice", 1, 2_000, checks="spot", items=100, check_fee=1_100))
+    town.until(facts.Awarded)
+    assert town.names[town.of(facts.Awarded)[0].winner] == "w1"
+
+
+def test_a_task_whose_fine_nobody_can_cover_does_not_wait_for_its_deadline():
+    town = SpotTown(("m1", "m2", "w1"))
+    leave_free(town, "w1", 40)
+    dear = (OfferedQuote(town.offered.id, 500, 0, 0, 0, 0),)
+    town.run(*town.sign_all([(m, Offer((town.offered,), quotes=dear)) for m in ("m1", "m2")]))
+    terms = {"checks": "spot", "items": 100, "check_fee": 1_100, "duration_ms": HOUR_MS}
+    town.run(town.open("alice", 1, 2_000, **terms))
+    assert town.until(wait_ms=10_000) < 200_000
+    assert (town.outcomes(), town.of(facts.BidCommitted)) == (["failed"], [])

@@ -70,7 +70,7 @@ def test_an_old_ledger_is_migrated_and_still_proven(
     run_with_loop(open_ledger, path, network)
     assert migrations.read_version(path, migrations.LEDGER) == migrations.LEDGER.version
     assert before["tasks"]
-    widened = before | {"tasks": [(*row, 1) for row in before["tasks"]]}  # each has one input
+    widened = before | {"tasks": [(*row, 1, "") for row in before["tasks"]]}  # no packs
     assert read_rows(path).items() >= widened.items()
     assert verify_ledger(path, network.genesis).is_valid
     copy = path.with_name(f"{path.name}.schema-{version}")

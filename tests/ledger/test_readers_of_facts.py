@@ -103,6 +103,7 @@ TRIED_ELSEWHERE = {
     "node/consensus/driver.py:_on_kept": "the whole driver",
     "node/consensus/driver.py:_tell": "the whole driver",
     "node/consensus/driver.py:on_executed": "a protocol",
+    "node/audit/proven.py:_check_item": "a proof of an item: tests/system/test_packs.py",
     "node/audit/proven.py:is_about_cell": "a proof of a cell: tests/system/test_recipes.py",
     "node/audit/verify_committee.py:_check_accounts": "a ledger with proofs",
     "node/monitoring/penalties.py:_read": "this node's own account: the test above",

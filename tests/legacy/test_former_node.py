@@ -158,7 +158,7 @@ async def test_one_service_has_both_the_market_and_the_variables(tmp_path):
             opened = await old(lambda x=each, y=wanted: x.open_variable(y))
             assert (await old(lambda x=each, y=name: x.variable(y))).summary.id == opened.id
             assert (await old(lambda x=each, y=name: x.variable_history(y))).events
-            with pytest.raises(Problem, match="hold"):
+            with pytest.raises(Problem, match="not the winner"):
                 await old(lambda x=each, y=name: x.set_variable(y, "b"))
         assert len((await old(lambda: market.variables())).variables) == 2
         assert await old(lambda: both.halts(None, 5, None)) == await market.halts(None, 5, None)

@@ -170,7 +170,7 @@ class TaskService:
         reason = "none delivered it in time"
         with trio.move_on_after(RESULT_SECONDS_MAX):
             try:
-                data = await node.blobs.fetch(row.output, row.output_bytes, holders)
+                data = await node.blobs.fetch_stated(row.output, row.output_bytes, holders)
                 if row.requester == node.key.public:
                     node.blobs.store.store.keep(row.output)
                     return node.seals.open_own(data) or data

@@ -12,7 +12,7 @@ waited for a quarter of a phase stalls: it gives back the room of those who have
 queue goes on without the slow bidder.
 """
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Container, Iterable
 from dataclasses import dataclass
 from functools import partial
 from itertools import islice
@@ -48,14 +48,16 @@ _Outcome = Literal["blocked", "full", "failed"]
 
 @dataclass(frozen=True, slots=True)
 class _Unable:
-    """The `barred` agents, and those whose bonds are at risk for other tasks already."""
+    """The `barred` agents, and those whose bonds do not cover the task's fine; see `can_cover`."""
 
     books: Books
     task: Task
     barred: Collection[bytes]
+    is_idle: bool = False
 
     def __contains__(self, key: object) -> bool:
-        return key in self.barred or not can_cover(self.books, self.task, cast(bytes, key))
+        is_covered = partial(can_cover, self.books, self.task, is_idle=self.is_idle)
+        return key in self.barred or not is_covered(cast(bytes, key))
 
 
 def fits(task: Task, seller: Seller, bond: int) -> bool:
@@ -125,7 +127,8 @@ def check_budget(books: Books, task: Task) -> None:
 
 def is_underpaid(books: Books, task: Task) -> bool:
     """Of a task that no present agent fits: whether one would fit with a larger budget."""
-    at_any_price, barred = partial(_fits_at_any_price, task), _list_barred(books, task)
+    at_any_price = partial(_fits_at_any_price, task)
+    barred = _Unable(books, task, _list_barred(books, task), True)
     return books.get_sellers().has(task.capability, PRESENT, at_any_price, barred)
 
 
@@ -146,7 +149,7 @@ def _list_barred(books: Books, task: Task) -> set[bytes]:
     return barred
 
 
-def _has(books: Books, task: Task, statuses: Iterable[Status], barred: set[bytes]) -> bool:
+def _has(books: Books, task: Task, statuses: Iterable[Status], barred: Container[bytes]) -> bool:
     return books.get_sellers().has(task.capability, statuses, partial(fits, task), barred)
 
 
@@ -235,7 +238,7 @@ def compute_busy_pause_ms(task: Task) -> int:
 
 
 def is_anybody_there(books: Books, task: Task) -> bool:
-    return _has(books, task, PRESENT, _list_barred(books, task))
+    return _has(books, task, PRESENT, _Unable(books, task, _list_barred(books, task), True))
 
 
 def _get_slots(books: Books, key: bytes, capability: bytes) -> int:

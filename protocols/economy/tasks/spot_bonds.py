@@ -5,13 +5,17 @@ from protocols.economy.model import Task
 from protocols.economy.sampling import compute_bond_at_risk, compute_spot_fine
 
 
-def can_cover(books: Books, task: Task, key: bytes) -> bool:
-    """Whether the agent's bond would cover this task's fine beside those that it risks already."""
+def can_cover(books: Books, task: Task, key: bytes, *, is_idle: bool = False) -> bool:
+    """Whether the agent's bond would cover this task's fine beside those that it risks already; or,
+    with `is_idle`, once its other agreements have ended."""
     if not task.is_spot or task.is_checked_by_workers:
         return True
-    free = books.stake.get(key, "free")
+    bid = task.bids.get(key)
+    free = books.stake.get(key, "free") + (task.deposit if bid and bid.commitment else 0)
+    if is_idle:
+        free = books.stake.get(key, "free") + books.stake.get(key, "locked")
     added = compute_bond_at_risk(books.parameters, task.budget, task.items, free)
-    return sum_at_risk(books, key) + added <= books.get_standing_bond(key)
+    return (0 if is_idle else sum_at_risk(books, key)) + added <= books.get_standing_bond(key)
 
 
 def sum_at_risk(books: Books, key: bytes) -> int:

@@ -145,7 +145,7 @@ def test_a_new_program_drops_nothing_unasked(field, state, place):
 
 def test_arguments_and_replies_lose_nothing():
     effect = run("async def m(self, item: Item): pass", '{"day": "2030-01-01", "dya": 1}')
-    assert b"item: its type has no field for `dya`" in effect.value
+    assert b"item: the parameter's type has no field for `dya`" in effect.value
     assert b"cannot represent NaN" in run("async def m(self): return [float('nan')]").value
 
 

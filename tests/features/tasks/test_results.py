@@ -134,7 +134,7 @@ def test_failures_are_grouped_by_cause_and_name_their_files():
 
 
 def test_a_plan_counts_the_verifiers_that_are_paid():
-    plan = SimpleNamespace(kind="vickrey", count=300, price=10, check_fee=11, fees=5)
+    plan = SimpleNamespace(kind="vickrey", count=300, price=10, check_fee=11, fees=5, checks="all")
     plan.verifiers_min, plan.verifiers_max, plan.verifiers_eligible = 1, 1, 3
     assert _tell_total(plan).startswith("6305 credits")
     assert _tell_verifiers(plan) == "1 paid for each result, of 3 eligible"
