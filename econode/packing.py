@@ -81,6 +81,8 @@ class Packer:
             ahead = AHEAD if self._ahead is None else self._ahead
             busy = tasks if self._ahead is None else items
             return Room(max(1, ahead - busy)) if busy <= ahead // 2 else None
+        if self._ahead is None and size < self._items and tasks > packs // 2:
+            return None  # these end soon, and the packs after them may be far larger
         count = min(self._slots - tasks, (most - items) // size)
         return Room(count, size) if count >= max(1, packs // 2) else None
 

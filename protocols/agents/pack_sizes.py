@@ -15,13 +15,13 @@ from protocols.economy.state import EconomyState
 from protocols.economy.task_terms import compute_escrow
 from protocols.economy.tasks.packs import is_packable
 
-RUN_US, RUN_US_MIN = 2_000_000, 250_000
+RUN_US, RUN_US_MIN = 5_000_000, 2_000_000
 """The run time of a pack, and the least to which it falls near the end of a job."""
 GROWTH = 16
 """A pack has at most so many times the items whose run time is known."""
 DEADLINE_PARTS = 8
 """A pack runs for at most this part of the time until its deadline."""
-SPOT_PACKS_HELD, SPOT_RUN_US_MAX = 2, 4 * RUN_US
+SPOT_PACKS_HELD, SPOT_RUN_US_MAX = 2, 8_000_000
 """With spot checks a pack grows until every seller's bond covers so many at once, unless it would
 then run longer than this."""
 

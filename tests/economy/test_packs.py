@@ -163,10 +163,10 @@ def size(run_us, *, left=None, credits=10**9, tasks=1_000, output_bytes=0, town=
 @pytest.mark.parametrize(
     ("run_us", "more", "items", "why"),
     [
-        (10_000, {}, 200, "run time"),
+        (10_000, {}, 500, "run time"),
         (5_000_000, {}, 1, "run time"),
-        (10_000, {"left": 300}, 100, "left"),
-        (10_000, {"left": 30}, 25, "left"),
+        (10_000, {"left": 900}, 300, "left"),
+        (10_000, {"left": 30}, 200, "left"),
         (100, {"tasks": 2}, 32, "few runs"),
         (100, {"output_bytes": 400_000}, 10, "size"),
         (100, {"credits": 18_000}, 101, "credits"),

@@ -40,7 +40,7 @@ def test_short_items_are_packed_until_the_smallest_bond_covers_two_packs():
         for item_us in (50_000, 1_000_000):
             earlier = [Measured(town.of(facts.TaskOpened)[-1], 3_600_000, 16 * item_us)]
             sizes[bool(checks), item_us] = choose_pack_size(town.state, earlier, None, 10**9).items
-    assert (sizes[False, 50_000], sizes[True, 50_000]) == (40, 108)
+    assert (sizes[False, 50_000], sizes[True, 50_000]) == (100, 108)
     assert sizes[True, 1_000_000] == sizes[False, 1_000_000]
 
 
