@@ -111,7 +111,7 @@ def test_a_module_and_one_line_give_both_clients_a_namespace(tmp_path):
         ('        """Count from 0."""\n', "", "count needs a docstring"),
         ("return hold(", "return grasp(", "call a function f that has a twin f_blocking"),
         ("trial = Namespace(AsyncTrial)", "", "expected `trial = Namespace(CLASS)`"),
-        ("STEP", "LOOK_S", "LOOK_S has two meanings"),
+        ("STEP", "LEASE_S", "LEASE_S has two meanings"),
         (
             "return hold(Lease(Cell(self._caller, name, None), 30), None)",
             "async with hold(): 1",
