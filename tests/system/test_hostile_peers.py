@@ -182,7 +182,7 @@ async def test_a_prefix_of_four_gigabytes(siege, key):
             await stream.write(b"\xff\xff\xff\xff" + bytes(60_000))
             await siege.wait_counted(node, 1)
         if key is not INSIDER:  # whose first fault this was
-            assert "a frame of 4294967295 bytes" in node.read_log()
+            assert "bytes, got 4294967295" in node.read_log()
 
 
 async def test_strangers_are_not_listened_to(siege):
