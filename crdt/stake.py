@@ -66,7 +66,7 @@ class StakeView:
         return tuple(sorted([(*key, n) for key, n in items if n and key[1] not in without]))
 
     def list_held(self, accounts: Iterable[bytes], bucket: Bucket) -> list[int]:
-        """What each of the accounts has in the bucket."""
+        """Returns each account's credits in the bucket, in the order of `accounts`."""
         return list(map(self._balances.get, zip(accounts, repeat(bucket)), repeat(0)))
 
     def restore(

@@ -57,7 +57,7 @@ class PackParty(Party):
         return frozenset()
 
     def find_leaf(self, task: Task, number: int) -> bytes | None:
-        """What it seals for an item of its sample without a run; None: it runs the item."""
+        """Returns the leaf that the verifier seals without a run, or None if it runs the item."""
         return None
 
     def get_result(self, task: Task) -> tuple[Output, tuple[bytes, ...]]:

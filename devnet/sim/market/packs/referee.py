@@ -35,7 +35,7 @@ FOUND, SECRET = "V3 a sampled lie is found", "A4 sealed before opened"
 
 @dataclass
 class _Checks:
-    """What the log says of one round's spot checks."""
+    """The spot checks of one round, as the referee reads them from the log."""
 
     is_held: bool = False
     disputed: tuple[int, ...] = ()
@@ -154,7 +154,7 @@ class PackReferee(Referee):
         )
 
     def _check_verdict(self, fact: SpotChecked, job: Job, checks: _Checks) -> None:
-        """Whoever showed a wrong result for a disputed item is fined. The others are paid."""
+        """Checks that agents with a wrong leaf for a disputed item are fined, the others paid."""
         executor, leaves = job.round.executor or b"", checks.leaves
         disputed = {n for (n, _), leaf in leaves.items() if leaf != leaves[n, executor]}
         wrong = {
