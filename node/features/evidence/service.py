@@ -141,12 +141,17 @@ class EvidenceService:
             )
         if not place.accuser.can_pay():
             return  # it has been told: others order it
-        if claim.kind == "votes":
-            await order(place, Accuse(told.first, told.second))
-            return
-        body = AccuseCommittee(claim.offender, told.first, told.second)
-        if place.chain.state.convicts(body):
+        body: Accuse | AccuseCommittee = Accuse(told.first, told.second)
+        if claim.kind != "votes":
+            body = AccuseCommittee(claim.offender, told.first, told.second)
+            if not place.chain.state.convicts(body):
+                return
+        try:
             await order(place, body)
+        except Problem as refused:
+            # The peers have the evidence already, and one of them may have accused first.
+            if refused.type not in ("already-punished", "frozen"):
+                raise
 
     async def _freeze_author(self, told: Evidence) -> None:
         await trio.lowlevel.checkpoint()
