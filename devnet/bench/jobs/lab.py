@@ -85,10 +85,10 @@ class Lab:
         self.wait_offers(0)
 
     def invite(self, names: Sequence[str]) -> None:
-        """Make homes that join by the founder's default invitation, start their nodes, and bond
-        what `econode serve` asks for."""
+        """Make homes that join by a default invitation, start their nodes, and bond what
+        `econode serve` asks for. The last founder invites: the first spends its credits on work."""
         for name, port in zip(names, choose_ports(len(names)), strict=True):
-            line = self.type(self.names[0], "invite")["line"]
+            line = self.type(self.names[-1], "invite")["line"]
             self.type(name, "join", line, "--listen", f"/ip4/127.0.0.1/tcp/{port}", "--no-start")
             self.start(name)
         for name in names:
