@@ -15,6 +15,7 @@ from typer.testing import CliRunner
 
 from crdt.facts import (
     AgreementCancelled,
+    Awarded,
     BidRevealed,
     InputRejected,
     Judged,
@@ -56,9 +57,8 @@ from protocols.economy.state import EconomyState
 from protocols.genesis import Parameters
 
 SCENARIO_SEED = 5
-OTHER_SEEDS = {"idle_holder": 1, "withheld_delivery": 6, "shill_bid": 9}
-"""Where the attack comes to nothing in that one: nobody lets it. The shill is drawn once in that
-world, and its twin loses more by reopening tasks than the attack does."""
+OTHER_SEEDS = {"idle_holder": 1, "withheld_delivery": 6}
+"""Where the attack comes to nothing in that one: nobody lets it."""
 LASTING = ("staller", "slow_executor", "copying_verifier")
 QUICK = {
     "deposit_returned_twice": (22, "A5"),
@@ -144,6 +144,19 @@ def test_an_attack_does_not_pay(name):
         assert SHOWS[name](world, lambda kind: list_facts(world, kind))
     for each in (twin, world):
         assert len(list_facts(each, TaskEnded)) >= 10
+
+
+def sum_prices(world, name):
+    key = world.parties[name].key
+    own = {fact.task for fact in list_facts(world, TaskOpened) if fact.requester == key}
+    return sum({x.task: x.price for x in list_facts(world, Awarded) if x.task in own}.values())
+
+
+@pytest.mark.networks
+def test_a_shill_buys_no_cheaper_than_an_open_reserve():
+    """Its gain in one world is luck: a winner that is no member needs a second verifier."""
+    twin, world, _ = run_scenario("shill_bid")
+    assert 0 < sum_prices(twin, "r0") <= sum_prices(world, "r0")
 
 
 def test_bounds_are_those_of_the_tables():

@@ -129,6 +129,7 @@ ATTACKS: dict[str, Attack] = {
             "a requester's sybil bids a reserve",
             (("requester", Honest), ("spare", Shill)),
             _SPARE | {"requester": OpenReserve},
+            is_by_chance=True,  # the twin's tasks have other ids, so other agents win them
         ),
         Attack(
             "picky_shills",

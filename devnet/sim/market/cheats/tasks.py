@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from crdt.facts import BidRevealed, WorkRevealed
+from crdt.facts import Awarded, BidRevealed, WorkRevealed
 from devnet.sim.market.parties.party import OUTPUT_BYTES, Party, make_input
 from devnet.sim.market.parties.plan import Errand, Trader
 from protocols.agents.plan import Failure, Outcome, Output
@@ -203,8 +203,10 @@ class OpenReserve(Party):
 
     def alter(self, world: "MarketWorld", bodies: list[AnyBody]) -> list[AnyBody]:
         for task, blob in list(self.inputs.items()):
-            if world.referee.fold.ended.get(task) == "failed":
-                del self.inputs[task]
+            if task not in world.referee.fold.ended:
+                continue
+            del self.inputs[task]
+            if not any(isinstance(fact, Awarded) and fact.task == task for fact in world.log):
                 errand = self.opened[blob]
                 bodies.append(self.make_opening(world, [(errand, errand.budget)]))
         for job in world.referee.fold.jobs.values():
