@@ -51,6 +51,7 @@ def test_no_index_or_host_is_named():
 
 
 BAD = [
+    (rules.check_hidden_types, "node/x.py", "class A:\n    def list(self) -> list[int]: pass"),
     (rules.check_arrows, "identity/x.py", "from crdt import log"),
     (rules.check_arrows, "protocols/pbft/x.py", "def f():\n    import node.host"),
     (rules.check_arrows, "node/x.py", "from devnet.cli import app"),

@@ -316,6 +316,26 @@ def check_integers(path: PurePosixPath, text: str) -> list[str]:
     return found
 
 
+def check_hidden_types(path: PurePosixPath, text: str) -> list[str]:
+    """No method hides a type that annotations of its class name, as `def list(self) -> list[int]`
+    does: from Python 3.14 on they are evaluated when the class is complete."""
+    found = []
+    for class_ in (node for node in ast.walk(_parse(text)) if isinstance(node, ast.ClassDef)):
+        methods = [x for x in class_.body if isinstance(x, ast.FunctionDef | ast.AsyncFunctionDef)]
+        names = {method.name for method in methods}
+        hints = [x.annotation for x in class_.body if isinstance(x, ast.AnnAssign)]
+        for method in methods:
+            hints += [x.annotation for x in ast.walk(method.args) if isinstance(x, ast.arg)]
+            hints.append(method.returns)
+        found += [
+            f"{path}:{node.lineno}: the method {node.id} hides that type"
+            for hint in filter(None, hints)
+            for node in ast.walk(hint)
+            if isinstance(node, ast.Name) and node.id in names
+        ]
+    return found
+
+
 def check_no_index(path: PurePosixPath, text: str) -> list[str]:
     """No package index or other host is named where dependencies and checks are described."""
     found = []
@@ -338,4 +358,5 @@ PYTHON_RULES: tuple[Rule, ...] = (
     check_sizes,
     check_docstring,
     check_integers,
+    check_hidden_types,
 )

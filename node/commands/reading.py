@@ -4,6 +4,7 @@
 `1.000` as 1, or gets bytes that are no text.
 """
 
+import inspect
 import os
 from collections.abc import Callable
 from functools import partial, wraps
@@ -57,7 +58,8 @@ def _reading(register: Callable[[Any], Any]) -> Callable[[Any], Any]:
     """`register` for a verb whose parameters have readers."""
 
     def take(verb: Any) -> Any:
-        for hint in verb.__annotations__.values():
+        # From Python 3.14 on, a wrapper evaluates annotations of its own, which Typer never reads.
+        for hint in inspect.unwrap(verb).__annotations__.values():
             _set_reader(hint)
         return register(verb)
 

@@ -4,6 +4,7 @@ The sums are in memory, where they change at once, so that requests that come to
 limit together. What is put aside is on disk before the operation that may cost it is sent.
 """
 
+import builtins
 import contextlib
 import hashlib
 import hmac
@@ -98,7 +99,7 @@ class GrantBook:
                 )
             raise explain_end(grant)
 
-    def list(self) -> list[Grant]:
+    def list(self) -> builtins.list[Grant]:
         """Those that were not revoked, by name, as they stand now."""
         found = [grant for grant in self._grants.values() if grant.revoked_ms is None]
         for grant in found:

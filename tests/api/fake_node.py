@@ -405,7 +405,7 @@ class FakeNode(FakeViews):
             raise Problem("insufficient-bond", "less is bonded than that", status=409)
         return await self._do(facts.UnbondingBegan(account=self._key, amount=amount, due_ms=5))
 
-    async def _do(self, fact: facts.Fact) -> service.Executed:
+    async def _do(self, fact: Fact) -> service.Executed:
         position = await self._publish([fact])
         described = service.describe_fact(fact)
         return service.Executed(operation="00" * 32, position=position, fact=described)

@@ -1,6 +1,7 @@
 """Keeps the list of this node's webhooks: URLs to which it posts events. Only the node's owner can
 add and remove them."""
 
+import builtins
 import contextlib
 import logging
 import re
@@ -46,7 +47,7 @@ class HookBook:
         self._changing, self._writing = trio.Lock(), trio.Lock()
         self._is_failing = False
 
-    def list(self) -> list[Hook]:
+    def list(self) -> builtins.list[Hook]:
         """By name."""
         return [_describe(self._couriers[name]) for name in sorted(self._couriers)]
 

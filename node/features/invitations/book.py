@@ -5,6 +5,7 @@ Each invitation has an account of its own in the founding committee. The line of
 to the newcomer holds that account's key.
 """
 
+import builtins
 import functools
 import hmac
 import logging
@@ -54,7 +55,7 @@ class InvitationBook:
         self._read: dict[str, Kept] | None = None
         self._writing, self._returning = trio.Lock(), trio.Lock()
 
-    def list(self) -> list[Invitation]:
+    def list(self) -> builtins.list[Invitation]:
         """The oldest first. Raises Problem."""
         return [self._describe(kept) for kept in self._load().values()]
 

@@ -1,6 +1,7 @@
 """Creates invitations to join the network: sets credits aside for the newcomer, and builds the
 secret line of text to send to them."""
 
+import builtins
 import hashlib
 import secrets
 
@@ -28,7 +29,7 @@ class InvitationService:
     def __init__(self, node: NodeContext) -> None:
         self._node, self._book = node, node.services[InvitationBook]
 
-    def list(self) -> list[Invitation]:
+    def list(self) -> builtins.list[Invitation]:
         return self._book.list()
 
     async def make(self, wanted: InvitationOrder, key: str | None) -> Invitation:
