@@ -198,6 +198,10 @@ class Feeder(Generic[T]):
         try:
             return await self._caller.ask_json("POST", "/v1/tasks", body=body, key=key)
         except Error as error:
+            if error.type == "invalid-request" and "unknown field `paced`" in error.detail:
+                detail = "the node runs an older release than this client, and opened no task"
+                remedy = "upgrade Econode on the node's machine, and restart the node"
+                raise Refused(400, "node-too-old", detail, "", remedy) from None
             is_raced = error.type in ("insufficient-credits", "too-many-tasks")
             if not is_raced or key is not None or attempts == 1:
                 raise

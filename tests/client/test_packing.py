@@ -54,6 +54,19 @@ async def test_a_pack_that_may_be_open_is_not_submitted_again():
     assert node.asked == [[200]]
 
 
+async def test_a_node_of_an_older_release_is_named_as_the_cause():
+    class Older(Node):
+        async def ask_json(self, method, path, *params, **request):
+            if path == "/v1/tasks":
+                raise Refused(
+                    400, "invalid-request", "Object contains unknown field `paced`", "", ""
+                )
+            return await super().ask_json(method, path, *params, **request)
+
+    with pytest.raises(Refused, match=r"older release.*restart the node"):
+        await feed(Older(), [b"x"]).advance(Room(1))
+
+
 async def test_a_large_input_gets_a_task_of_its_own():
     node = Node()
     await feed(node, [b"x"] * 5 + [bytes(5 << 20)] + [b"x"] * 5).advance(Room(8, 100))
