@@ -14,11 +14,14 @@ import time
 from contextlib import closing
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from identity import keys
-from identity.errors import EconodeError, InvalidKey
+from identity.errors import EconodeError, InvalidBytes, InvalidKey
 from node.client.unanswered import Unanswered
 from node.features.actors.store import ActorStore
 from node.home.folder import HOME_MODE, Home, read_genesis
+from node.ledger import funding_notes
 from node.ledger.migrations import LEDGER as LEDGER_SCHEMA
 from node.ledger.migrations import VOTES as VOTES_SCHEMA
 from node.ledger.migrations import Schema, migrate
@@ -68,6 +71,7 @@ def restore_backup(
         _settle_votes(made, manifest, genesis, votes_are_current)
         if not votes_are_current:
             _stop_graphs(made)
+            _stop_fundings(made)
             _settle_actors(made, manifest, source, with_actors)
             if not with_tokens:
                 made.grants_path.unlink(missing_ok=True)
@@ -246,6 +250,23 @@ def _stop_graphs(home: Home) -> None:
         if ledger.execute("SELECT 1 FROM sqlite_schema WHERE name = 'graphs'").fetchone():
             ledger.execute("PRAGMA synchronous = FULL")
             ledger.execute("UPDATE graphs SET is_open = 0")
+
+
+def _stop_fundings(home: Home) -> None:
+    """Tasks that another committee pays may have been opened after the backup, too."""
+    reason = (
+        "the node was restored from a backup: `econode task list` shows what was done since, and"
+        " `econode stake show` where the credits are"
+    )
+    with closing(sqlite3.connect(home.ledger_path, isolation_level=None)) as ledger:
+        if not ledger.execute("SELECT 1 FROM sqlite_schema WHERE name = 'fundings'").fetchone():
+            return
+        ledger.execute("PRAGMA synchronous = FULL")
+        for id_, data in ledger.execute("SELECT id, data FROM fundings WHERE is_open").fetchall():
+            with contextlib.suppress(InvalidBytes):  # the node reports a damaged one at its start
+                note = replace(funding_notes.decode(data), stage="failed", reason=reason)
+                row = (funding_notes.encode(note), id_)
+                ledger.execute("UPDATE fundings SET is_open = 0, data = ? WHERE id = ?", row)
 
 
 def _settle_actors(home: Home, manifest: Manifest, source: Path, is_wanted: bool) -> None:

@@ -27,6 +27,7 @@ from node.features.hooks.store import HookStore
 from node.grants.store import GrantStore
 from node.home.config_file import render_config
 from node.home.folder import Home
+from node.ledger import funding_notes
 from node.maintenance import backup_file
 from node.maintenance.backup import (
     DISPOSABLE,
@@ -40,6 +41,7 @@ from node.maintenance.restore import restore_backup
 from node.problem import Problem
 from node.replication.blob_store import BlobStore
 from protocols.actors.step import NOTHING_YET, Standing
+from protocols.economy.operations.operation import TaskSpec
 from protocols.genesis import Genesis
 from protocols.step import Persist
 from tests.ledger.network import MEMBERS, Network
@@ -121,6 +123,31 @@ def test_a_graph_of_tasks_goes_on_only_where_nothing_was_done_since(
     made = restore(source, tmp_path / "new", votes_are_current=votes_are_current)
     with closing(sqlite3.connect(made.ledger_path)) as ledger:
         assert ledger.execute("SELECT is_open FROM graphs").fetchall() == [(votes_are_current,)]
+
+
+@pytest.mark.parametrize(("votes_are_current", "stage"), [(False, "failed"), (True, "crossing")])
+def test_tasks_paid_from_another_committee_are_opened_only_where_nothing_was_done_since(
+    home: Home, tmp_path: Path, votes_are_current: bool, stage: str
+) -> None:
+    note = funding_notes.Funding(
+        id=bytes(32),
+        source=b"s" * 16,
+        target=b"t" * 16,
+        tasks=(TaskSpec(bytes(32), bytes(32), 1, 100, 60_000),),
+        amount=150,
+        created_ms=1,
+        stage="crossing",
+    )
+    with closing(sqlite3.connect(home.ledger_path, isolation_level=None)) as ledger:
+        row = (note.id, funding_notes.encode(note))
+        ledger.execute("INSERT OR REPLACE INTO fundings VALUES (?, 1, ?)", row)
+    source, _ = make(home, tmp_path, with_key=True)
+    made = restore(source, tmp_path / "new", votes_are_current=votes_are_current)
+    with closing(sqlite3.connect(made.ledger_path)) as ledger:
+        ((is_open, data),) = ledger.execute("SELECT is_open, data FROM fundings")
+    found = funding_notes.decode(data)
+    assert (is_open, found.stage) == (votes_are_current, stage)
+    assert ("backup" in found.reason) != votes_are_current
 
 
 def test_a_home_comes_back_and_is_marked(home: Home, backup: Path, tmp_path: Path) -> None:
