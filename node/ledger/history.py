@@ -160,7 +160,7 @@ def read_paid(
         "SELECT task, data FROM records INDEXED BY records_by_task "
         f"WHERE committee = ? AND task IN ({marks}) AND kind IN "
         "('settled', 'answers_counted', 'agreement_cancelled', 'key_withheld', 'task_ended', "
-        "'delivery_ended')",
+        "'spot_checked', 'delivery_ended')",
         (committee, *ids),
     ):
         fact = decode_fact(data)

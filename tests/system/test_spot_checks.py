@@ -7,6 +7,8 @@ from econode.pack_format import decode_results, encode_items
 from identity.keys import PrivateKey
 from node.home.config import Capability
 from tests.system.conftest import count_offers
+from tests.system.holder import Holder
+from tests.system.lossy import read_facts
 from tests.system.network import Network, RealNode, choose_ports, wait_until
 
 WORK = """\
@@ -95,6 +97,25 @@ def test_verifiers_run_few_items_again_and_results_name_their_checks(market, buy
     assert len(ITEMS) < count_runs(market) - before < 1.2 * len(ITEMS)
     assert buyer.task(outcomes[-1].result.task)["checks"] == "spot"
     assert buyer.run("twice", b"a").checks == "all"
+
+
+def test_a_token_and_the_history_count_all_that_a_pack_cost(market):
+    node = market.nodes[0]
+    holder, since = Holder(node, "packer", limit=100_000), node.client.status().position + 1
+    with econode.connect(url=holder.options["base_url"], token=holder.secret) as job:
+        task = submit_pack(market, job, "twice")
+        job.wait(task)
+    wait_until(lambda: not holder.read()[1], "the pack is settled")
+    facts = [fact for fact in read_facts(node, since) if fact.get("task") == task]
+    assert any(fact["kind"] == "spot_checked" and fact["moves"] for fact in facts)
+    moves, me = [move for fact in facts for move in fact["moves"]], node.peer_id
+    cost = sum(x["amount"] * ((x["source"] == me) - (x["target"] == me)) for x in moves)
+    assert holder.read() == (cost, 0)
+    (shown,) = node.client.history.tasks(None, 1, None).tasks
+    assert (shown.id, shown.paid) == (
+        task,
+        cost - node.home.load_genesis().parameters.operation_fee,
+    )
 
 
 def test_the_commands_plan_and_submit_spot_checks(market, tmp_path):
