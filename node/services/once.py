@@ -105,6 +105,12 @@ def is_repeated() -> bool:
     return asked is not None and asked.begun is not None
 
 
+def get_begun_committee() -> bytes | None:
+    """The committee for which an earlier attempt at the running request has signed an operation."""
+    asked = ASKED.get()
+    return None if asked is None or asked.begun is None else asked.begun.committee
+
+
 def take_begun() -> bytes | None:
     """The digest of the operation that an earlier attempt led to, for whoever keeps notes of such
     operations and so knows what became of it."""

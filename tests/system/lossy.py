@@ -2,9 +2,11 @@
 
 import itertools
 import json
+import sqlite3
 import threading
 import uuid
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import httpx
@@ -143,6 +145,25 @@ class Asker:
             fact["kind"] == effect and fact.get("to") != fact.get("account", 0)
             for fact in read_facts(node, since, committee)
         )
+
+
+@contextmanager
+def unstored_responses(node: RealNode) -> Iterator[None]:
+    """Requests in the block leave their keys as a crash just before the response would."""
+    with closing(sqlite3.connect(node.home.ledger_path, isolation_level=None)) as ledger:
+        ledger.executescript("""
+            CREATE TABLE cut_off AS SELECT * FROM answers WHERE 0;
+            CREATE TRIGGER cut AFTER INSERT ON answers WHEN new.status = 0
+            BEGIN INSERT INTO cut_off SELECT * FROM answers WHERE key = new.key; END;
+        """)
+        try:
+            yield
+        finally:
+            ledger.executescript("""
+                DROP TRIGGER cut;
+                INSERT OR REPLACE INTO answers SELECT * FROM cut_off ORDER BY rowid;
+                DROP TABLE cut_off;
+            """)
 
 
 def read(node: RealNode, path: str, **params):

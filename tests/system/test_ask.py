@@ -6,8 +6,10 @@ import econode
 from node.home.config import Capability
 from tests.system.conftest import count_offers
 from tests.system.holder import Holder
+from tests.system.lossy import unstored_responses
 from tests.system.network import Network, wait_until
 from tests.system.test_programs import run
+from tests.system.town import form
 
 
 @pytest.fixture
@@ -57,6 +59,24 @@ def test_a_reader_may_only_plan(node):
     with connect(reader) as client:
         assert client.plan_ask("summary")["rule"] == "unchecked"
     assert reader.ask("POST", "/v1/ask", json={}).status_code == 403
+
+
+def test_a_repetition_after_a_crash_is_not_paid_in_another_committee(node, own_network):
+    """The first attempt pays in main, which has no credits left at the second."""
+    other = own_network.nodes[1]
+    holder = Holder(node, "ask-crashed")
+    order = {"capability": "summary", "input": node.client.put_blob(b"a b").digest}
+    request = {"json": order, "headers": {"Idempotency-Key": "cut-off"}}
+    with unstored_responses(node):
+        assert holder.ask("POST", "/v1/ask", **request).is_success
+    form(own_network.nodes, "side", 2_000, 5_000)
+    wait_until(lambda: node.client.at("side").auctions.plan_tasks("summary", 1).asks, "an offer")
+    (account,) = node.client.stake(node.peer_id).accounts
+    node.client.transfer(other.peer_id, account.free - 1)
+    again = holder.ask("POST", "/v1/ask", **request).json()
+    other.client.transfer(node.peer_id, account.free - 1)
+    assert not node.client.at("side").tasks().tasks
+    assert again["type"] == "urn:econode:problem:outcome-unknown"
 
 
 @pytest.mark.full

@@ -22,6 +22,7 @@ from node.place import NodeContext, Place
 from node.problem import Problem, not_found
 from node.schemas.service import TaskBatch, TaskRequest
 from node.schemas.task_options import VERIFICATIONS, TaskOptions
+from node.services import once
 from protocols.agents.leases import DURATION_MS
 from protocols.agents.quotes import Wanted
 from protocols.agents.strategies import compute_ask
@@ -49,6 +50,8 @@ class AskService:
 
     async def submit(self, wanted: AskOrder, committee: str | None) -> Asked:
         """Choose, and open the task as any other: a token's limit holds for it."""
+        if (begun := once.get_begun_committee()) is not None:
+            committee = begun.hex()  # another committee would not know the task, and open it again
         if wanted.after is not None:
             wanted = await self._deduct(wanted, wanted.after)
         digest, store = bytes.fromhex(wanted.input), self._node.blobs.store.store
