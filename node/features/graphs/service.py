@@ -59,6 +59,13 @@ class GraphService:
         too-many-graphs."""
         try:
             graph = read_graph(wanted.graph)
+            job, id_ = Job(graph, dict(wanted.files)), once.name_request(b"econode/graph")
+            # Before all checks of the moment: a refusal would say that a stored graph is not paid.
+            for order, state in await self._walker.store.find(id_.hex()):
+                if order.job != job:
+                    detail = "this Idempotency-Key was used for another graph"
+                    raise Problem("key-reused", detail, where="Idempotency-Key", status=422)
+                return self._describe(order, state)
             counts = count_most(graph, wanted.files)
             quoted = {name: await self._quote(name, step) for name, step in graph.step.items()}
             works = {name: work for name, (work, _) in quoted.items()}
@@ -78,12 +85,6 @@ class GraphService:
             if not self._place.node.blobs.store.store.has(bytes.fromhex(file.digest)):
                 remedy = "upload its content first (PUT /v1/blobs)"
                 raise not_found("blob", file.digest, remedy)
-        job, id_ = Job(graph, dict(wanted.files)), once.name_request(b"econode/graph")
-        for order, state in await self._walker.store.find(id_.hex()):
-            if order.job != job:
-                detail = "this Idempotency-Key was used for another graph"
-                raise Problem("key-reused", detail, where="Idempotency-Key", status=422)
-            return self._describe(order, state)
         asker = ASKER.get()
         order = Order(
             id=id_,
