@@ -40,6 +40,7 @@ from protocols.economy.operations.operation import (
     Export,
     JoinCommittee,
     OpenTasks,
+    TaskSpec,
     Transfer,
 )
 from protocols.economy.operations.payments import PayAll, Transfers
@@ -89,12 +90,8 @@ def _list_more(place: Place, body: AnyBody) -> list[Part]:
             shares = (p.bond + p.free for p in state.proposals() if p.committee == body.committee)
             return [Part("sum", share) for share in shares]
         case OpenTasks():
-            rules, members = state.parameters, place.committee.n
-            escrows = [
-                compute_escrow(rules, members, t.budget, t.terms) + _compute_keys(place, t.terms)
-                for t in body.tasks
-            ]
-            return [*(Part("task", escrow) for escrow in escrows), Part("pool", body.pool)]
+            tasks = (Part("task", compute_task_most(place, spec)) for spec in body.tasks)
+            return [*tasks, Part("pool", body.pool)]
         case OpenAuction():
             return [Part("auction", _compute_opening(place, body.terms))]
         case PayAll():
@@ -122,7 +119,15 @@ def _list_more(place: Place, body: AnyBody) -> list[Part]:
     return []
 
 
-def _compute_keys(place: Place, terms: TaskTerms) -> int:
+def compute_task_most(place: Place, spec: TaskSpec) -> int:
+    """The most that a task can cost: its escrow, and the fees for its keys."""
+    escrow = compute_escrow(
+        place.chain.state.parameters, place.committee.n, spec.budget, spec.terms
+    )
+    return escrow + compute_key_fees(place, spec.terms)
+
+
+def compute_key_fees(place: Place, terms: TaskTerms) -> int:
     """Fees for giving the key of a sealed input to the executor and all who check, each round."""
     if not terms.sealed:
         return 0

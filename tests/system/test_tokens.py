@@ -3,6 +3,7 @@ what was spent, and what a request did not cost is given back."""
 
 import json
 from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -13,7 +14,7 @@ from node.features.auctions.schemas import AuctionLot, AuctionOrder
 from node.machine.clock import CLOCK_FILE_VARIABLE
 from node.machine.files import write_atomic
 from tests.system.holder import OTHER, Holder
-from tests.system.lossy import read_facts
+from tests.system.lossy import read_facts, unstored_responses
 from tests.system.network import FREE, run_alone, wait_until
 from tests.waiting import until
 
@@ -249,3 +250,56 @@ def test_a_token_is_charged_all_that_a_sealed_task_costs(own_network):
         )
     assert any(fact["kind"] == "key_given" for fact in facts)
     assert holder.read()[0] == left
+
+
+def connect(holder):
+    return econode.connect(url=holder.options["base_url"], token=holder.secret)
+
+
+def test_the_fees_for_keys_count_when_sealed_tasks_wait_for_a_limit(own_network):
+    """The limit has room for the escrows of all, but not for their keys as well."""
+    node = own_network.nodes[0]
+    with econode.connect(node.home.path) as owner:
+        escrow = owner.plan("word-count", budget=200)["escrow"]
+    with connect(Holder(node, "sealed-job", limit=3 * escrow + 10)) as job:
+        outcomes = job.map("word-count", ["a", "a b", "a b c"], budget=200, sealed=True)
+        assert sorted(done.result for done in outcomes) == [b"1", b"2", b"3"]
+
+
+def test_a_task_waits_for_what_the_tokens_last_task_gives_back(own_network):
+    node = own_network.nodes[0]
+    with connect(Holder(node, "one-by-one", limit=1_000)) as job:
+        for _ in range(4):
+            assert job.run("word-count", "a b", budget=600) == b"2"
+
+
+def test_requests_of_one_token_at_one_moment_wait_for_one_another(own_network):
+    node = own_network.nodes[0]
+    with connect(Holder(node, "at-once", limit=1_000)) as job, ThreadPoolExecutor() as pool:
+        results = pool.map(lambda x: job.run("word-count", x, budget=600), "abc")
+        assert list(results) == [b"1"] * 3
+
+
+def test_a_graph_whose_response_was_not_stored_is_not_refused_when_repeated(own_network):
+    node = own_network.nodes[0]
+    step = {"capability": "word-count", "text": "a b", "budget": 100}
+    holder = Holder(node, "grapher", limit=1_000)
+    with connect(holder) as job:
+        with unstored_responses(node):
+            graph = job.submit_graph({"step": {"count": step}}, key="once")
+        job.wait_graph(graph)
+        wait_until(lambda: not holder.read()[1], "the task is settled")
+        assert holder.pay(1_000 - holder.read()[0] - FEE).is_success
+        assert job.submit_graph({"step": {"count": step}}, key="once") == graph
+
+
+def test_sealed_tasks_leave_the_account_the_fees_for_their_keys(own_network):
+    """Without a key nobody can run the task, and the requester pays for that."""
+    node, other = own_network.nodes[2], own_network.nodes[3]
+    with econode.connect(node.home.path) as owner:
+        escrow = owner.plan("word-count", budget=200)["escrow"]
+        away = get_free(node, node.peer_id) - FEE - (2 * escrow + FEE)
+        node.client.transfer(other.peer_id, away)
+        outcomes = list(owner.map("word-count", ["a", "a b"], budget=200, sealed=True))
+    other.client.transfer(node.peer_id, away)
+    assert sorted(done.result for done in outcomes) == [b"1", b"2"]

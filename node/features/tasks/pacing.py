@@ -1,58 +1,94 @@
 """Decides how many of the requested tasks can be submitted now, given the account's free credits,
 the API token's spending limit and the committee's limit on open tasks."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from itertools import accumulate
+from typing import NamedTuple
 
-from node.grants.purse import ASKER
+from node.grants.costs import compute_key_fees, compute_task_most
+from node.grants.purse import ASKER, Asker
 from node.place import Place
 from node.problem import Problem
 from protocols.economy.operations.operation import TaskSpec
-from protocols.economy.task_terms import compute_escrow
 
 
-def count_escrow(place: Place, specs: Sequence[TaskSpec]) -> int:
-    rules, members = place.chain.state.parameters, place.committee.n
-    return sum(compute_escrow(rules, members, spec.budget, spec.terms) for spec in specs)
+class Promise(NamedTuple):
+    """The credits for the tasks that a request is opening, and the request's token."""
+
+    asker: Asker | None
+    most: int
 
 
-def take_affordable(place: Place, specs: Sequence[TaskSpec], promised: int) -> list[TaskSpec]:
+@contextmanager
+def promising(place: Place, specs: Sequence[TaskSpec], promises: list[Promise]) -> Iterator[None]:
+    """Keep the running request's tasks in `promises` for the time of the block."""
+    most = sum(compute_task_most(place, spec) for spec in specs)
+    promises.append(
+        promise := Promise(ASKER.get(), most + place.chain.state.parameters.operation_fee)
+    )
+    try:
+        yield
+    finally:
+        promises.remove(promise)
+
+
+def take_affordable(
+    place: Place, specs: Sequence[TaskSpec], promises: Sequence[Promise]
+) -> list[TaskSpec]:
     """The first tasks for which the account, the request's token and the committee have room now.
-    `promised` credits are for tasks that are being opened. Problems: must-wait, which the end of a
-    task under way may mend; insufficient-credits."""
-    state, me, asker = place.chain.state, place.node.key.public, ASKER.get()
-    fee = state.parameters.operation_fee
+    Problems: must-wait, which the end of a task under way may mend; insufficient-credits."""
+    state, me = place.chain.state, place.node.key.public
+    fee, promised = state.parameters.operation_fee, sum(each.most for each in promises)
+    own = [task for task in state.books.tasks.values() if task.requester == me]
+    # Fees for keys are not in escrow. A requester that cannot pay them pays for a failed task.
+    promised += sum(compute_key_fees(place, task.terms) for task in own)
     free = state.stake.get(me, "free") - promised
-    coming = promised + sum(t.escrow for t in state.books.tasks.values() if t.requester == me)
-    first = count_escrow(place, specs[:1]) + fee
+    coming = promised + sum(task.escrow for task in own)
+    first = compute_task_most(place, specs[0]) + fee
     if first > free + coming:
         raise Problem(
             "insufficient-credits",
             f"a task with a budget of {specs[0].budget} reserves {first} credits, including"
-            f" verification and fee, but the account has {free + coming}",
+            f" verification and fees, but the account has {free + coming}",
             remedy="have credits sent to this account, or see `econode stake show`",
             status=409,
         )
     if first > free:
         raise _wait(f"the next task needs {first} free credits, and running tasks hold {coming}")
-    grant = None if asker is None else asker.grant
-    if grant is not None and grant.limit is not None:
-        left = grant.limit - grant.spent
-        if left - grant.reserved < first <= left and coming:
-            raise _wait(
-                "running tasks have reserved the rest of the spending limit of API token"
-                f" {grant.name!r}"
-            )
-        free = min(free, max(first, left - grant.reserved))  # signing refuses what is beyond it
+    specs = _take_allowed(place, specs, promises, is_busy=coming > 0)
     room = state.parameters.tasks_open_max - len(state.books.tasks)
     if room < 1:
         raise _wait(f"the committee has {len(state.books.tasks)} open tasks, which is its limit")
     taken, free = [], free - fee
     for spec in specs[:room]:
-        free -= count_escrow(place, [spec])
+        free -= compute_task_most(place, spec)
         if free < 0:
             break
         taken.append(spec)
     return taken
+
+
+def _take_allowed(
+    place: Place, specs: Sequence[TaskSpec], promises: Sequence[Promise], *, is_busy: bool
+) -> Sequence[TaskSpec]:
+    """The first tasks that the request's token has room for, at least one: signing refuses what is
+    beyond its limit. `is_busy`: the account has tasks under way. Problem: must-wait."""
+    asker = ASKER.get()
+    if asker is None or asker.grant.limit is None:
+        return specs
+    book, grant = asker
+    left = asker.grant.limit - grant.spent - place.chain.state.parameters.operation_fee
+    room = left - grant.reserved - sum(each.most for each in promises if each.asker == asker)
+    sums = list(accumulate(compute_task_most(place, spec) for spec in specs))
+    # A task's hold is settled a moment after the task has ended.
+    held = ((x.grant, x.committee, x.kind) for holds in book.holds.values() for x in holds)
+    if room < sums[0] <= left and (is_busy or (grant.id, place.id, "task") in held):
+        raise _wait(
+            "running tasks have reserved the rest of the spending limit of API token"
+            f" {grant.name!r}"
+        )
+    return specs[: max(1, sum(total <= room for total in sums))]
 
 
 def _wait(detail: str) -> Problem:

@@ -12,7 +12,7 @@ from node.features.tasks.descriptions import describe_task, explain_no_result
 from node.features.tasks.failures import Failures
 from node.features.tasks.items import Items, check_number, split_id
 from node.features.tasks.logs import read_task_log
-from node.features.tasks.pacing import count_escrow, take_affordable
+from node.features.tasks.pacing import Promise, promising, take_affordable
 from node.features.tasks.run_times import RunTimes
 from node.features.tasks.schemas import PackSize, Rejections, TaskLog
 from node.features.tasks.specs import list_cuts, list_notes, make_specs
@@ -49,8 +49,7 @@ class TaskService:
         self._failures = place.services[Failures]
         self._waits = Waits(place.chain, place.node.logs.directory, self._failures.recall)
         self._items = Items(place, self._fetch_output)
-        self._promised = 0
-        """Credits for the tasks that are being opened."""
+        self._promises: list[Promise] = []
 
     def get_id(self) -> bytes:
         """The committee's id."""
@@ -62,15 +61,9 @@ class TaskService:
         notes = list_notes(self._place, wanted)
         specs = await make_specs(self._place, wanted)
         if wanted.paced and not wanted.options.pool and not once.is_repeated():
-            specs = take_affordable(self._place, specs, self._promised)
-        promised = (
-            count_escrow(self._place, specs) + self._place.chain.state.parameters.operation_fee
-        )
-        self._promised += promised
-        try:
+            specs = take_affordable(self._place, specs, self._promises)
+        with promising(self._place, specs, self._promises):
             return await self._open_tasks(specs, wanted, notes + list_cuts(wanted, specs))
-        finally:
-            self._promised -= promised
 
     async def _open_tasks(
         self, specs: Sequence[TaskSpec], wanted: service.TaskBatch, notes: tuple[str, ...]
