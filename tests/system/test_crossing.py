@@ -148,6 +148,17 @@ def test_a_task_is_funded_in_one_committee_and_done_in_another(town):
     check_conservation(town)
 
 
+def test_a_sealed_task_takes_the_fees_for_its_keys_along(town):
+    node = town.nodes[0]
+    wait_offered(town)
+    if (there := get_free(node, "work")) > 1:
+        node.client.at("work").export(node.peer_id, there - 1, "main")
+    done = submit_funded(town, "--sealed", "--wait", "--json")
+    node.client.export(node.peer_id, there, "work")
+    wait_until(lambda: get_free(node, "work") >= there - 1, "the credits are back in work")
+    assert done.code == 0, done.out + done.err
+
+
 def test_more_comes_home_than_ever_went_there(town):
     """A committee's members began with credits of its own parent. What this member then earns there
     fills up its share first, so the tests of pay that comes home stand above."""

@@ -20,7 +20,7 @@ from node.consensus.account import Ordered
 from node.consensus.driver import read_clock_ms
 from node.features.crossings.border_state import is_shut
 from node.features.crossings.schemas import Stage
-from node.grants.costs import Part, list_parts
+from node.grants.costs import Part, compute_task_most, list_parts
 from node.grants.purse import reserving
 from node.ledger import funding_notes
 from node.ledger.funding_notes import ENDED, Funding
@@ -34,7 +34,6 @@ from node.schemas.refusals import Rejection
 from node.services import once
 from protocols.economy.model import compute_task_id
 from protocols.economy.operations.operation import AnyBody, Export, OpenTasks, TaskSpec
-from protocols.economy.task_terms import compute_escrow
 from protocols.requests import parse_request
 from protocols.step import Certified, Executed, Transferred
 
@@ -410,7 +409,7 @@ class Funder:
                 deltas = compute_deltas(facts)
                 total += sum(amount for (account, _), amount in deltas.items() if account == me)
             else:
-                total -= _compute_escrow(target, spec)
+                total -= compute_task_most(target, spec)
         return total
 
     async def _gather(self, funding: Funding, target: Place) -> tuple[bytes, ...]:
@@ -484,12 +483,7 @@ def _get_end(funding: Funding) -> Stage:
     return "failed" if funding.reason else "done"
 
 
-def _compute_escrow(target: Place, spec: TaskSpec) -> int:
-    rules, members = target.chain.state.parameters, target.committee.n
-    return compute_escrow(rules, members, spec.budget, spec.terms)
-
-
 def compute_amount(target: Place, tasks: Sequence[TaskSpec]) -> int:
-    """What the tasks put into escrow, and the fees of opening them and of the way back."""
+    """The most that the tasks can cost, and the fees of opening them and of the way back."""
     fees = 2 * target.chain.state.parameters.operation_fee
-    return sum(_compute_escrow(target, spec) for spec in tasks) + fees
+    return sum(compute_task_most(target, spec) for spec in tasks) + fees
