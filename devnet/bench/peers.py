@@ -1,4 +1,4 @@
-"""The loads of `consensus` on Econode and on PySyncObj, in turn; and tasks beside Ray and Dask."""
+"""Compares Econode with other systems: consensus with PySyncObj, and tasks with Ray and Dask."""
 
 import importlib.metadata
 import tempfile

@@ -1,4 +1,4 @@
-"""What a task costs the ordered economy with few and with many workers, and what a checkpoint does.
+"""Measures the CPU time of a task and of a checkpoint in committees with few and many workers.
 
 Nothing is signed or sent. What is measured is the CPU time of `EconomyState.execute` and of the
 encoding of its facts. Workers have different prices and bonds, and four members check every result.

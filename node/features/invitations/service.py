@@ -54,7 +54,8 @@ class InvitationService:
             if not node.main.chain.state.stake.has(account):
                 await order(node.main, Transfer(to=account, amount=kept.credits))
         except Problem:
-            await self._book.forget(id_)
+            if not node.main.chain.state.stake.has(account):  # else paid, whatever the answer was
+                await self._book.forget(id_)
             raise
         return self._book.get(id_)
 
