@@ -140,10 +140,10 @@ class Offers:
         renewed, or replaced by it."""
         until = trio.current_time() + LEASE_SECONDS
         loan = self.loans.get(item.name)
-        if loan is not None and (loan.item, loan.jobs, loan.limits) == (item, jobs, limits):
-            was_running = self.is_running(loan)
-            loan.until, loan.is_withdrawn, loan.is_lost = until, False, False
-            if not was_running:
+        if loan is not None and (loan.item, loan.limits) == (item, limits):
+            is_same = self.is_running(loan) and loan.jobs == jobs
+            loan.jobs, loan.until, loan.is_withdrawn, loan.is_lost = jobs, until, False, False
+            if not is_same:
                 self._start(loan)
             return loan
         if loan is not None:
@@ -233,10 +233,10 @@ class Offers:
 
 
 def is_busy(task: Task, me: bytes) -> bool:
-    """Whether `me` may win the task, or has to work for it."""
+    """Whether `me` may win the task, or has to work for it. Its bid may still be on its way."""
     if task.stage in ("bid_commit", "bid_reveal"):
         bid = task.bids.get(me)
-        return bid is not None and bid.commitment is not None
+        return me in task.waiting if bid is None else bid.commitment is not None
     return task.stage not in ("queued", "acceptance") and me in (task.executor, *task.verifiers)
 
 

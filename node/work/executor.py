@@ -224,7 +224,7 @@ class Executor:
         enforced here."""
         self._lent_limits[spec.id] = limits or self._limits
         self._specs[spec.id] = spec
-        self._lent_slots[spec.id] = trio.CapacityLimiter(jobs)
+        self._lent_slots.setdefault(spec.id, trio.CapacityLimiter(jobs)).total_tokens = jobs
         self.health.add(spec)
 
     def list_specs(self) -> list[CapabilitySpec]:

@@ -38,7 +38,7 @@ def list_names(offers):
 
 def make_task(offers, **about):
     loan = offers.loans["lent"]
-    plain = {"stage": "lease", "executor": ME, "verifiers": (), "bids": {}}
+    plain = {"stage": "lease", "executor": ME, "verifiers": (), "bids": {}, "waiting": {}}
     return SimpleNamespace(capability=loan.spec.id, **(plain | about))
 
 
@@ -99,6 +99,25 @@ async def test_a_program_that_was_started_again_takes_the_place_of_the_former(of
     assert now.spec.id == former.spec.id
     assert offers._executor._specs[now.spec.id].target.endswith(":2/")
     assert len(offers.list_offered()) == 1
+
+
+async def test_another_number_of_jobs_keeps_run_times_and_runs_under_way(offers):
+    executor, id_ = offers._executor, offers.lend(make_item(), 2).spec.id
+    with executor._pace.hold(id_, executor._lent_slots[id_]) as run:
+        run.began_s = trio.current_time() - 7
+        executor._pace.note_result(run)
+        assert offers.lend(make_item(), 5).jobs == 5
+        load = executor.get_load(id_)
+    assert (load.workers, load.held, load.mean_ms // 1_000) == (5, 1, 7)
+
+
+async def test_a_bid_on_its_way_can_be_opened_after_the_withdrawal(offers, tasks):
+    loan = offers.lend(make_item(), 1)
+    tasks[1] = make_task(offers, stage="bid_commit", executor=None, waiting={ME: None})
+    assert offers.withdraw(loan) == 1
+    assert loan.spec.id in offers.costs
+    tasks[1].waiting, tasks[1].bids = {}, {ME: SimpleNamespace(commitment=None)}
+    assert offers.withdraw(loan) == 0
 
 
 async def test_a_judge_comes_and_goes_with_what_it_judges(offers):
