@@ -158,6 +158,8 @@ class Agent(Woken):
             return  # programs that lent the rest before a restart do so again in a moment
         if state.get_standing_bond(me) < state.parameters.bond_min:
             return  # refused, for a fee
+        if state.stake.get(me, "free") < max(1, state.parameters.operation_fee):
+            return  # never ordered, nor are the answers behind it: a deposit may have taken all
         if self._place.account.try_submit(offer) is not None:
             self._offered_at, self._changes = trio.current_time(), changes
 
