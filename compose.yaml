@@ -19,7 +19,7 @@ x-node: &node
   security_opt:
     - no-new-privileges:true
   init: true
-  stop_grace_period: 10s
+  stop_grace_period: 40s
   volumes:
     - homes:/data
 

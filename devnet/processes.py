@@ -17,7 +17,7 @@ from devnet.warm import WarmProcess, can_start
 from node.home.config_file import ENVIRONMENT_PREFIX
 from node.machine.installation import _check_libp2p, make_command
 
-STOP_S_MAX = 10.0
+STOP_S_MAX = 40.0
 """How long nodes have to end after SIGTERM, before SIGKILL."""
 KILLED_S_MAX = 5.0
 LOG_LINES_SHOWN = 20

@@ -87,7 +87,7 @@ def _listen_watchers(config: Config) -> socket.socket | None:
 
 class _Stop:
     """SIGTERM or Ctrl-C: the node ends in order, or gives up its start, which may take long. A
-    second Ctrl-C ends the process at once, which loses nothing either.
+    second Ctrl-C ends the process at once, which damages no data.
 
     SIGHUP does the same where a terminal closes that shows the log. To any other node it comes from
     what rotates logs, and opens the home's anew."""

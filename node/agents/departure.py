@@ -1,32 +1,84 @@
-"""Before a node stops, its agents withdraw their offers and hand back their work."""
+"""Before a node stops, its agents withdraw their offers, hand back their work, and open what they
+have sealed."""
 
+import logging
 from collections.abc import Sequence
 
 import trio
 
 from node.agents.agent import Agent
 from node.agents.offers import Offers, is_busy
+from node.logger.lines import about
 from node.place import Place
+from protocols.economy.model import Task
+
+logger = logging.getLogger("econode.agent")
 
 FINISH_SECONDS = 0.7
 """Runs that end within this time still count."""
 DEPARTURE_SECONDS_MAX = 2.0
-_POLL_SECONDS = 0.02
+SEALED_SECONDS_MAX = 30.0
+"""The longest stop where a seal waits to be opened. It cannot be handed back, and silence is fined.
+Whatever ends a node by force must wait longer."""
+_POLL_SECONDS, _OPENED_POLL_SECONDS = 0.02, 0.1
 
 
 async def depart(offers: Offers, agents: Sequence[tuple[Place, Agent]]) -> None:
-    """Returns once no committee waits for this node, or after DEPARTURE_SECONDS_MAX. A committee
-    without a quorum is told nothing: it would order that only after the next start."""
+    """Returns once no committee waits for this node, or after DEPARTURE_SECONDS_MAX; with a seal
+    to open, after SEALED_SECONDS_MAX. A committee without a quorum is told nothing: it would order
+    that only after the next start."""
     reached = [(place, agent) for place, agent in agents if _can_order(place)]
     if not reached:
         return
+    places, began_s = [place for place, _ in reached], trio.current_time()
     offers.close()
     with trio.move_on_after(FINISH_SECONDS):
-        await _wait_released([place for place, _ in reached])
+        await _wait_released(places)
     for _, agent in reached:
         agent.give_up()
-    with trio.move_on_after(DEPARTURE_SECONDS_MAX - FINISH_SECONDS):
-        await _wait_released([place for place, _ in reached])
+    with trio.move_on_at(began_s + DEPARTURE_SECONDS_MAX):
+        await _wait_released(places)
+    if count := _count_sealed(places):
+        logger.warning(
+            "this node stops once it has revealed %d results or bids, in %d s at most",
+            count,
+            SEALED_SECONDS_MAX - DEPARTURE_SECONDS_MAX,
+            extra=about("stop_waits"),
+        )
+        with trio.move_on_at(began_s + SEALED_SECONDS_MAX):
+            await _wait_opened(places)
+    if count := _count_sealed(places):
+        logger.warning(
+            "this node stops with %d results or bids that it has not revealed; start it again "
+            "before they are due, or it is not paid and may be fined",
+            count,
+            extra=about("stop_unrevealed"),
+        )
+
+
+async def _wait_opened(places: Sequence[Place]) -> None:
+    while _count_sealed([place for place in places if _can_order(place)]):
+        await trio.sleep(_OPENED_POLL_SECONDS)
+    with trio.move_on_after(DEPARTURE_SECONDS_MAX):  # an opened bid may have won
+        await _wait_released(places)
+
+
+def _count_sealed(places: Sequence[Place]) -> int:
+    return sum(
+        _has_sealed(task, place.node.key.public)
+        for place in places
+        if not place.chain.state.is_banned(place.node.key.public)
+        for task in place.chain.state.books.tasks.values()
+    )
+
+
+def _has_sealed(task: Task, me: bytes) -> bool:
+    """Whether `me` has a bid, a result, a score or answers in the task that it has yet to open."""
+    if (bid := task.bids.get(me)) is not None:
+        return bid.commitment is not None and bid.price is None
+    if (work := task.works.get(me)) is not None:
+        return work.commitment is not None and work.output is None and work.score is None
+    return me in task.answers and task.answers[me].opened is None
 
 
 async def _wait_released(places: Sequence[Place]) -> None:
@@ -47,4 +99,4 @@ def _can_order(place: Place) -> bool:
     node = place.node
     near = {link.peer for link in node.transport.links() if link.connected} | {node.key.public}
     has_quorum = len(near.intersection(place.committee.members)) >= place.committee.q
-    return has_quorum and not place.seat.is_halted and not place.seat.catch_up.is_behind()
+    return has_quorum and not place.seat.is_halted

@@ -80,13 +80,19 @@ class Runs:
     async def _finish(self, duty: Duty, attempt: Attempt[T]) -> T | Failure:
         """The result, or a failure in time to report it: silence would cost a deposit."""
         state = self._place.chain.state
-        get_left_s = partial(compute_left_s, state, duty)
         # A result that is computed again, to open its seal, is waited for as long as it is wanted.
         can_fail = duty.kind in ("work", "judge", "answer", "sample", "accept")
-        left_s = max(0.0, get_left_s()) if can_fail else inf
+        get_left_s = partial(compute_left_s, state, duty) if can_fail else lambda: inf
+
+        async def run() -> tuple[T, bool]:
+            """No failure opens a seal, and after a restart a lent program is back only later."""
+            outcome, is_passing = await attempt(duty)
+            return outcome, is_passing or (not can_fail and isinstance(outcome, Failure))
+
+        left_s = max(0.0, get_left_s())
         with trio.move_on_after(left_s - min(REPORT_SECONDS, left_s / 4)):
             return await repeat(
-                partial(attempt, duty),
+                run,
                 get_left_s,
                 partial(self._tell_run, self._place, duty),
                 compute_patience_s(state, duty),

@@ -212,7 +212,7 @@ class RealNode:
         assert self.process is not None
         self.forget()
         self.process.send_signal(signal.SIGTERM)
-        return self.process.wait(20)
+        return self.process.wait(WAIT_S_MAX)
 
     def end(self) -> None:
         """However it stands: no process is left."""
