@@ -69,8 +69,10 @@ def choose_pack_size(
         is_checked = len(able) > 1
     if not able or (terms.verification == "exact" and not is_checked):
         return PackSize(1, 0, "too few agents run packs")
-    most = state.parameters.awards_active_max
-    slots = sum(min(books.agents[key].slots.get(opened.capability, 1), most) for key in able)
+    slots = sum(
+        min(books.agents[key].slots.get(opened.capability, 1), books.count_awards_max(key))
+        for key in able
+    )
     timed = [each for each in earlier if each.run_us]
     if not timed:
         return PackSize(1, slots, "no run time is known yet", is_measuring=True)

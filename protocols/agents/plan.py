@@ -27,7 +27,7 @@ from protocols.agents.strategies import (
     make_offered_quote,
     view_duty,
 )
-from protocols.agents.workload import Load, assess
+from protocols.agents.workload import Load, assess, limit_slots
 from protocols.auction.commit_reveal import (
     compute_bid_commitment,
     compute_pack_digest,
@@ -277,7 +277,8 @@ class Planner:
                 free -= duty.deposit
                 open_bids[duty.capability] += 1
                 commitment = self._compute_bid_seal(duty, price)
-            slots = load.slots if load and price is not None and duty.under_v5 else UNSET
+            is_told = price is not None and duty.under_v5
+            slots = limit_slots(load, state.parameters) if load and is_told else UNSET
             items.append(BidCommitment(duty.task, duty.round, commitment, slots))
         return items
 

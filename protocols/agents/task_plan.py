@@ -63,7 +63,7 @@ class TaskPlan:
     - `operations_min`, `operations_max`: signed statements, with as much as possible in each, and
       with one item in each. `messages_min`: frames between peers for the former, in as few batches
       as there can be.
-    - `waves`: how many times agents fill up, each of which may hold `awards_active_max` agreements.
+    - `waves`: how many times agents fill up, each with as many agreements as it may hold.
     - `price`: what a task is expected to cost, and `price_from`: "asks", "recent", "unknown", or
       "terms" where agents are drawn to vote (`kind` "draw"). `check_fee`: what each verifier or
       judge is paid.
@@ -174,7 +174,9 @@ def _plan_auctions(
         operations_max=packs + demand.count * (speakers - 1),
         messages_per_batch=per_batch,
         messages_min=packs * speakers * (n - 1) + STAGES * packs * per_batch,
-        waves=-(-demand.count // (len(bidders) * rules.awards_active_max)) if bidders else 0,
+        waves=-(-demand.count // (sum(map(state.books.count_awards_max, bidders))))
+        if bidders
+        else 0,
         price=price,
         price_from=source,
         shortest_ms=2 * rules.bid_phase_ms + rules.work_phase_ms,

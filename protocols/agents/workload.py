@@ -7,6 +7,7 @@ from crdt.facts.tasks import SLOTS_MAX
 from econode.pack_format import compute_item_bytes
 from protocols.economy.model import Duty
 from protocols.economy.operations.operation import BLOB_BYTES_MAX
+from protocols.genesis import Parameters
 
 PREFETCH_MS = 2_000
 """Work that waits beside each worker, so that the worker does not idle during the next auction."""
@@ -45,6 +46,12 @@ class Load:
         """How many runs to hold at once: one for each worker, and more where runs are short."""
         ahead = PREFETCH_MS // self.mean_ms if self.runs_ms else 0
         return min(self.workers * (1 + ahead), SLOTS_MAX)
+
+
+def limit_slots(load: Load, rules: Parameters) -> int:
+    """The slots that a bid states. Slow runs may follow quick ones, so whatever its bond allows, an
+    agent queues no more than the least bond would, as many checks, or a run for each worker."""
+    return min(load.slots, 2 * max(rules.awards_active_max, load.workers))
 
 
 def assess(load: Load, duty: Duty, open_bids: int) -> Fit:

@@ -12,6 +12,7 @@ import msgspec
 
 from crdt.ascending import Ascending
 from crdt.facts import Bucket, Fact, Move, Phase, TaskTerms, Verification
+from crdt.facts.tasks import SLOTS_MAX
 from crdt.reputation import ReputationView
 from crdt.stake import StakeView
 from protocols.committee import Committee
@@ -239,6 +240,14 @@ class Books(Stages):
 
     # --- agents ------------------------------------------------------------------------------
 
+    def count_awards_max(self, key: bytes) -> int:
+        """How many ungraded agreements the agent may hold. From version 5 on each least bond
+        counts, as it would under a key of its own."""
+        rules, most = self.parameters, self.parameters.awards_active_max
+        if self.semantics < WORK_SINCE or not rules.bond_min:
+            return most
+        return min(most * max(1, self.get_standing_bond(key) // rules.bond_min), SLOTS_MAX)
+
     def set_offer(self, key: bytes, agent: Agent) -> None:
         """Put an agent's offer into the index, in place of its former one."""
         former = self.agents.get(key)
@@ -296,10 +305,11 @@ class Books(Stages):
             self._sellers.remove(seller, status)
 
     def _rate(self, key: bytes, capability: bytes) -> Status:
-        agent, most = self.agents[key], self.parameters.awards_active_max
+        agent, most = self.agents[key], self.count_awards_max(key)
         if agent.paused:
             return "paused"
-        slots = agent.slots.get(capability, most) - self.count_runs(key, capability)
+        slots = agent.slots.get(capability, self.parameters.awards_active_max)
+        slots -= self.count_runs(key, capability)
         if slots <= 0 or agent.active >= most:
             return "full"
         claims = self._claims.get(key)
@@ -531,7 +541,7 @@ class Books(Stages):
                 self._begin_bidding(task)
             if task.executor is not None:
                 self.agents[task.executor].active += 1
-                self.agents[task.executor].spot_tasks += (task.id,) if task.is_spot else ()
+                self.agents[task.executor].spot_tasks += (task.id,) if task.is_sampled else ()
 
 
 def _make_reputation(committee: Committee) -> ReputationView:

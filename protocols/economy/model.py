@@ -158,7 +158,7 @@ class Agent:
     refused_ms: int | None = None
     """When it last gave no result as a verifier."""
     spot_tasks: tuple[bytes, ...] = field(default=(), compare=False)
-    """An index of its spot-checked agreements, with some that have ended; see `spot_bonds.py`."""
+    """An index of its sampled agreements, with some that have ended; see `spot_bonds.py`."""
     quotes: tuple[OfferedQuote, ...] = ()
     """As its newest offer named them."""
 
@@ -307,6 +307,11 @@ class Task:
     def is_spot(self) -> bool:
         """Whether verifiers run only a sample of the items; see `spot.py`."""
         return bool(self.terms.checks)
+
+    @property
+    def is_sampled(self) -> bool:
+        """Whether, from version 5 on, a lie may go unchecked."""
+        return self.under_v5 and (self.is_spot or self.terms.audit_ppm < PPM)
 
     @property
     def is_checked_by_workers(self) -> bool:

@@ -10,7 +10,7 @@ WORK: tuple[Defect, ...] = (
         "overbooking",
         "an agent with one worker bids for every task, and wins eight",
         (f"{TASKS}.room:count_room", "min(free, books", "min(64, books"),
-        ("protocols.economy.books:Books._rate", "agent.slots.get(capability, most)", "64"),
+        ("protocols.economy.books:Books._rate", "slots -= self.count", "slots = 64 - self.count"),
         ("protocols.agents.workload:assess", "if load.held + open_bids < load.workers", "if True"),
     ),
     make(

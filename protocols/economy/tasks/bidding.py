@@ -1,7 +1,7 @@
 """From a task to an agreement: opening, the queue, sealed bids, the award.
 
 Opening a task escrows all it can cost. Queued tasks are auctioned at the pace at which agents
-have room: an agent never holds more than `awards_active_max` agreements that are not graded.
+have room: an agent never holds more than `Books.count_awards_max` agreements that are not graded.
 """
 
 from collections.abc import Iterable

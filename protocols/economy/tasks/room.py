@@ -201,7 +201,7 @@ def count_room(books: Books, key: bytes, capability: bytes) -> int:
     if agent.paused:
         return 0
     free = _get_slots(books, key, capability) - books.count_runs(key, capability)
-    return max(0, min(free, books.parameters.awards_active_max - agent.active))
+    return max(0, min(free, books.count_awards_max(key) - agent.active))
 
 
 def count_waves(books: Books, key: bytes, capability: bytes) -> int:

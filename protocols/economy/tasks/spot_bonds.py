@@ -1,6 +1,6 @@
-"""An executor's bond covers the fines of all spot-checked tasks that it holds at once."""
+"""An executor's bond covers the fines of all sampled tasks that it holds at once."""
 
-from protocols.economy.books import Books
+from protocols.economy.books import CLAIM_PARTS, Books
 from protocols.economy.model import Task
 from protocols.economy.sampling import compute_bond_at_risk, compute_spot_fine
 
@@ -8,14 +8,20 @@ from protocols.economy.sampling import compute_bond_at_risk, compute_spot_fine
 def can_cover(books: Books, task: Task, key: bytes, *, is_idle: bool = False) -> bool:
     """Whether the agent's bond would cover this task's fine beside those that it risks already; or,
     with `is_idle`, once its other agreements have ended."""
-    if not task.is_spot or task.is_checked_by_workers:
+    if not task.is_sampled or task.is_checked_by_workers:
         return True
+    if not task.is_spot:  # `task.bond_min` covers `awards_active_max` of these
+        held = sum(not each.is_spot for each in _list_held(books, key))
+        left = books.parameters.awards_active_max - held
+        return is_idle or _count_claimed(books, task, key) < left
     bid = task.bids.get(key)
     free = books.stake.get(key, "free") + (task.deposit if bid and bid.commitment else 0)
     if is_idle:
         free = books.stake.get(key, "free") + books.stake.get(key, "locked")
     added = compute_bond_at_risk(books.parameters, task.budget, task.items, free)
-    return (0 if is_idle else sum_at_risk(books, key)) + added <= books.get_standing_bond(key)
+    if not is_idle:
+        added += sum_at_risk(books, key) + added * _count_claimed(books, task, key)
+    return added <= books.get_standing_bond(key)
 
 
 def sum_at_risk(books: Books, key: bytes) -> int:
@@ -23,13 +29,23 @@ def sum_at_risk(books: Books, key: bytes) -> int:
     return sum(
         max(0, compute_spot_fine(task.price, task.items) - task.deposit)
         for task in _list_held(books, key)
+        if task.is_spot
     )
 
 
 def note_award(books: Books, task: Task, winner: bytes) -> None:
-    if task.is_spot:
+    if task.is_sampled:
         held = {each.id for each in _list_held(books, winner)}
         books.agents[winner].spot_tasks = (*sorted(held - {task.id}), task.id)
+
+
+def _count_claimed(books: Books, task: Task, key: bytes) -> int:
+    """For a queued task, how many like it the agent is expected to win in the open auctions. More
+    auctions than its bond covers would use up their tasks' rounds."""
+    if task.stage != "queued":
+        return 0
+    alike = (x for x in books.list_invitations(key) if x.is_sampled and x.is_spot == task.is_spot)
+    return sum(CLAIM_PARTS // len(each.invited) for each in alike) // CLAIM_PARTS
 
 
 def _list_held(books: Books, key: bytes) -> list[Task]:

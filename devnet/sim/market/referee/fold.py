@@ -206,6 +206,12 @@ class LogFold:
         bond = self.balances[account, "bonded"] - self.leaving[account]
         return self.balances[account, "free"] + bond
 
+    def count_awards_max(self, account: bytes) -> int:
+        """From version 5 on, each least bond of an agent gives room for as many agreements."""
+        bond = self.balances[account, "bonded"] - self.leaving[account]
+        bonds = bond // self.rules.bond_min if self.rules.bond_min else 1
+        return min(64, self.rules.awards_active_max * max(1, bonds))
+
     def is_voted_on(self, task: bytes) -> bool:
         """True for a task under way whose agents vote."""
         return task in self.jobs and self.jobs[task].mode == "votes"

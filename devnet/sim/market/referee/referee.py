@@ -249,13 +249,12 @@ class Referee(Results):
         round_, job = self.get_round(fact.task, fact.round), self.fold.jobs[fact.task]
         if round_.sealed.get(fact.winner) is None or round_.seed is None:
             raise Breach("A3 committed before the close", fact.winner.hex()[:8])
-        cap = self.world.state.parameters.awards_active_max
         bids = {
             bidder: price
             for bidder, price in round_.opened.items()
             if price <= round_.caps[bidder]
             and bidder not in self.fold.paused
-            and self.fold.active[bidder] < cap
+            and self._may_hold(bidder, job)
         }
         if job.under_v5:
             bids = self._select_with_room(fact, job, bids)
@@ -272,6 +271,16 @@ class Referee(Results):
         self._check_deposits(fact, round_, fact.winner)
         if job.under_v5:
             self._check_task_deposit(fact)
+
+    def _may_hold(self, key: bytes, job: Job) -> bool:
+        """From version 5 on the room grows with the bond, but not that for sampled tasks."""
+        cap, active = self.world.state.parameters.awards_active_max, self.fold.active[key]
+        if not job.under_v5:
+            return active < cap
+        held = (each for each in self.fold.jobs.values() if each.round.executor == key)
+        sampled = (each for each in held if each.under_v5 and each.audit_ppm < MILLION)
+        is_covered = job.audit_ppm == MILLION or len(list(sampled)) < cap
+        return is_covered and active < self.fold.count_awards_max(key)
 
     def _select_with_room(
         self, fact: Awarded, job: Job, bids: dict[bytes, int]

@@ -89,7 +89,7 @@ class Room:
         """How many more tasks of the capability the agent may be awarded."""
         if key in self.fold.paused or capability not in self.fold.offers.get(key, ()):
             return 0, 0
-        cap, slots = self.world.state.parameters.awards_active_max, self._get_slots(key, capability)
+        cap, slots = self.fold.count_awards_max(key), self._get_slots(key, capability)
         least, most = self._count_runs(key, capability)
         left = cap - self.fold.active[key]
         return min(slots - most, left), min(slots - least, left)
@@ -169,7 +169,7 @@ class Room:
                     sure[other.capability] += part
         if key in self.fold.paused:
             return Fraction(0), Fraction(0)
-        slots, left = self._get_slots(key, job.capability), rules.awards_active_max
+        slots, left = self._get_slots(key, job.capability), self.fold.count_awards_max(key)
         left -= self.fold.active[key]
         fewest, runs = self._count_runs(key, job.capability)
 
