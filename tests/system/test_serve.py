@@ -229,3 +229,30 @@ def test_a_node_that_stops_hands_back_its_work_and_loses_nothing(network, folder
         assert "paused" not in {fact["kind"] for fact in facts}
         assert seller.client.status().warnings == ()
         assert serving.end() == 0
+
+
+def test_a_node_that_stops_reveals_its_result_once_it_is_checked(network, folder):
+    buyer, sellers = network.nodes[0].client, network.nodes[1:3]
+    for name in ("executor", "verifier"):
+        (folder / name).mkdir()
+        (folder / name / "words.py").write_text(WORDS)
+    (folder / "executor" / "go").touch()
+    serve = ("words:hold", "--name", "checked", "--verification", "exact", "--price")
+    with (
+        Serving(sellers[0], folder / "executor", *serve, "1") as executor,
+        Serving(sellers[1], folder / "verifier", *serve, "5") as verifier,
+    ):
+        for serving in (executor, verifier):
+            serving.wait_for("Ctrl-C withdraws it")
+        start = buyer.status().position + 1
+        task = submit(network, "checked", b"wait")
+        wait_until((folder / "verifier" / "begun").exists, "a check that has begun")
+        sellers[0].process.send_signal(signal.SIGTERM)
+        log = sellers[0].home.path / "node.log"
+        wait_until(lambda: "stops once it has revealed 1" in log.read_text(), "a stop that waits")
+        (folder / "verifier" / "go").touch()
+        assert sellers[0].stop() == 0
+        wait_until(lambda: buyer.task(task).state == "settled", "a settled task")
+        sellers[0].start()
+        facts = [fact for entry in buyer.facts(start, 256).entries for fact in entry.facts]
+        assert "paused" not in {fact["kind"] for fact in facts}
