@@ -332,8 +332,7 @@ class Task:
     @property
     def needs_beats(self) -> bool:
         """Whether version 5 asks for heartbeats in the present stage."""
-        is_delivering = self.is_spot and self.stage == "delivery"
-        return is_delivering or (self.under_v5 and self.stage in COMMIT_STAGES)
+        return self.under_v5 and (self.stage == "delivery" or self.stage in COMMIT_STAGES)
 
 
 def get_result(task: Task) -> tuple[bytes, int] | None:

@@ -1,5 +1,7 @@
 """Version 5 of the rules: open leases, room, prices, check fees, bad input and strikes."""
 
+from dataclasses import replace
+
 import msgspec
 import pytest
 
@@ -20,9 +22,11 @@ from protocols.economy.operations.operation import (
     Unbond,
     WorkOpening,
 )
+from protocols.economy.operations.tasks import AcceptWork
 from protocols.economy.operations.upgrades import AnnounceSemantics, ConsentUpgrade
 from protocols.economy.semantics import check_operation
 from protocols.economy.tasks.strikes import STRIKE_MS
+from protocols.genesis import PPM
 from tests.economy.town import HOUR_MS, RIGHT, Town
 from tests.economy.world import BOND, CAPABILITY, World, digest
 
@@ -429,3 +433,28 @@ def test_a_quick_liar_in_the_second_draw_crowds_out_no_slow_honest_verifier():
     town.queues[slow].append([town.row().task, town.time_ms + 300_000])
     town.until(wait_ms=1_000)
     assert (town.outcomes(), town.of(facts.Undecided)) == (["settled"], [])
+
+
+def deliver_slowly(semantics, **missing):
+    """For a minute the executor gets no receipts for its output."""
+    town = Town(verification="accepted", semantics=semantics, run_ms=1_000)
+    town.submit(budget=1_000)
+    town.until(facts.DeliveryBegan)
+    find = town.find
+    town.find = lambda *given: replace(find(*given), receipts={}, **missing)
+    for _ in range(60):
+        town.step(1_000)
+    town.find = find
+    return town
+
+
+@pytest.mark.parametrize(("semantics", "missing"), [(4, {}), (5, {"beats": {}})])
+def test_a_delivery_without_heartbeats_ends_in_time(semantics, missing):
+    assert deliver_slowly(semantics, **missing).of(facts.Settled)[0].grade == "poor"
+
+
+def test_heartbeats_extend_the_delivery_of_a_large_unchecked_output():
+    town = deliver_slowly(5)
+    town.until(facts.OutputHeld)
+    town.run(town.sign("alice", AcceptWork(town.of(facts.Awarded)[0].task, town.row().round, PPM)))
+    assert (town.of(facts.Settled)[0].grade, town.burned()) == ("excellent", 0)

@@ -22,7 +22,7 @@ def hear_beat(books: Books, signer: bytes, item: Beat) -> None:
     end_ms = task.lease_ms + task.terms.grace_ms
     if signer != task.executor:
         raise Refused("not_executor")
-    if task.is_spot and task.stage == "delivery":
+    if task.under_v5 and task.stage == "delivery":
         outputs.extend_delivery(books, task)
         return
     if task.stage != "lease" or books.time_ms >= end_ms:

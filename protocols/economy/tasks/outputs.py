@@ -23,14 +23,14 @@ from protocols.economy.tasks.slashing import pause, revoke_lease
 from protocols.genesis import PPM
 
 DELIVERY_MS_MAX = 3_600_000
-"""How long heartbeats can extend the delivery of a spot-checked result."""
+"""How long heartbeats can extend a delivery, from version 5 on."""
 
 
 def begin_delivery(books: Books, task: Task) -> None:
     """The executor sealed its result: now it opens it with receipts."""
     assert task.executor is not None
     time_ms = books.parameters.delivery_phase_ms
-    if task.is_spot:
+    if task.under_v5:
         time_ms = max(time_ms, compute_beat_ms(books.parameters, task))
         task.beat_ms, task.checks_ms = books.time_ms, books.time_ms + max(time_ms, DELIVERY_MS_MAX)
     books.enter_stage(task, "delivery", (task.executor,), time_ms)
@@ -45,8 +45,8 @@ def begin_delivery(books: Books, task: Task) -> None:
 
 
 def extend_delivery(books: Books, task: Task) -> None:
-    """Take a heartbeat of an executor that delivers a spot-checked result. A missed delivery is
-    fined, and the requester's input may have made the output large. Raises Refused."""
+    """Take a heartbeat of an executor that delivers. A missed delivery is fined, and the
+    requester's input may have made the output large. Raises Refused."""
     assert task.executor is not None
     if books.time_ms >= task.checks_ms:
         raise Refused("too_late")

@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING
 
-from devnet.sim.market.cheats.tasks import Cheat, CoverBidder
+from devnet.sim.market.cheats.tasks import Cheat, CoverBidder, keeps_stalling
 from devnet.sim.market.parties.modes import GOOD_SCORE
 from devnet.sim.market.parties.party import OUTPUT_BYTES
 from protocols.agents.plan import Outcome, Output
@@ -24,6 +24,9 @@ class Miser(Cheat):
 
     def works(self, world: "MarketWorld", duty: Duty) -> bool:
         return False
+
+    def beats(self, world: "MarketWorld", duty: Duty) -> bool:
+        return keeps_stalling(world, duty)
 
     def list_holders(self, world: "MarketWorld", output: Output) -> list[bytes]:
         return [self.key] if world.state.committee.is_member(self.key) else []

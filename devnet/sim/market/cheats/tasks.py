@@ -24,6 +24,7 @@ from protocols.economy.operations.operation import (
     RevealWork,
     Transfer,
 )
+from protocols.economy.tasks.outputs import DELIVERY_MS_MAX
 from protocols.genesis import PPM
 
 if TYPE_CHECKING:
@@ -349,6 +350,13 @@ class CopyingVerifier(LyingVerifier):
         return bodies
 
 
+def keeps_stalling(world: "MarketWorld", duty: Duty) -> bool:
+    """Whether a cheat that will never deliver still sends heartbeats. It gives up after half a
+    minute of delivery: longer stalling earns nothing more, and only lengthens the simulation."""
+    task = world.state.books.tasks[duty.task]
+    return task.stage != "delivery" or world.now_ms < task.checks_ms - DELIVERY_MS_MAX + 30_000
+
+
 class Withholder(Cheat):
     """Wins, seals a result, and never reveals it."""
 
@@ -359,6 +367,9 @@ class Withholder(Cheat):
 
     def works(self, world: "MarketWorld", duty: Duty) -> bool:
         return False
+
+    def beats(self, world: "MarketWorld", duty: Duty) -> bool:
+        return keeps_stalling(world, duty)
 
     def alter(self, world: "MarketWorld", bodies: list[AnyBody]) -> list[AnyBody]:
         return [body for body in bodies if not isinstance(body, RevealWork)]

@@ -11,9 +11,11 @@ from crdt.facts import (
     Awarded,
     BidCommitted,
     BiddingOpened,
+    DeliveryBegan,
     Fact,
     InputRejected,
     Offered,
+    OutputHeld,
     Paused,
     Progressed,
     Settled,
@@ -71,6 +73,8 @@ class Room:
         self.world, self.fold = world, fold
         self._held: dict[bytes, dict[bytes, Held]] = {}
         """By task and party."""
+        self._delivering: set[bytes] = set()
+        """Tasks whose executor sends heartbeats while it delivers; that is no run."""
         self._slots: dict[tuple[bytes, bytes], int] = {}
         """By agent and capability."""
         self._refused: dict[bytes, Span] = {}
@@ -192,9 +196,12 @@ class Room:
         """Only a party that the task waits for is heard, and it gains one interval at most."""
         if job.mode == "votes":
             return
-        if (fact.party or job.round.executor) not in self._held.get(fact.task, {}):
+        interval_ms = job.beat_ms
+        if fact.task in self._delivering and not fact.party:
+            interval_ms = max(interval_ms, self.world.state.parameters.delivery_phase_ms)
+        elif (fact.party or job.round.executor) not in self._held.get(fact.task, {}):
             raise Breach(BEATS, "a heartbeat of a party that nobody waits for")
-        if fact.deadline_ms > self._now() + job.beat_ms:
+        if fact.deadline_ms > self._now() + interval_ms:
             raise Breach(BEATS, "a heartbeat that lasts longer than its interval")
 
     def check_batch(self) -> None:
@@ -220,7 +227,13 @@ class Room:
             self._end_stage(self.fold.jobs[fact.task], is_opening=isinstance(fact, WorkClosed))
         if isinstance(fact, Awarded | Unsold | TaskEnded):
             self._bidding.discard(fact.task)
+        if isinstance(fact, (OutputHeld, *STAGE_ENDS)):
+            self._delivering.discard(fact.task)
         match fact:
+            case DeliveryBegan() if self.fold.jobs[fact.task].under_v5:
+                self._delivering.add(fact.task)
+            case Progressed() if fact.task in self._delivering:
+                pass
             case BiddingOpened() if self.fold.jobs[fact.task].under_v5:
                 self._bidding.add(fact.task)
             case Offered():
