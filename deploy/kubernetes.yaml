@@ -52,6 +52,7 @@ spec:
     metadata:
       labels: {app: econode}
     spec:
+      terminationGracePeriodSeconds: 40 # a stopping node first reveals its results
       securityContext:
         runAsNonRoot: true
         runAsUser: 10001
