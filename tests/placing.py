@@ -12,7 +12,16 @@ from xdist.workermanage import WorkerController
 
 TESTS = Path(__file__).resolve().parent
 NETWORK_FOLDERS = {"bench", "browser", "deploy", "interop", "system"}
-"""All tests in these folders get the marker `networks`. Tests elsewhere carry it themselves."""
+"""All tests in these folders get the marker `networks`."""
+NETWORK_FILES = {
+    *("cli/test_cli_care.py", "cli/test_cli_home.py", "cli/test_cli_node.py"),
+    *("cli/test_installation.py", "vectors_check/test_cddl.py", "ledger/test_prune.py"),
+    *("node/test_hostile_transport.py", "node/test_links.py", "node/test_wire.py"),
+    *("pbft/test_sizes.py", "pbft/test_skipped_epochs.py", "pbft/test_state_transfer.py"),
+    *("pbft/test_suspicion.py", "sim/test_defects.py", "sim/test_faults.py"),
+    *("sim/test_market_packs.py", "devnet/test_collusion.py", "economy/test_drawn.py"),
+}
+"""So do all in these files: they run many processes, real links or long simulations."""
 SHARED_NETWORKS = ("village", "network")
 """Fixtures of running networks that outlive a file."""
 
@@ -22,12 +31,13 @@ _running: list[pytest.Item] = []
 
 @pytest.hookimpl(tryfirst=True)  # before -m selects
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Mark tests by their folder. Group the files that share a network, so that each of their
+    """Mark tests by their path. Group the files that share a network, so that each of their
     tests always runs after the same tests."""
     groups = {}
     for item in items:
-        folder = item.path.relative_to(TESTS).parts[0]
-        if folder in NETWORK_FOLDERS:
+        path = item.path.relative_to(TESTS)
+        folder = path.parts[0]
+        if folder in NETWORK_FOLDERS or path.as_posix() in NETWORK_FILES:
             item.add_marker(pytest.mark.networks)
         if group := folder if folder == "browser" else _find_shared(item):
             groups.setdefault(item.nodeid.partition("::")[0], group)

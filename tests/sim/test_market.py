@@ -244,6 +244,7 @@ def test_what_is_earned_by_verifying_is_fees_less_runs():
 
 
 @pytest.mark.parametrize("name", sorted(n for n, a in ATTACKS.items() if a.sets_draws_aside))
+@pytest.mark.networks
 def test_draws_are_set_aside_only_where_nothing_is_done_to_them(name):
     """Its parties run, say and judge what honest ones do, and its leader grinds no digest."""
     attack = ATTACKS[name]
