@@ -57,8 +57,9 @@ from protocols.economy.state import EconomyState
 from protocols.genesis import Parameters
 
 SCENARIO_SEED = 5
-OTHER_SEEDS = {"idle_holder": 1, "withheld_delivery": 6}
-"""Where the attack comes to nothing in that one: nobody lets it."""
+OTHER_SEEDS = {"idle_holder": 1, "withheld_delivery": 6, "repeating_liar": 6}
+"""Where the attack comes to nothing in that one: nobody lets it, or the liar has won every task
+before its first strike, and cannot repeat its lie."""
 LASTING = ("staller", "slow_executor", "copying_verifier")
 QUICK = {
     "deposit_returned_twice": (22, "A5"),
