@@ -169,7 +169,8 @@ def work(w: Walk) -> None:
     slow = {"tasks": [{"capability": "summary", "input": w.me.client.put_blob(b"slow").digest}]}
     (task,) = w.me.client.change("POST", "/v1/tasks", object, slow)["tasks"]
     w.ask("POST /v1/tasks/{prefix}/cancel", at=task)
-    step = {"capability": "summary", "text": "slow\n" * w.most(10), "each": "line", "most": 10}
+    lines = (w.text(500, "slow") + "\n") * w.most(10)
+    step = {"capability": "summary", "text": lines, "each": "line", "most": 10}
     steps = {f"step-{number}": step for number in range(w.most(100))}
     graph = w.ask("POST /v1/graphs", {"graph": {"step": steps}}, w.count("/v1/graphs", "graphs"))
     w.ask("POST /v1/graphs/{prefix}/cancel", at=graph["id"])
