@@ -20,6 +20,9 @@ NETWORK_FILES = {
     *("pbft/test_sizes.py", "pbft/test_skipped_epochs.py", "pbft/test_state_transfer.py"),
     *("pbft/test_suspicion.py", "sim/test_defects.py", "sim/test_faults.py"),
     *("sim/test_market_packs.py", "devnet/test_collusion.py", "economy/test_drawn.py"),
+    *("cli/test_printed_commands.py", "cli/test_saved_files.py", "node/test_capabilities.py"),
+    *("features/auctions/test_commands.py", "features/offers/test_commands.py"),
+    *("pbft/test_epochs.py", "sim/test_judge.py", "serving/test_blame.py"),
 }
 """So do all in these files: they run many processes, real links or long simulations."""
 SHARED_NETWORKS = ("village", "network")
