@@ -100,7 +100,8 @@ def offer(
     added = list_new_offers(node_home.config_path, names)
     add_offers(node_home.config_path, price_offers(added, node_home))
     document = {"file": str(node_home.config_path), "added": [each.name for each in added]}
-    show(document, json, lambda: [f"added to {node_home.config_path}: {len(added)}"])
+    listed = ", ".join(each.name for each in added) or "nothing new"
+    show(document, json, lambda: [f"added to {node_home.config_path}: {listed}"])
     for problem in list_missing(node_home.config_path, load_config(node_home.config_path)):
         hint(f"note: {problem.detail}; {problem.remedy}", json)
     hint(f"next: {render_command('start', home=node_home.path)}", json)

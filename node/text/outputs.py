@@ -75,7 +75,8 @@ class OutputFolder:
         if not stat.S_ISREG(found.st_mode) or found.st_nlink > 1:
             raise _refuse(where, "the path is a link, a device or a folder")
         if not self._replaces:
-            raise _refuse(where, "the file already exists", "name another folder, or add --force")
+            remedy = "name another folder, or add --force; finished tasks are paid again if rerun"
+            raise _refuse(where, "the file already exists", remedy)
 
     def write(self, name: Path, data: bytes) -> Path:
         """Write a file; where it is. Raises Problem."""
