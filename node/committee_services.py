@@ -22,8 +22,11 @@ class CommitteeServices:
         place.account.observe = self.services[Telemetry].observe_commit
         place.account.tell = self._tell_submitted
         for feature in load_features():
-            self.services.build(feature.per_committee, place)
+            is_idle = feature.is_idle_on(place.node)
+            self.services.build(feature.per_committee, place, is_idle=is_idle)
         self.services.add(Announcer(place))
+        if place.light is not None:
+            self.services.alarms.append(place.light.list_alarms)
 
     def _tell_submitted(self, request: Request) -> None:
         tell_submitted(request, self.place.committee, self.place.name)
@@ -46,6 +49,8 @@ class CommitteeServices:
         async with place.node.ledger.troubles.open_parts() as parts:
             parts.start_vital(place.account.run)
             parts.start_vital(place.payer.run)
+            if place.light is not None:
+                parts.start_vital(place.light.run)
             self.services.start(parts)
             parts.start_soon(self.services[Keeper].recall, place.node.ledger, place.id)
 

@@ -44,6 +44,12 @@ class Feature:
     """Names of other files in the home, each with its largest size. A backup holds them."""
     metrics: tuple[Metric, ...] = ()
     """The metrics whose values the services give by `list_samples`."""
+    works_light: bool = False
+    """Whether it works on a light node, which knows only its own account and tasks. If not, its
+    services idle there, and its routes are refused unless they say otherwise."""
+
+    def is_idle_on(self, node: NodeContext) -> bool:
+        return node.config.network.light and not self.works_light
 
 
 @cache

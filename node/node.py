@@ -47,6 +47,7 @@ from node.replication.blob_store import BlobError, StoreFull
 from node.work.executor import Executor, read_limits
 from node.work.limits import count_workers
 from protocols.blob_messages import BlobChunk, BlobHave, BlobMissing, BlobOffer, BlobWant
+from protocols.briefs.messages import Subscribed, TellLight
 from protocols.evidence import TellEvidence
 from protocols.genesis import Genesis
 from protocols.messages import GiveReceipt, WantReceipt
@@ -100,8 +101,9 @@ class Node(NodeContext):
         services.build(_CORE_SERVICES, self)
         self._message_handlers: list[tuple[type, Any]] = []
         for feature in load_features():
-            services.build(feature.per_node, self)
-            self._message_handlers += [(x, services[by]) for x, by in feature.messages.items()]
+            services.build(feature.per_node, self, is_idle=feature.is_idle_on(self))
+            if not feature.is_idle_on(self):
+                self._message_handlers += [(x, services[by]) for x, by in feature.messages.items()]
         self._opener = Opener(self, CommitteeServices, services.listeners, services[Docket])
         services.alarms += (
             self.logs.list_alarms,
@@ -166,6 +168,8 @@ class Node(NodeContext):
                 place = self.places.get(message.committee)
                 if place is not None:
                     place.receipts.handle(peer, message)
+            case Subscribed() | TellLight() if self.main.light is not None:
+                self.main.light.handle(peer, message)
             case TellEvidence():
                 self.services[Docket].handle(peer, message)
             case _ if isinstance(message, AntiEntropyMessage):
@@ -178,6 +182,8 @@ class Node(NodeContext):
     def note_link(self, peer: bytes, is_up: bool) -> None:
         """See `node.consensus.driver.OtherMessages`."""
         self.blobs.note_link(peer, is_up)
+        if self.main.light is not None:
+            self.main.light.note_link(peer, is_up)
         self.services[Absences].note_link(peer, is_up)
 
     async def _keep_peers(self) -> None:

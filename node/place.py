@@ -26,6 +26,8 @@ from node.ledger.epoch_ends import seek_ends
 from node.ledger.ledger import Ledger
 from node.ledger.replay import Replayed, replay
 from node.ledger.views import Views
+from node.light.following import MARKET_SECONDS, Following
+from node.light.logs import LightLogs
 from node.links.relay import RelayLimits
 from node.links.transport import ADDRESSES_PER_PEER_MAX, PEERS_MAX, PeerAddress, Transport
 from node.logger.lines import about
@@ -99,7 +101,7 @@ class NodeContext:
             self.send_to,
             read_timer_ms,
         )
-        self.logs = Logs(
+        self.logs = (LightLogs if config.network.light else Logs)(
             self.network, self._get_committee, key, ledger, self.transport, self.is_account
         )
         self.neighbours = Neighbours(key, genesis, self.transport.listen_addresses, self._is_called)
@@ -228,7 +230,12 @@ class Place:
             checkpoint_batches=chain.state.parameters.checkpoint_batches,
         )
         core.checkpoints.recall(replayed.passed)
-        self.seat = Seat(core)
+        self.light: Following | None = None
+        """What a light node has in the place of the log."""
+        if isinstance(node.logs, LightLogs):
+            self.light = Following(chain, core, node.driver, node.transport, node.ledger, node.logs)
+            self.light.on_members = node.update_peers
+        self.seat = Seat(core) if self.light is None else self.light.seat
         self.views = Views(make_chain, node.ledger, node.logs)
         self.receipts = Receipts(lambda: self.committee, node.key, node.blobs, node.send_to)
         submitter = Submitter(self.committee, node.key, chain.get_next_nonce(node.key.public))
@@ -258,9 +265,16 @@ class Place:
 
     async def join(self) -> None:
         """Have the node's driver drive this seat, from the vote log's rows on."""
-        await self._resume_transfer()
-        self.seat.ends = await seek_ends(self.node.ledger, self._make_chain, self.committee)
+        if self.light is None:
+            await self._resume_transfer()
+            self.seat.ends = await seek_ends(self.node.ledger, self._make_chain, self.committee)
         await self.node.driver.join(self.seat, self._start)
+
+    async def look_at_market(self, age_s_max: float = MARKET_SECONDS) -> None:
+        """Await this before reading other agents' offers or logs: a light node fetches them, if its
+        copy is older than `age_s_max`. Raises Problem."""
+        if self.light is not None:
+            await self.light.look_at_market(age_s_max)
 
     async def _resume_transfer(self) -> None:
         """Resume fetching the state that was being fetched when the node ended."""
@@ -283,7 +297,7 @@ class Place:
         while True:
             await ledger.flush()
             last = await ledger.get_last(self.id)
-            if last is not None and last[0] >= position:
+            if self.light is not None or (last is not None and last[0] >= position):
                 return
             await trio.sleep(FLUSH_PAUSE_SECONDS)  # executed, and on its way to the ledger
 
@@ -294,6 +308,12 @@ async def open_place(
     """The place in `committee`, as far as the ledger knows. Raises EconodeError or LedgerError."""
     make_chain = partial(Chain, founding, committee, partial(check_receipt, committee))
     chain = make_chain()
+    if node.config.network.light:
+        place = Place(node, name, make_chain, chain, Replayed(None))
+        assert place.light is not None
+        await place.light.load()
+        place.account.begin_at(chain.get_next_nonce(node.key.public))
+        return place
     replayed = await replay(node.ledger, node.home.ledger_path, chain)
     await node.ledger.mend_projections(make_chain)
     return Place(node, name, make_chain, chain, replayed)

@@ -73,12 +73,18 @@ class ServiceSet:
                 found.append(getattr(service, name))
         return self.share(service)
 
-    def build(self, factories: Iterable[Callable[[T], object]], context: T) -> None:
-        """Call each factory with `context`, and add the service that it returns, if any."""
+    def build(
+        self, factories: Iterable[Callable[[T], object]], context: T, *, is_idle: bool = False
+    ) -> None:
+        """Call each factory with `context`, and add the service that it returns, if any. Idle
+        services can be found, but none of their hooks is called."""
+        lengths = [(hooks, len(hooks)) for hooks in vars(self).values() if isinstance(hooks, list)]
         for factory in factories:
             service = factory(context)
             if service is not None:
                 self.add(service)
+        for hooks, length in lengths if is_idle else ():
+            del hooks[length:]
 
     def __getitem__(self, kind: type[T]) -> T:
         """The service of this class. Raises KeyError if no factory has made one so far."""

@@ -31,9 +31,10 @@ class Contact(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     address: Annotated[str, msgspec.Meta(min_length=1, max_length=256)]
 
 
-class Invitation(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class Invitation(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
     """`network` is its id, which is the digest of its encoded genesis. `seed` is that of an
-    account with `credits`, which whoever has the line may take until `expires_ms`."""
+    account with `credits`, which whoever has the line may take until `expires_ms`. With `light`
+    the newcomer becomes a light node."""
 
     network: Digest
     name: Annotated[str, msgspec.Meta(max_length=64)]
@@ -41,6 +42,7 @@ class Invitation(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     seed: Annotated[bytes, msgspec.Meta(min_length=32, max_length=32)]
     credits: Annotated[int, msgspec.Meta(ge=1, le=U63_MAX)]
     expires_ms: Annotated[int, msgspec.Meta(ge=0, le=U63_MAX)]
+    light: bool = False
 
 
 def write_line(invitation: Invitation) -> str:

@@ -16,6 +16,7 @@ from identity.errors import ForgedSignature, InvalidBytes, InvalidSchema
 from protocols import usual
 from protocols.actors.messages import AboutActors
 from protocols.blob_messages import Message as BlobMessage
+from protocols.briefs.messages import ToLight, ToMember
 from protocols.economy.semantics import SUPPORTED
 from protocols.evidence import TellEvidence
 from protocols.messages import (
@@ -365,6 +366,8 @@ AnyHop = (
     | AboutActors
     | WantTaskLog
     | GiveTaskLog
+    | ToMember
+    | ToLight
 )
 """All hop messages there are."""
 

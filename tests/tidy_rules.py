@@ -42,6 +42,7 @@ NODE_ORDER = (
     "nearby",
     "consensus",
     "replication",
+    "light",
     "work",
     "service_set",
     "place",

@@ -20,6 +20,7 @@ from devnet.vectors.kinds import FORMER_RULES, describe, list_kinds
 from devnet.vectors.sample import U63_MAX
 from protocols.archive import AnyRecord
 from protocols.auction.result_file import ResultFile
+from protocols.briefs.content import Brief, HistoryPage, MemberAnswer
 from protocols.economy.operations.operation import AnyBody
 from protocols.evidence import EvidenceFile
 from protocols.genesis import Genesis
@@ -110,7 +111,7 @@ def generate() -> str:
     for kind in (
         *payloads.values(),
         *FILES,
-        RunReport,
+        *(RunReport, Brief, HistoryPage, MemberAnswer),
         *(k for _, u, _ in CHOICES for k in get_args(u)),
     ):
         _collect(types.type_info(kind), found)

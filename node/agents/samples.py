@@ -16,6 +16,7 @@ from node.home.capability import make_spec
 from node.logger.lines import about
 from node.machine.beat import await_beat
 from node.place import NodeContext
+from node.problem import Problem
 from node.text.differences import show_digest
 from node.work.executor import Completed, ExecutorClosed
 from protocols.agents.samples import SAMPLES, Sample, decode_samples, encode_samples
@@ -23,6 +24,8 @@ from protocols.agents.samples import SAMPLES, Sample, decode_samples, encode_sam
 logger = logging.getLogger("econode.agent")
 
 LOOK_SECONDS = 1.0
+OTHERS_SECONDS = 120.0
+"""The time after which a light node fetches the samples of other agents again."""
 RUN_SECONDS_MAX = 60.0
 """For the sample of a capability of config.toml."""
 LISTS_KEPT_MAX = 256
@@ -55,6 +58,9 @@ class Samples:
                     lent = {each.spec.id: each.sample for each in self._offers.loans.values()}
                     own = self._configured | {id_: each for id_, each in lent.items() if each}
                     self._publish(own)
+                    if own or self._unsampled:
+                        with suppress(Problem):  # the next look tries again
+                            await self._node.main.look_at_market(OTHERS_SECONDS)
                     self._compare(own)
 
     def _start_runs(self, nursery: trio.Nursery) -> None:

@@ -37,6 +37,7 @@ async def gather_supply(place: Place, capability: bytes, verification: Verificat
     recent = await place.node.ledger.read_prices(place.id, capability, RECENT_MAX)
     until = trio.current_time() + PRICES_SECONDS_MAX
     while True:
+        await place.look_at_market()
         state = place.chain.state
         supply = read_supply(state, directory, me, capability, verification)
         coming = [each for each in supply.sellers if each.cost is None and not each.hint]

@@ -6,19 +6,17 @@ bounded in tasks and time, and a trial that can compare nothing holds nothing ba
 
 import hashlib
 import logging
-from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
 import trio
 
-from crdt.facts import Awarded, TaskOpened, WorkCommitted
 from crdt.tasks import TaskRow
 from econode.pack_format import LEFT_OUT, InvalidPack, decode_items, decode_results, encode_results
 from identity.sealing import is_sealed
+from node.agents.cases import list_cases
 from node.agents.offers import Offers
 from node.home.config import Capability
-from node.ledger.history import read_checked_tasks, read_task_facts
 from node.logger.lines import about
 from node.place import NodeContext, Place
 from node.replication.blob_store import StoreFull
@@ -28,8 +26,8 @@ from node.work.executor import Completed, ExecutorClosed, Failed
 
 logger = logging.getLogger("econode.agent")
 
-CANDIDATES_MAX, TASKS_MAX = 16, 3
-"""The newest checked tasks of a committee that are considered, and those that are repeated."""
+TASKS_MAX = 3
+"""The newest checked tasks that are repeated."""
 TRIAL_SECONDS_MAX = 30.0
 PROVEN_SECONDS_MAX = 2.0
 """The same for a node whose own results are among the recent accepted ones, as after a restart."""
@@ -133,34 +131,16 @@ class Trials:
         return ""
 
     async def _list_cases(self, capability: bytes) -> tuple[list[_Case], bool]:
-        node, cases, has_strike = self._node, [], False
-        me = node.key.public
-        for place in list(node.places.values()):
-            await node.ledger.flush()
-            given = (node.home.ledger_path, place.id, capability, CANDIDATES_MAX)
-            rows = await trio.to_thread.run_sync(read_checked_tasks, *given)
-            for strike in place.chain.state.list_strikes(me):
-                if strike.capability == capability:
-                    has_strike, row = True, await node.ledger.get_task(place.id, strike.task)
-                    if row is not None and row.output is not None:
-                        rows = [row, *(each for each in rows if each.task != row.task)]
-            cases += await self._make_cases(place, rows)
+        me, places = self._node.key.public, list(self._node.places.values())
+        cases = [
+            _Case(place, case.row, case.lease_ms, case.run_ms / 1_000)
+            for place in places
+            for case in await list_cases(place, me, capability)
+        ]
+        strikes = (each for place in places for each in place.chain.state.list_strikes(me))
+        has_strike = any(strike.capability == capability for strike in strikes)
         is_proven = any(me in _split(case.row.holders) for case in cases)
         return cases, is_proven and not has_strike
-
-    async def _make_cases(self, place: Place, rows: Sequence[TaskRow]) -> list[_Case]:
-        cases = []
-        for row in rows:
-            found = await read_task_facts(self._node.ledger, place.id, row.task, TaskOpened)
-            if not found or found[0][1].terms.sealed is True:
-                continue
-            awards = await read_task_facts(self._node.ledger, place.id, row.task, Awarded)
-            seals = await read_task_facts(self._node.ledger, place.id, row.task, WorkCommitted)
-            ended_ms = next((ms for ms, seal in seals if seal.party == row.winner), None)
-            if awards and ended_ms is not None:
-                run_s = (ended_ms - awards[0][0]) / 1_000
-                cases.append(_Case(place, row, found[0][1].terms.lease_ms, run_s))
-        return cases
 
     async def _repeat(self, case: _Case) -> bytes | str | None:
         """This node's result, or its rejection in words; None if there is nothing to compare."""

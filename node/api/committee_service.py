@@ -27,6 +27,7 @@ from node.features.market.service import MarketService
 from node.features.market.variables import VariableService
 from node.features.offers.offered import list_offered
 from node.features.tasks.service import TaskService
+from node.light.following import Following
 from node.machine.clock import read_timer_ms
 from node.machine.memory import read_rss_bytes
 from node.monitoring.alarms import list_alarms, list_warnings
@@ -41,6 +42,7 @@ from node.services.upgrades import UpgradeService
 from node.services.views import ViewsService
 from node.services.votes import VoteService
 from node.version import get_version
+from protocols.briefs.content import TOTAL_BUCKETS, cut_account
 from protocols.economy.members.accounts import PAY_ALL_SINCE
 from protocols.economy.operations.operation import (
     AnyBody,
@@ -97,7 +99,7 @@ class CommitteeService(TaskService):
         await trio.lowlevel.checkpoint()
         node, place = self._node, self._place
         core = place.seat.core
-        roles = ["member" if core.is_member else "observer"]
+        roles = ["member" if core.is_member else "observer", *(["light"] if place.light else ())]
         if place.chain.state.get_offer(core.me) is not None:
             roles.append("agent")
         if core.memory.is_observing():
@@ -117,7 +119,7 @@ class CommitteeService(TaskService):
             primary=compute_peer_id(place.committee.get_primary(core.view)),
             position=core.executed,
             head=place.chain.get_head().hex(),
-            state_root=place.chain.compute_state_digest().hex(),
+            state_root="" if place.light else place.chain.compute_state_digest().hex(),
             logs_root=node.logs.replica.get_root().hex(),
             stable_checkpoint=core.checkpoints.low,
             certified_position=core.heads.certified,
@@ -150,8 +152,10 @@ class CommitteeService(TaskService):
         cursor: str | None = None,
     ) -> service.Stake:
         """Return the balances of all accounts, a page at a time, or of one account. An account that
-        never held credits shows zeros."""
+        never held credits shows zeros. A light node lists only its own, but can ask for any."""
         await trio.lowlevel.checkpoint()
+        if self._place.light is not None:
+            return await self._ask_stake(self._place.light, account)
         view, totals = self._place.chain.state.stake, self._place.chain.state.stake.totals()
         known = list(view.accounts()) if account is None else [parse_peer_id(account)]
         keys, following = cut_page(known, bytes.hex, limit, cursor)
@@ -177,6 +181,32 @@ class CommitteeService(TaskService):
             minted=totals["minted"],
             conserved=view.is_conserved(),
             next=following,
+        )
+
+    async def _ask_stake(self, light: Following, account: str | None) -> service.Stake:
+        me = self._node.key.public
+        key = me if account is None else parse_peer_id(account)
+        books = self._place.chain.state.books
+        row = cut_account(books, me) if key == me else await light.read_account(key)
+        free, bonded, locked, escrow = row.balances if row else (0, 0, 0, 0)
+        leaving = row.unbondings if row else ()
+        found = service.Account(
+            peer_id=compute_peer_id(key),
+            free=free,
+            bonded=bonded,
+            locked=locked,
+            escrow=escrow,
+            unbondings=tuple(service.Unbonding(amount=x.amount, due_ms=x.due_ms) for x in leaving),
+        )
+        transit, treasury, burned, minted = map(books.stake.get_total, TOTAL_BUCKETS)
+        return service.Stake(
+            position=books.position,
+            accounts=(found,),
+            transit=transit,
+            treasury=treasury,
+            burned=burned,
+            minted=minted,
+            conserved=None,
         )
 
     async def transfer(self, to: str, amount: int) -> service.Executed:

@@ -21,9 +21,11 @@ from node.features.evidence.service import EvidenceService
 from node.features.graphs.walker import Walker
 from node.features.hooks.book import HookBook
 from node.features.invitations.service import InvitationService
+from node.features.light.proofs import LightProofs
 from node.features.offers.service import OfferService
 from node.grants.book import GrantBook
 from node.ledger.kept_answers import AnswerStore
+from node.light.following import refuse_light
 from node.monitoring.metrics import Telemetry
 from node.monitoring.versions import list_outdated
 from node.node import Node
@@ -55,7 +57,12 @@ class NodeService:
         self.services = node.services
         """The node's services by class. New features find theirs here, and add no attribute."""
         self._committees: dict[bytes, CommitteeService] = {}
-        self.proofs = ProofService(node.home.ledger_path, node.genesis, self._settle)
+        self.is_light = node.main.light is not None
+        self.proofs = (
+            ProofService(node.home.ledger_path, node.genesis, self._settle)
+            if node.main.light is None
+            else LightProofs(node, node.main.light)
+        )
         self.evidence = EvidenceService(node)
         self.data = DataService(node.logs, node.key.public)
         """Application data, in the logs of peers."""
@@ -95,6 +102,18 @@ class NodeService:
                 self.proofs,
             )
         return self._committees[place.id]
+
+    async def look_at_market(self) -> None:
+        """See `Place.look_at_market`."""
+        await self._node.main.look_at_market()
+
+    async def fetch_log(self, peer: str | None) -> None:
+        """Await this before reading a peer's log: a light node fetches it. It cannot fetch those of
+        all peers, which None stands for."""
+        if (light := self._node.main.light) is not None:
+            if peer is None:
+                raise refuse_light("the data of all peers, unlike that of one,")
+            await light.logs.fetch([parse_peer_id(peer)])
 
     async def _settle(self, committee: bytes) -> None:
         await self.at(committee.hex()).news.settle()

@@ -100,7 +100,7 @@ def make_app(
         servers=[{"url": "."}],  # beside this document, whatever prefix a proxy puts before both
     )
     answer_problems(app)
-    add = Contract(app).add
+    add, is_light = Contract(app).add, isinstance(node, NodeService) and node.is_light
     for handlers in (
         NodeHandlers(node),
         StakeHandlers(node),
@@ -110,9 +110,12 @@ def make_app(
         TelemetryHandlers(node),
         UpgradeHandlers(node),
         TokenHandlers(node, end_streams),
-        *(each.handlers(node, open_stream) for each in load_features() if each.handlers),
     ):
-        handlers.add(add)
+        handlers.add(add, "own" if is_light else None)
+    for feature in load_features():
+        if feature.handlers:
+            usual = "own" if feature.works_light else "refused"
+            feature.handlers(node, open_stream).add(add, usual if is_light else None)
     return app
 
 

@@ -14,7 +14,7 @@ from crdt import log
 from identity import schema
 from identity.errors import EconodeError
 from node.ledger.epoch_ends import list_ends
-from node.ledger.file import damaged, open_readonly, walk_formed
+from node.ledger.file import check_whole, damaged, open_readonly, walk_formed
 from node.ledger.reader import LOG_ENTRY_BYTES_MAX
 from node.ledger.rows import decode_list
 from node.problem import Problem, not_found
@@ -75,6 +75,7 @@ def export_logs(
     done = Exported()
     with open_readonly(ledger) as connection:
         connection.execute("BEGIN")  # one state of the file for all the questions
+        check_whole(connection, ledger)
         try:
             source = _Source(connection, ledger, network)
             header = source.make_header(committee, author)

@@ -11,7 +11,7 @@ from identity.certificate import Certificate
 from identity.errors import EconodeError
 from node.audit.proven import is_about_cell, split_cell
 from node.ledger.epoch_ends import list_ends
-from node.ledger.file import damaged, find_begin, not_held, open_readonly
+from node.ledger.file import check_whole, damaged, find_begin, not_held, open_readonly
 from node.ledger.rows import compute_id_range
 from node.problem import Problem
 from protocols.light import (
@@ -81,6 +81,7 @@ class ProofReader:
     EconodeError and TypeError where the file is damaged."""
 
     def __init__(self, connection: sqlite3.Connection, path: Path, committee: bytes) -> None:
+        check_whole(connection, path)
         self._connection, self._path, self._committee = connection, path, committee
         self._ends = {end.entry.header.position: end for end in list_ends(connection, committee)}
 

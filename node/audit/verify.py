@@ -26,6 +26,7 @@ from identity.errors import EconodeError
 from node.audit.verify_committee import CommitteeCheck
 from node.audit.verify_logs import check_evidence, check_logs
 from node.ledger.epoch_ends import has_ends
+from node.ledger.file import check_whole
 from node.ledger.ledger import check_network, check_version
 from node.ledger.migrations import connect_readonly
 from node.ledger.rows import LedgerError
@@ -212,6 +213,7 @@ def verify_ledger(
     with closing(_open(path)) as connection:
         try:
             _check_file(connection, str(path), network)
+            check_whole(connection, Path(path))
             if not _check_pages(connection, report):
                 return report  # the file itself is damaged: what it yields means nothing
             walk = _Walk(connection, report, make_application)

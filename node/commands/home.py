@@ -130,7 +130,11 @@ def choose_listening(home: "Home", listen: list[str]) -> list[str]:
 
 
 def make_files(
-    home: "Home", listen: list[str], seal: bool, peers: Mapping[str, str] | None = None
+    home: "Home",
+    listen: list[str],
+    seal: bool,
+    peers: Mapping[str, str] | None = None,
+    light: bool = False,
 ) -> None:
     """Token, key and, where there is none yet, config.toml. `Home.is_initialised` sees the last
     one of them."""
@@ -148,8 +152,8 @@ def make_files(
     if not home.key_path.exists():
         home.write_key(keys.PrivateKey.generate(), passphrase)
     if not home.config_path.exists():
-        chosen = {("network", "listen"): listen, ("network", "peers"): peers}
-        values = {name: value for name, value in chosen.items() if value}
+        chosen = {"listen": listen, "peers": peers, "light": light}
+        values = {("network", name): value for name, value in chosen.items() if value}
         write_atomic(home.config_path, render_config(values).encode())
 
 

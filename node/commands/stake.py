@@ -102,7 +102,7 @@ def show_stake(
         ("treasury", stake.treasury),
         ("burned", stake.burned),
         ("minted", stake.minted),
-        ("conserved", "yes" if stake.conserved else "NO"),
+        ("conserved", {True: "yes", False: "NO", None: "not checked"}[stake.conserved]),
         ("after position", stake.position),
     ]
     document = {**msgspec.to_builtins(stake), **msgspec.to_builtins(crossing)}

@@ -79,6 +79,10 @@ class Account:
         """Operations that are signed and not executed yet."""
         return len(self._submitter)
 
+    def begin_at(self, next_nonce: int) -> None:
+        """Sign from this nonce on: the state was loaded after the account was made."""
+        self._submitter.on_executed(next_nonce)
+
     def get_pending(self) -> list[Operation]:
         """Operations that are signed and not executed yet."""
         return [ordered.request.operation for ordered in self._ordered.values()]

@@ -316,7 +316,7 @@ class Driver:
         for certified in step.certified:
             data = certified.certificate.encode()
             self._ledger.put_certificate(certified.committee, certified.position, data)
-            self._tell(certified)
+            self.tell(certified)
         for serve in step.serve:
             if serve in self._to_serve or self._serve_turns.put(serve.to, serve):
                 self._to_serve.add(serve)
@@ -359,9 +359,9 @@ class Driver:
         core = self.router.seats[event.committee].core
         due = isinstance(event, Transferred) or is_due(event, core)
         self._confirmer.note(event.committee, event.position, is_due=due)
-        self._tell(event)
+        self.tell(event)
 
-    def _tell(self, event: Executed | Certified | Transferred) -> None:
+    def tell(self, event: Executed | Certified | Transferred) -> None:
         """Tell the committee's listeners. Votes and ledger have what they need by now, so one that
         fails ends nothing but its own work."""
         method = TOLD[type(event)]

@@ -18,7 +18,7 @@ export function listAlerts(store) {
     found.push(bad(["The bridge to committee ", foreign(border),
       " is frozen: that committee signed conflicting logs."], "evidence"));
   }
-  if (!stake.conserved) found.push(bad("Credits are not conserved: the sum of all buckets is off.", "accounts"));
+  if (stake.conserved === false) found.push(bad("Credits are not conserved: the sum of all buckets is off.", "accounts"));
   const up = members.members.filter((member) => member.connected).length;
   if (up < members.q) {
     found.push(bad(`${up} of ${members.n} members are connected, a quorum needs ${members.q}: nothing is decided ` +

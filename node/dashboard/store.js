@@ -12,6 +12,14 @@ const REFRESH_MS = 1000;
 const POLL_MS = 5000;
 const FRESH_MS = 1500;
 
+/** `get` for what needs the whole log. A light node refuses that, and the page shows `none`. */
+function getWhole(path, query, none) {
+  return get(path, query).catch((error) => {
+    if (error instanceof Refused && error.problem.type?.endsWith("light-node")) return none;
+    throw error;
+  });
+}
+
 export class Store extends EventTarget {
   constructor(committee) {
     super();
@@ -89,9 +97,12 @@ export class Store extends EventTarget {
     const [status, members, peers, stake, reputation, tasks, auctions, capabilities, markets, halts,
       variables, evidence, committees] = await Promise.all([
       get("/v1/status", at), get("/v1/members", at), get("/v1/peers"), get("/v1/stake", at),
-      get("/v1/reputation", at), get("/v1/history/tasks", page), get("/v1/history/auctions", page),
-      get("/v1/capabilities", at), get("/v1/market/prices", at), get("/v1/market/halts", page),
-      get("/v1/variables", at), get("/v1/evidence"), get("/v1/committees"),
+      getWhole("/v1/reputation", at, { scores: [] }), get("/v1/history/tasks", page),
+      getWhole("/v1/history/auctions", page, { auctions: [], counts: {} }),
+      get("/v1/capabilities", at), get("/v1/market/prices", at),
+      getWhole("/v1/market/halts", page, { halts: [] }),
+      getWhole("/v1/variables", at, { variables: [] }),
+      getWhole("/v1/evidence", {}, { evidence: [] }), get("/v1/committees"),
     ]);
     if (this.stopping.signal.aborted) return;
     this.noteChanges(tasks.tasks);

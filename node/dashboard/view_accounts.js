@@ -26,7 +26,8 @@ export function accounts(store) {
     wide("All credits", figures([["minted", credits(store.stake.minted)],
       ["treasury", credits(store.stake.treasury)], ["burned", credits(store.stake.burned)],
       ["in other committees", credits(store.stake.transit)],
-      ["conserved", store.stake.conserved ? "yes" : h("span", { class: "bad" }, "NO")]])))];
+      ["conserved", store.stake.conserved === null ? "not checked"
+        : store.stake.conserved ? "yes" : h("span", { class: "bad" }, "NO")]])))];
 }
 
 export async function accountDetail(store, peer, cursor = "") {

@@ -18,7 +18,8 @@ export function overview(store) {
       ["members", `${status.n}, survives ${status.f}`], ["this node", status.roles.join(", ")],
       ["entry", entry(status.position)], ["certified", credits(status.certified_position)],
       ["view", status.view], ["credits minted", credits(stake.minted)],
-      ["conserved", stake.conserved ? "yes" : h("span", { class: "bad" }, "NO")],
+      ["conserved", stake.conserved === null ? "not checked"
+        : stake.conserved ? "yes" : h("span", { class: "bad" }, "NO")],
     ])), panel("Alerts", alertList(store)),
     panel("Committees", h("ul", { class: "plain" }, store.committees.map((item) => h("li", {},
       h("b", {}, item.name), ` ${item.state}, ${item.members.length} members, this node: ${item.role}`,

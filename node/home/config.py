@@ -83,6 +83,13 @@ class Network(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
             " network can see your network's name.",
         ),
     ] = True
+    light: Annotated[
+        bool,
+        Meta(
+            description="Hold no log: the members tell this node what concerns its account. It"
+            " buys and sells tasks, and does nothing else. `econode join --light` sets it.",
+        ),
+    ] = False
 
 
 class RelaySection(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -66,6 +66,7 @@ def check_config(config: Config, place: Place) -> None:
             where=place(("limits", "memory_bytes")),
             remedy='give a size with its unit, such as "2 GiB"',
         )
+    _check_light(config, place)
     _check_trades("want", config.want, place)
     _check_trades("sell", config.sell, place)
     seen: set[tuple[str, str]] = set()
@@ -80,6 +81,23 @@ def check_config(config: Config, place: Place) -> None:
             )
         seen.add(name)
         _check_capability(item, number, place)
+
+
+def _check_light(config: Config, place: Place) -> None:
+    needing = {
+        ("want", 0): config.want,
+        ("sell", 0): config.sell,
+        ("committees", "follow"): config.committees.follow,
+    }
+    for trail, value in needing.items():
+        if config.network.light and value:
+            raise Problem(
+                "invalid-config",
+                "a light node takes no part in general auctions or further committees, because"
+                " they need the whole log",
+                where=place(trail),
+                remedy="remove this, or use a node that joined without --light",
+            )
 
 
 def _check_api(api: ApiSection, place: Place) -> None:

@@ -15,6 +15,7 @@ from crdt.facts import CommitteeFormed, decode_fact
 from identity.errors import EconodeError
 from node.ledger.epoch_ends import has_ends
 from node.ledger.migrations import connect_readonly
+from node.ledger.reader import SELECT_LIGHT
 from node.ledger.rows import get_kind
 from node.machine.disk_words import explain
 from node.problem import Problem, not_found
@@ -141,6 +142,20 @@ def explain_absence(begin: int | None, kind: str, name: str, known: str = "") ->
         "keeps everything ([ledger] retention_hours = 0)"
     )
     return not_found(kind, name, "; ".join(filter(None, (known, elsewhere))))
+
+
+def check_whole(connection: sqlite3.Connection, path: Path) -> None:
+    """Raise Problem for the ledger of a light node, which proves nothing to others."""
+    if connection.execute(SELECT_LIGHT).fetchone() is not None:
+        raise Problem(
+            "light-node",
+            "this is the ledger of a light node: it holds only its own account and tasks, and no"
+            " certificates",
+            where=str(path),
+            remedy="use a node that joined without --light. `econode proof get result TASK` proves"
+            " a result on any node",
+            status=409,
+        )
 
 
 def no_ledger(path: Path) -> Problem:

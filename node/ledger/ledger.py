@@ -32,7 +32,7 @@ from node.ledger.opening import check_network as check_network
 from node.ledger.opening import check_version as check_version
 from node.ledger.opening import connect, migrate, prepare, prepare_reader, write_rows
 from node.ledger.projections import project_auctions, project_tasks
-from node.ledger.reader import LedgerReader, RunAsyncio
+from node.ledger.reader import SELECT_LIGHT, LedgerReader, RunAsyncio
 from node.ledger.rebuild import read_stale, rebuild
 from node.ledger.report_notes import REPORT, ReportNote
 from node.ledger.report_notes import encode as encode_report
@@ -190,6 +190,7 @@ class Ledger(LedgerReader):
                 raise LedgerError(f"{path}: {describe(error, Path(path))}") from error
             ledger = Ledger(writer, reader, network, run_asyncio, retention_ms)
             ledger.path = Path(path)
+            ledger.is_light = bool(await ledger._fetch(SELECT_LIGHT))
             await ledger._load_tips()
             try:
                 async with trio.open_nursery() as nursery:
@@ -227,6 +228,12 @@ class Ledger(LedgerReader):
         """`append`, after waiting for room in the queue."""
         await self.wait_room(batch.count_bytes())
         self.append(batch)
+
+    def append_rows(self, size: int, build: Callable[[Rows], None], *, is_alone: bool) -> None:
+        """Queue a light node's excerpt of entries; reads wait for it as for a batch. The caller
+        has waited for room. `is_alone`: it needs a transaction of its own."""
+        self._put(size, build, is_alone=is_alone, has_place=True)
+        self._last_batch = self._queue.accepted
 
     def has_room(self, size: int) -> bool:
         return self._queue.has_room(size)

@@ -32,6 +32,8 @@ from node.machine.disk_words import describe
 READ_COUNT_MAX = 1_000
 READ_BYTES_MAX = 64 * 1024 * 1024
 LOG_ENTRY_BYTES_MAX = 16 * 1024 * 1024
+SELECT_LIGHT = "SELECT 1 FROM sqlite_schema WHERE name = 'excerpt'"
+"""Gives a row in the ledger of a light node."""
 
 RunAsyncio = Callable[..., Awaitable[Any]]
 """Calls an asyncio function with its arguments, from trio."""
@@ -44,6 +46,8 @@ class LedgerReader:
         """`run_asyncio` is not used; programs may still pass it."""
         self.path = Path("ledger.sqlite3")
         self._reader = reader
+        self.is_light = False
+        """It holds only what concerns the node's own account: see `excerpts.py`."""
 
     async def read_committees(self) -> list[bytes]:
         rows = await self._fetch("SELECT DISTINCT committee FROM entries ORDER BY committee")
@@ -112,7 +116,13 @@ class LedgerReader:
 
     async def read_gaps(self, committee: bytes) -> list[tuple[int, int]]:
         """First and last position of each stretch of the log that is not held, ascending."""
+        if self.is_light:
+            return list(await self._fetch("SELECT first, last FROM excerpt_gaps ORDER BY first"))
         return [(row[0], row[1]) for row in await self._fetch(SELECT_GAPS, committee)]
+
+    async def read_excerpt(self) -> dict[bytes, bytes]:
+        """A light node's newest brief and open tasks."""
+        return dict(await self._fetch("SELECT key, data FROM excerpt"))
 
     async def get_snapshot(self, committee: bytes, position: int) -> StoredState | None:
         """The whole state at `position`."""
@@ -153,7 +163,9 @@ class LedgerReader:
         size = 0
         # A batch may be large: rows are fetched in small groups, so that memory stays bounded.
         while len(batches) < min(count_max, READ_COUNT_MAX):
-            rows = await self._fetch(sql, committee, start + len(batches), 16)
+            rows = await self._fetch(
+                sql, committee, batches[-1].position + 1 if batches else start, 16
+            )
             for batch in await self._load_batches(committee, rows):
                 size += batch.count_bytes()
                 if batches and size > min(bytes_max, READ_BYTES_MAX):

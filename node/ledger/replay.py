@@ -33,6 +33,12 @@ async def replay(ledger: Ledger, path: Path, chain: Chain) -> Replayed:
     """Bring `chain`, which stands at its genesis, to the end of what `ledger`, the file at `path`,
     holds of the committee; a ledger without the committee gets the genesis. Raises EconodeError
     for a damaged ledger."""
+    if ledger.is_light:
+        raise EconodeError(
+            f"{path} is the ledger of a light node, and holds only its own account and tasks. Set"
+            " [network] light = true in config.toml, or move the file away: the node then fetches"
+            " the log from its peers."
+        )
     committee = chain.get_committee()
     last = await ledger.get_last(committee.id)
     if last is None:

@@ -117,9 +117,7 @@ class Logs:
         await self._transport.subscribe(self._topic, self._is_plausible)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._listen)
-            nursery.start_soon(self._write_awaited)
-            nursery.start_soon(self._backlog.run)
-            nursery.start_soon(self._drop_rows)
+            self._start_writers(nursery)
             while True:
                 members = self._get_committee().members
                 self._exchange.preferred = self.partners.union(members)
@@ -202,6 +200,10 @@ class Logs:
 
     def remove_listener(self, callback: Callable[[Touched], None]) -> None:
         self._listeners.remove(callback)
+
+    def _start_writers(self, nursery: trio.Nursery) -> None:
+        for writer in (self._write_awaited, self._backlog.run, self._drop_rows):
+            nursery.start_soon(writer)
 
     async def _write_awaited(self) -> None:
         while True:
@@ -287,10 +289,13 @@ class Logs:
         entry = log.append(me, position, replica.get_head(me), read_clock_ms(), items)
         proof = sign_head(self._key, self._network, entry.header)
         self._on_change(replica.merge(ProvenEntry(entry, proof)))
-        data = schema.encode(LogEntries(me, position + 1, (Carried(entry, proof),)))
+        self._announce(LogEntries(me, position + 1, (Carried(entry, proof),)))
+        return position
+
+    def _announce(self, entries: LogEntries) -> None:
+        data = schema.encode(entries)
         if len(data) <= GOSSIP_BYTES_MAX:
             self._transport.publish(self._topic, data)
-        return position
 
     def _may_write(self) -> bool:
         committee = self._get_committee()

@@ -27,7 +27,7 @@ CHECK_PROOF = Route(
 
 FACTS = Route("GET", "/v1/facts", service.LogPage, right="read")
 WATCH_LOG = Route("GET", "/v1/events", service.LogEntry, right="read", media=EVENTS)
-VIEWS = Route("GET", "/v1/views", bytes, right="read")
+VIEWS = Route("GET", "/v1/views", bytes, right="read", light="refused")
 
 HEALTH = Route("GET", "/health", service.Health, right="anyone")
 STATUS = Route("GET", "/v1/status", service.Status, right="read")
@@ -52,7 +52,9 @@ PUT_BLOBS = Route(
     body=service.Blobs,
     body_bytes_max=SEVERAL_BYTES_MAX * 4 // 3 + JSON_BYTES_MAX,  # in base64
 )
-CAPABILITIES = Route("GET", "/v1/capabilities", service.Capabilities, right="read", problems=(409,))
+CAPABILITIES = Route(
+    "GET", "/v1/capabilities", service.Capabilities, right="read", problems=(409,), light="market"
+)
 COMMITTEES = Route("GET", "/v1/committees", service.Committees, right="read", problems=(409,))
 FORM_COMMITTEE = Route(
     "POST",
@@ -61,6 +63,7 @@ FORM_COMMITTEE = Route(
     right="operate",
     repeat="adds",
     body=service.FormRequest,
+    light="refused",
 )
 CONSENT_COMMITTEE = Route(
     "POST",
@@ -69,6 +72,7 @@ CONSENT_COMMITTEE = Route(
     right="operate",
     repeat="harmless",
     body=service.ConsentRequest,
+    light="refused",
 )
 # The operation is signed already, by somebody who has that account's key.
 SUBMIT_OPERATION = Route(
@@ -79,11 +83,12 @@ SUBMIT_OPERATION = Route(
     repeat="harmless",
     body=bytes,
     body_bytes_max=OPERATION_BYTES_MAX + STATEMENT_OVERHEAD_BYTES,
+    light="refused",
 )
 SHUTDOWN = Route("POST", "/v1/shutdown", service.Health, right="owner", repeat="harmless")
 
 STAKE = Route("GET", "/v1/stake", service.Stake, right="read", problems=(409,))
-STAKE_FACTS = Route("GET", "/v1/stake/facts", StakeFacts, right="read")
+STAKE_FACTS = Route("GET", "/v1/stake/facts", StakeFacts, right="read", light="refused")
 TRANSFER = Route(
     "POST", "/v1/transfers", service.Executed, right="trade", repeat="adds", body=service.Transfer
 )
@@ -96,7 +101,9 @@ BOND = Route(
 UNBOND = Route(
     "POST", "/v1/unbondings", service.Executed, right="operate", repeat="adds", body=service.Bond
 )
-MEMBERS = Route("GET", "/v1/members", service.Members, right="read", problems=(409,))
+MEMBERS = Route(
+    "GET", "/v1/members", service.Members, right="read", problems=(409,), light="market"
+)
 JOIN = Route(
     "POST",
     "/v1/members/join",
@@ -104,8 +111,16 @@ JOIN = Route(
     right="operate",
     repeat="harmless",
     body=service.Join,
+    light="refused",
 )
-LEAVE = Route("POST", "/v1/members/leave", service.Executed, right="operate", repeat="harmless")
+LEAVE = Route(
+    "POST",
+    "/v1/members/leave",
+    service.Executed,
+    right="operate",
+    repeat="harmless",
+    light="refused",
+)
 VOTE = Route(
     "POST",
     "/v1/members/votes",
@@ -113,6 +128,7 @@ VOTE = Route(
     right="operate",
     repeat="harmless",
     body=service.Vote,
+    light="refused",
 )
 
 METRICS = Route(
@@ -126,7 +142,7 @@ MAKE_TOKEN = Route(
 TOKENS = Route("GET", "/v1/tokens", Tokens, right="owner", problems=(409,))
 REVOKE_TOKEN = Route("DELETE", "/v1/tokens/{name}", Token, right="owner", repeat="harmless")
 
-UPGRADES = Route("GET", "/v1/upgrades", Upgrades, right="read")
+UPGRADES = Route("GET", "/v1/upgrades", Upgrades, right="read", light="refused")
 CONSENT_UPGRADE = Route(
     "POST",
     "/v1/upgrades/consents",
@@ -134,15 +150,25 @@ CONSENT_UPGRADE = Route(
     right="operate",
     repeat="harmless",
     body=UpgradeRequest,
+    light="refused",
 )
 
-REPUTATION = Route("GET", "/v1/reputation", service.Reputation, right="read", problems=(409,))
-EXPLAIN_REPUTATION = Route(
-    "GET", "/v1/reputation/explanation", Explanation, right="read", problems=(409, 422)
+REPUTATION = Route(
+    "GET", "/v1/reputation", service.Reputation, right="read", problems=(409,), light="refused"
 )
-FIND_CARDS = Route("GET", "/v1/directory", Cards, right="read", problems=(409,))
-CARD = Route("GET", "/v1/directory/card", Card, right="read")
-WATCH_VIEWS = Route("GET", "/v1/views/events", ViewsUpdate, right="read", media=EVENTS)
+EXPLAIN_REPUTATION = Route(
+    "GET",
+    "/v1/reputation/explanation",
+    Explanation,
+    right="read",
+    problems=(409, 422),
+    light="refused",
+)
+FIND_CARDS = Route("GET", "/v1/directory", Cards, right="read", problems=(409,), light="market")
+CARD = Route("GET", "/v1/directory/card", Card, right="read", light="market")
+WATCH_VIEWS = Route(
+    "GET", "/v1/views/events", ViewsUpdate, right="read", media=EVENTS, light="refused"
+)
 
 # These two have no handlers of ours: FastAPI and the MCP SDK answer them.
 OPENAPI = Route("GET", "/openapi.json", bytes, right="read")

@@ -23,6 +23,9 @@ responses. resumed: the same, and a request of several steps that was cut off go
 state. secret: from memory, because the response holds a new secret. never: the handler runs again,
 so it must be safe to repeat."""
 
+Light = Literal["own", "market", "refused"]
+"""What a light node does with a request. own: it answers from its own account and tasks. market:
+it first asks the members who sells what. refused: the answer needs the whole log."""
 T = TypeVar("T")
 
 
@@ -49,6 +52,8 @@ class Route(Generic[T]):
     """Statuses of failures, beyond those that follow from the method and the path."""
     others: tuple[int, ...] = ()
     """Statuses other than 200 that may carry a `response`, too."""
+    light: Light | None = None
+    """Without it `own`, or `refused` in a feature that does not work on light nodes."""
 
     def __post_init__(self) -> None:
         if (self.method in CHANGES) == (self.repeat is None):

@@ -349,7 +349,7 @@ class Stake(Answer, frozen=True):
     """The balances of a committee's accounts after the log entry at `position`.
 
     `transit` is the net amount sent to other committees. `conserved`: no credits were lost or
-    created.
+    created; null on a light node, which cannot check that.
     """
 
     position: int
@@ -358,7 +358,7 @@ class Stake(Answer, frozen=True):
     treasury: int
     burned: int
     minted: int
-    conserved: bool
+    conserved: bool | None
     next: str | None = None
 
 

@@ -8,6 +8,7 @@ from crdt.facts import Bucket, CommitteeFormed, Fact, encode_fact
 from crdt.tasks import TaskRow
 from protocols.committee import Committee
 from protocols.economy.auctions.rows import make_auction_row
+from protocols.economy.books import Books
 from protocols.economy.company import awaits_company
 from protocols.economy.members.membership import find_committee
 from protocols.economy.operations.operation import Operation, StorageReceipt
@@ -20,6 +21,8 @@ from protocols.pbft.pool import Request
 from protocols.state_tree import digest_state
 
 CheckReceipt = Callable[[bytes], tuple[bytes, StorageReceipt]]
+AfterBatch = Callable[[bytes, Sequence[Request], log.Entry, Sequence[Fact]], None]
+"""Gets a batch's digest and operations, its entry, and the facts in that."""
 
 
 class Chain:
@@ -40,6 +43,8 @@ class Chain:
         self._head = self.genesis_entry.header.hash()
         self._digest: tuple[int, bytes] | None = None
         self._deadline: tuple[int, int | None] | None = None
+        self.after_batch: AfterBatch | None = None
+        """Called after each batch, before the next one changes the state; it must not raise."""
 
     def get_committee(self) -> Committee:
         return self.state.committee
@@ -84,6 +89,8 @@ class Chain:
         items = [encode_fact(fact) for fact in facts]
         entry = log.append(self.state.committee.id, position, self._head, self.state.time_ms, items)
         self._head = entry.header.hash()
+        if self.after_batch is not None:
+            self.after_batch(digest, requests, entry, facts)
         return Outcome(entry, facts)
 
     def dump_state(self) -> bytes:
@@ -92,6 +99,11 @@ class Chain:
     def load_state(self, data: bytes, position: int, head: bytes) -> None:
         self.state.restore(data, position)
         self._head = head
+        self._digest = self._deadline = None
+
+    def load_books(self, books: Books, head: bytes) -> None:
+        """Take over a light node's excerpt; no batch can be executed on it."""
+        self.state.books, self._head = books, head
         self._digest = self._deadline = None
 
     def list_balances(self) -> tuple[tuple[bytes, Bucket, int], ...]:

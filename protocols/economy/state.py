@@ -325,6 +325,10 @@ class EconomyState:
             raise InvalidSchema(f"a state of position {books.position} instead of {position}")
         self.books = books
 
+    def make_books(self, committee: Committee) -> Books:
+        """Empty books of an epoch, for a light node to fill and to put in the place of `books`."""
+        return Books(self._genesis, committee, self.books.check_receipt)
+
     @classmethod
     def load(
         cls, data: bytes, genesis: Founding, committee: Committee, check_receipt: CheckReceipt

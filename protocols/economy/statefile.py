@@ -135,6 +135,16 @@ class PacingRecord(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_
     stalled_by: tuple[bytes, ...]
 
 
+class _LoneTask(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """All that `StateRecord` holds of one task."""
+
+    task: TaskRecord
+    pacing: PacingRecord
+    away: tuple[bytes, ...]
+    keys: tuple[tuple[bytes, bytes], ...]
+    answers: tuple[AnswersRecord, ...]
+
+
 class EpochRecord(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
     epoch: int
     start: int
@@ -329,9 +339,7 @@ def load(data: bytes, books: Books) -> None:
         for id_, keys in record.keys:
             books.tasks[id_].keys = dict(keys)
         for id_, answers in record.answers:
-            books.tasks[id_].answers = {
-                each.party: Answered(each.seal, each.hidden, each.opened) for each in answers
-            }
+            books.tasks[id_].answers = _load_answers(answers)
         _load_pacing(record, books)
         books.restore_indexes(record.queued)
     except KeyError as error:
@@ -341,24 +349,43 @@ def load(data: bytes, books: Books) -> None:
 def _load_pacing(record: StateRecord, books: Books) -> None:
     """The inverse of `_add_pacing`. Raises KeyError."""
     for each in record.pacings:
-        task = books.tasks[each.task]
-        task.semantics, task.checks_ms, task.beats = (
-            each.semantics,
-            each.checks_ms,
-            dict(each.beats),
-        )
-        task.declined, task.is_deserted = each.declined, each.is_deserted
-        task.quotes, task.stalled_by = dict(each.quotes), each.stalled_by
-        for key in each.busy:
-            task.bids[key].is_busy = True
-        for key, code in each.rejections:
-            task.works[key].rejection = code
-        for key, pack in each.packs:
-            task.works[key].pack = pack
-        task.spot = each.spot
+        _pace_task(books.tasks[each.task], each)
     for key, refused_ms in record.refusals:
         books.agents[key].refused_ms = refused_ms
     books.strikes = {(strike.account, strike.capability): strike for strike in record.strikes}
+
+
+def _pace_task(task: Task, record: PacingRecord) -> None:
+    """Raises KeyError."""
+    task.semantics, task.checks_ms = record.semantics, record.checks_ms
+    task.beats, task.spot = dict(record.beats), record.spot
+    task.declined, task.is_deserted = record.declined, record.is_deserted
+    task.quotes, task.stalled_by = dict(record.quotes), record.stalled_by
+    for key in record.busy:
+        task.bids[key].is_busy = True
+    for key, code in record.rejections:
+        task.works[key].rejection = code
+    for key, pack in record.packs:
+        task.works[key].pack = pack
+
+
+def dump_task(task: Task) -> bytes:
+    """The encoding of one task between two batches, for a node that holds no whole state."""
+    more = (task.away, tuple(sorted(task.keys.items())), _dump_answers(task))
+    return cbor.encode_ordered(_to_plain(_LoneTask(_dump_task(task), _dump_pacing(task), *more)))
+
+
+def load_task(data: bytes) -> Task:
+    """The inverse of `dump_task`. Raises InvalidCbor or InvalidSchema."""
+    record = schema.convert(cbor.load(data, STATE_BYTES_MAX), _LoneTask)
+    task = _load_task(record.task)
+    task.away, task.keys = record.away, dict(record.keys)
+    task.answers = _load_answers(record.answers)
+    try:
+        _pace_task(task, record.pacing)
+    except KeyError as error:
+        raise InvalidSchema(f"a task names {error}, which it does not hold") from None
+    return task
 
 
 def _decode(data: bytes) -> Any:
@@ -470,6 +497,10 @@ def _dump_pacing(task: Task) -> PacingRecord:
 def _dump_answers(task: Task) -> tuple[AnswersRecord, ...]:
     said = sorted(task.answers.items())
     return tuple(AnswersRecord(key, each.seal, each.hidden, each.opened) for key, each in said)
+
+
+def _load_answers(records: tuple[AnswersRecord, ...]) -> dict[bytes, Answered]:
+    return {each.party: Answered(each.seal, each.hidden, each.opened) for each in records}
 
 
 def _load_task(record: TaskRecord) -> Task:

@@ -1,14 +1,17 @@
 """The base class of route handlers, and the decorator that ties a method to its route."""
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
+from functools import wraps
 from typing import Any, TypeVar
 
 from node.api.contract import AddRoute
 from node.api.event_stream import OpenStream
 from node.api.node_service import NodeService
-from node.routes.route import Route
+from node.light.following import refuse_light
+from node.routes.route import Light, Route
 
 F = TypeVar("F", bound=Callable[..., Any])
+Handler = Callable[..., Awaitable[Any]]
 
 
 def handles(route: Route[Any]) -> Callable[[F], F]:
@@ -33,8 +36,9 @@ class Handlers:
         if open_stream is not None:
             self._open_stream = open_stream
 
-    def add(self, route: AddRoute) -> None:
-        """Register each method that `handles` marked."""
+    def add(self, route: AddRoute, light: Light | None = None) -> None:
+        """Register each method that `handles` marked. `light` is given on a light node: what it
+        does for routes that do not say."""
         for base in type(self).__mro__:
             for name, method in vars(base).items():
                 declared = getattr(method, "route", None)
@@ -42,10 +46,23 @@ class Handlers:
                     route(
                         declared.method,
                         declared.path,
-                        getattr(self, name),
+                        self._adapt(getattr(self, name), declared, light),
                         declared.response,
                         body=declared.body,
                         media=declared.media,
                         problems=declared.problems,
                         others=declared.others,
                     )
+
+    def _adapt(self, handler: Handler, route: Route[Any], light: Light | None) -> Handler:
+        if light is None or (route.light or light) == "own":
+            return handler
+
+        @wraps(handler)
+        async def handle(**parameters: Any) -> Any:
+            if (route.light or light) == "refused":
+                raise refuse_light(f"{route.method} {route.path}")
+            await self._node.look_at_market()
+            return await handler(**parameters)
+
+        return handle

@@ -4,4 +4,4 @@ user."""
 from node.feature import Feature
 from node.features.ask.handlers import AskHandlers
 
-FEATURE = Feature(handlers=AskHandlers)
+FEATURE = Feature(handlers=AskHandlers, works_light=True)

@@ -4,7 +4,13 @@ from node.features.ask import schemas
 from node.routes.route import Route
 
 SUBMIT = Route(
-    "POST", "/v1/ask", schemas.Asked, right="trade", repeat="adds", body=schemas.AskOrder
+    "POST",
+    "/v1/ask",
+    schemas.Asked,
+    right="trade",
+    repeat="adds",
+    body=schemas.AskOrder,
+    light="market",
 )
 PLAN = Route(
     "POST",
@@ -14,4 +20,5 @@ PLAN = Route(
     repeat="harmless",
     replay="never",
     body=schemas.AskPlanOrder,
+    light="market",
 )

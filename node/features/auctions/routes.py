@@ -11,6 +11,7 @@ PLAN_TASKS = Route(
     repeat="harmless",
     replay="never",
     body=schemas.TaskPlanOrder,
+    light="market",
 )
 OPEN = Route(
     "POST",

@@ -12,7 +12,9 @@ EXPORT = Route(
     repeat="adds",
     body=schemas.CrossingRequest,
 )
-CROSSINGS = Route("GET", "/v1/crossings", schemas.Crossings, right="read", problems=(409,))
+CROSSINGS = Route(
+    "GET", "/v1/crossings", schemas.Crossings, right="read", problems=(409,), light="own"
+)
 CROSSING = Route("GET", "/v1/crossings/{operation}", schemas.Crossing, right="read")
 REOPEN = Route(
     "POST",

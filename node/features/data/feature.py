@@ -4,4 +4,4 @@ own signed log."""
 from node.feature import Feature
 from node.features.data.handlers import DataHandlers
 
-FEATURE = Feature(handlers=DataHandlers)
+FEATURE = Feature(handlers=DataHandlers, works_light=True)

@@ -34,6 +34,7 @@ class DataHandlers(Handlers):
     ) -> Response:
         """Get the values that all peers, or one, have published under a key."""
         _check_peer(peer)
+        await self._node.fetch_log(peer)
         return answer(await self._node.data.get(namespace, key, peer, cursor))
 
     @handles(routes.LIST)
@@ -47,6 +48,7 @@ class DataHandlers(Handlers):
         """List the keys under which peers have published values in a namespace, for all peers or
         for one."""
         _check_peer(peer)
+        await self._node.fetch_log(peer)
         return answer(await self._node.data.list(namespace, peer, cursor, limit))
 
     @handles(routes.WATCH)

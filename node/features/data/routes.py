@@ -20,4 +20,6 @@ REMOVE = Route(
 )
 GET = Route("GET", "/v1/data", schemas.DataPage, right="read")
 LIST = Route("GET", "/v1/data/keys", schemas.DataKeys, right="read")
-WATCH = Route("GET", "/v1/data/events", schemas.DataChange, right="read", media=EVENTS)
+WATCH = Route(
+    "GET", "/v1/data/events", schemas.DataChange, right="read", media=EVENTS, light="refused"
+)

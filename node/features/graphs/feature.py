@@ -7,5 +7,7 @@ from node.features.graphs.walker import Walker
 from node.grants.book import GrantBook
 
 FEATURE = Feature(
-    handlers=GraphHandlers, per_node=(lambda node: Walker(node, node.services[GrantBook]),)
+    handlers=GraphHandlers,
+    per_node=(lambda node: Walker(node, node.services[GrantBook]),),
+    works_light=True,
 )

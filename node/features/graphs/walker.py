@@ -163,6 +163,11 @@ class Walker:
 
     async def _look(self, run: Run, place: Place, nursery: trio.Nursery) -> None:
         """Begin whatever can be done now."""
+        try:
+            await place.look_at_market(LOOK_SECONDS)
+        except Problem as problem:
+            run.wait(problem.detail)
+            return
         for at, item in list(run.walk.list_items()):
             if item.state == "open" and at not in run.ending:
                 if self._results.has_ended(place, item):

@@ -3,4 +3,4 @@
 from node.feature import Feature
 from node.features.history.handlers import HistoryHandlers
 
-FEATURE = Feature(handlers=HistoryHandlers)
+FEATURE = Feature(handlers=HistoryHandlers, works_light=True)

@@ -17,4 +17,6 @@ def _add_hooks(node: NodeContext) -> None:
     node.services.api_runs.append(_deliver_hooks)
 
 
-FEATURE = Feature(handlers=HookHandlers, per_node=(_add_hooks,), databases=("hooks.sqlite3",))
+FEATURE = Feature(
+    handlers=HookHandlers, per_node=(_add_hooks,), databases=("hooks.sqlite3",), works_light=True
+)

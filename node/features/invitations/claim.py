@@ -18,6 +18,7 @@ from node.features.invitations.genesis import LISTEN
 from node.home.config import Config, Network
 from node.home.folder import Home
 from node.ledger.ledger import Ledger
+from node.light.following import TICK_SECONDS, Following
 from node.place import NodeContext, Place, open_place
 from node.problem import Problem
 from node.schemas.refusals import Rejection, explain_refusal
@@ -52,7 +53,7 @@ async def claim(invitation: Invitation, genesis: Genesis, to: bytes) -> int:
 async def _claim(invitation: Invitation, genesis: Genesis, to: bytes, home: Home) -> int:
     key, network = PrivateKey(invitation.seed), invitation.network
     peers = {compute_peer_id(each.peer): each.address for each in invitation.contacts}
-    config = Config(network=Network(listen=(LISTEN,), peers=peers))
+    config = Config(network=Network(listen=(LISTEN,), peers=peers, light=invitation.light))
     executor = Executor([], read_limits(config), 1, home.path)
     async with Ledger.open(home.ledger_path, network) as ledger:
         vote_log = VoteLog(home.votes_path, network, key.public)
@@ -61,12 +62,17 @@ async def _claim(invitation: Invitation, genesis: Genesis, to: bytes, home: Home
             place = await open_place(means, MAIN_COMMITTEE, genesis, genesis.make_committee())
             means.places[place.id] = place
             means.driver.add_listener(place.id, place.account)
+            if place.light is not None:
+                means.driver.set_other(place.light)
             await place.join()
             async with trio.open_nursery() as nursery:
                 await nursery.start(means.transport.run)
                 means.transport.set_peers(means.list_peers())
                 nursery.start_soon(means.driver.run)
                 nursery.start_soon(place.account.run)
+                if place.light is not None:
+                    nursery.start_soon(place.light.run)
+                    nursery.start_soon(_find_members, means, place.light)
                 credits = await _move_all(place, key.public, to)
                 nursery.cancel_scope.cancel()
             return credits
@@ -84,9 +90,11 @@ async def _move_all(place: Place, source: bytes, to: bytes) -> int:
         if state.stake.has(source) and not place.seat.catch_up.is_behind():
             amount = state.stake.get(source, "free") - state.parameters.operation_fee
             if amount <= 0:
-                return state.stake.get(to, "free")
+                return await _read_free(place, to)
             with trio.move_on_at(deadline):
                 await _transfer(place, to, amount)
+        for alarm in place.light.list_alarms() if place.light else ():
+            raise Problem("members-outdated", alarm, status=409)
         if trio.current_time() >= deadline:
             raise Problem(
                 "no-progress",
@@ -98,6 +106,22 @@ async def _move_all(place: Place, source: bytes, to: bytes) -> int:
                 status=504,
             )
         await trio.sleep(LOOK_SECONDS)
+
+
+async def _find_members(means: NodeContext, light: Following) -> None:
+    """Members that joined after the genesis are dialled where their cards say."""
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(light.logs.keep_cards)
+        while True:
+            await trio.sleep(TICK_SECONDS)
+            means.update_peers()
+
+
+async def _read_free(place: Place, account: bytes) -> int:
+    if place.light is None:
+        return place.chain.state.stake.get(account, "free")
+    found = await place.light.read_account(account)
+    return found.balances[0] if found else 0
 
 
 async def _transfer(place: Place, to: bytes, amount: int) -> None:

@@ -6,7 +6,9 @@ from node.features.market import schemas
 from node.features.market.anomaly_schemas import Anomalies
 from node.routes.route import Route
 
-PRICES = Route("GET", "/v1/market/prices", schemas.MarketPrices, right="read", problems=(409,))
+PRICES = Route(
+    "GET", "/v1/market/prices", schemas.MarketPrices, right="read", problems=(409,), light="market"
+)
 HISTORY = Route("GET", "/v1/market/prices/history", schemas.PriceHistory, right="read")
 HALTS = Route("GET", "/v1/market/halts", schemas.MarketHalts, right="read")
 SCREENS = Route("GET", "/v1/market/screens", schemas.Screened, right="read", problems=(409,))

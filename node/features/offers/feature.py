@@ -39,4 +39,6 @@ def _add_agent(place: Place) -> None:
     services.runs.append(partial(go_onward, place))
 
 
-FEATURE = Feature(handlers=OfferHandlers, per_node=(_add_offers,), per_committee=(_add_agent,))
+FEATURE = Feature(
+    handlers=OfferHandlers, per_node=(_add_offers,), per_committee=(_add_agent,), works_light=True
+)

@@ -22,4 +22,5 @@ FEATURE = Feature(
         lambda place: Failures(place, place.services[RunReports]),
     ),
     messages={WantTaskLog: TaskLogs, GiveTaskLog: TaskLogs},
+    works_light=True,
 )

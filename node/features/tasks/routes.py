@@ -5,8 +5,16 @@ from node.routes.route import Route
 from node.schemas.service import Task, TaskBatch, TaskPage, TasksSubmitted
 from node.schemas.task_options import TaskAnswer
 
-SUBMIT = Route("POST", "/v1/tasks", TasksSubmitted, right="trade", repeat="adds", body=TaskBatch)
-LIST = Route("GET", "/v1/tasks", TaskPage, right="read")
+SUBMIT = Route(
+    "POST",
+    "/v1/tasks",
+    TasksSubmitted,
+    right="trade",
+    repeat="adds",
+    body=TaskBatch,
+    light="market",
+)
+LIST = Route("GET", "/v1/tasks", TaskPage, right="read", light="market")
 SHOW = Route("GET", "/v1/tasks/{prefix}", Task, right="read")
 RESULT = Route("GET", "/v1/tasks/{prefix}/result", bytes, right="read", problems=(409,))
 LOGS = Route("GET", "/v1/tasks/{prefix}/logs", schemas.TaskLog, right="read", problems=(409,))
@@ -17,4 +25,4 @@ CANCEL = Route("POST", "/v1/tasks/{prefix}/cancel", Task, right="trade", repeat=
 REJECTIONS = Route(
     "GET", "/v1/tasks/{prefix}/rejections", schemas.Rejections, right="read", problems=(409,)
 )
-PACK_SIZE = Route("GET", "/v1/packs/size", schemas.PackSize, right="read")
+PACK_SIZE = Route("GET", "/v1/packs/size", schemas.PackSize, right="read", light="market")

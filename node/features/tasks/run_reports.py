@@ -31,11 +31,14 @@ class RunReports:
         place = self._node.places.get(asked.committee)
         if place is None:
             return None
-        if self._node.executor.logs.get(asked.task) is None and place.is_account(asked.requester):
+        if self._node.executor.logs.get(asked.task) is None and (
+            place.light or place.is_account(asked.requester)
+        ):
             return RunReport()  # this node may not even know the task yet
         task = place.chain.state.books.tasks.get(asked.task)
         row = task or await self._node.ledger.get_task(place.id, asked.task)
-        if row is None or row.requester != asked.requester:
+        requester = row.requester if row else place.light and place.light.get_requester(asked.task)
+        if requester != asked.requester:
             return None
         return self._make(asked.task, asked.offset)
 

@@ -17,6 +17,7 @@ from node.place import Place
 from node.schemas.service import HaltedMarket
 from node.text.amounts import tell_range
 from protocols.bounded import put_newest
+from protocols.economy.books import Books
 from protocols.economy.chain import Chain
 
 FORMER_NAMES_MAX = 1_024
@@ -41,7 +42,7 @@ class Waits:
         """`directory` has the agents' price lists. `recall` gives a failed run's reason in full."""
         self.recall = recall
         self._chain, self._directory = chain, directory or Directory()
-        self._position = -2
+        self._seen: tuple[int, Books | None] = (-2, None)
         self._names: dict[bytes, str] = {}
         self._former: dict[bytes, str] = {}
         self._agents: Counter[bytes] = Counter()
@@ -113,13 +114,12 @@ class Waits:
         return [ask * row.items for ask in supply.list_asks(row.item_bytes)]
 
     def _read(self) -> None:
-        position = self._chain.get_position()
-        if position == self._position:
-            return
         state = self._chain.state
+        if (state.position, state.books) == self._seen:  # a light node's books are made anew
+            return
         self._names = list_names(state)
         self._agents = Counter(item.id for _, items in state.offers() for item in items)
-        self._position = position
+        self._seen = (state.position, state.books)
 
 
 def explain_unsold(row: TaskRow, asks: Sequence[int] = ()) -> str:

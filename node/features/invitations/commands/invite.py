@@ -20,13 +20,17 @@ from node.home.credits import INVITED_MAX, INVITED_PART
 from node.machine.local_time import tell_day
 
 if TYPE_CHECKING:
-    from node.features.invitations.schemas import Invitation
+    from node.features.invitations.schemas import Invitation, InvitationLine
     from protocols.genesis import Genesis
 
 CREDITS_MAX = (1 << 63) - 1
 SPENDABLE = 500
 IdArgument = Annotated[
     str, typer.Argument(metavar="ID", help="The invitation's id, from `econode invite list`.")
+]
+LightOption = Annotated[
+    bool,
+    typer.Option("--light", help="The newcomer becomes a light node: it holds no log."),
 ]
 
 app = make_app("""Invite somebody to the network.
@@ -65,6 +69,7 @@ def invite(
     ] = "7d",
     home: HomeOption = None,
     json: JsonOption = False,
+    light: LightOption = False,
 ) -> None:
     """The group's own help says what it does."""
     if context.invoked_subcommand is not None:
@@ -74,12 +79,21 @@ def invite(
         credits = choose_credits(open_home(home).load_genesis())
     with open_client(home) as client:
         made = client.invitations.make(credits, duration_ms)
+    made = _make_light(made) if light else made
     show(made, json, lambda: [made.line])
     hint(
         "whoever has this line can take the credits: send it to one person, who runs "
         "`econode join LINE` on the other machine",
         json,
     )
+
+
+def _make_light(made: "InvitationLine") -> "InvitationLine":
+    from msgspec.structs import replace
+
+    from protocols.invitation import read_line, write_line
+
+    return replace(made, line=write_line(replace(read_line(made.line), light=True)))
 
 
 def choose_credits(genesis: "Genesis") -> int:
@@ -117,6 +131,7 @@ def show_line(
     id_: IdArgument,
     home: HomeOption = None,
     json: JsonOption = False,
+    light: LightOption = False,
 ) -> None:
     """Print again the line of text with which an invited node joins.
 
@@ -126,6 +141,7 @@ def show_line(
     """
     with open_client(home) as client:
         found = client.invitations.show(id_.strip().lower())
+    found = _make_light(found) if light else found
     show(found, json, lambda: [found.line])
 
 

@@ -49,6 +49,13 @@ MemberOption = Annotated[
     bool,
     typer.Option("--member", help="Become a member of the committee, if the credits suffice."),
 ]
+LightOption = Annotated[
+    bool,
+    typer.Option(
+        "--light",
+        help="Hold no log: the node starts within seconds, and only buys and sells tasks.",
+    ),
+]
 NoStartOption = Annotated[
     bool, typer.Option("--no-start", help="Do not start the node; use `econode start` later.")
 ]
@@ -62,6 +69,7 @@ def join(
     no_start: NoStartOption = False,
     home: HomeOption = None,
     json: JsonOption = False,
+    light: LightOption = False,
 ) -> None:
     """Join a network with an invitation.
 
@@ -75,11 +83,12 @@ def join(
       econode join
       econode join econode1-...
       econode join econode1-... --offer file-stats
+      econode join econode1-... --light
       econode join -
     """
     offer = offer or []
     if line is None:
-        if listen or offer or member or no_start:
+        if listen or offer or member or no_start or light:
             raise typer.BadParameter(
                 "give the invitation: the line that `econode invite` printed", param_hint="LINE"
             )
@@ -92,6 +101,7 @@ def join(
     from node.home.built_in import add_offers, list_new_offers, price_offers
 
     invitation = read_invitation(sys.stdin.read() if line == "-" else line)
+    invitation = _choose_light(invitation, light, member)
     node_home = open_home(home)
     new_offers = list_new_offers(node_home.config_path, offer) if offer else []
     node_home.make_folder()
@@ -141,6 +151,14 @@ def read_invitation(text: str) -> "Invitation":
     return invitation
 
 
+def _choose_light(invitation: "Invitation", light: bool, member: bool) -> "Invitation":
+    from msgspec.structs import replace
+
+    if light and member:
+        raise typer.BadParameter("a member needs the whole log: omit --light or --member")
+    return replace(invitation, light=light or (invitation.light and not member))
+
+
 def enter(home: "Home", invitation: "Invitation", listen: list[str], as_json: bool) -> int:
     """Make the home one of the invitation's network; the credits that its account has then."""
     from node.home.folder import check_member_addresses
@@ -163,8 +181,9 @@ def enter(home: "Home", invitation: "Invitation", listen: list[str], as_json: bo
         genesis = _run(fetch_genesis, invitation)
         check_member_addresses(genesis, home.genesis_path)
         if not home.is_initialised():
-            make_files(home, listen, False, _list_moved(invitation, genesis))
+            make_files(home, listen, False, _list_moved(invitation, genesis), invitation.light)
         put_genesis(home, genesis)
+    _check_light(home, invitation)
     hint(f"network {genesis.name}: genesis checked", as_json)
     from node.features.invitations.claim import claim
 
@@ -213,6 +232,21 @@ def _is_begun(home: "Home", invitation: "Invitation") -> bool:
             status=409,
         )
     return home.is_initialised()
+
+
+def _check_light(home: "Home", invitation: "Invitation") -> None:
+    """A config.toml that was there before is the owner's, and is not rewritten."""
+    from node.home.config_file import load_config
+    from node.problem import Problem
+
+    if invitation.light and not load_config(home.config_path).network.light:
+        raise Problem(
+            "already-configured",
+            "this home is to be a light node, but its config.toml does not say so",
+            where=str(home.config_path),
+            remedy="write `light = true` under [network], and run the same command again",
+            status=409,
+        )
 
 
 def _check_time(invitation: "Invitation") -> None:

@@ -1,0 +1,56 @@
+"""Finds recent checked tasks of a capability, which a node repeats before it offers that."""
+
+import msgspec
+import trio
+
+from crdt.facts import Awarded, TaskOpened, WorkCommitted
+from crdt.tasks import TaskRow
+from identity import schema
+from node.ledger.history import read_checked_tasks, read_task_facts
+from node.place import Place
+from node.problem import Problem
+from protocols.briefs.messages import TOLD_BYTES_MAX
+
+CANDIDATES_MAX = 16
+"""The newest checked tasks of a committee that are considered."""
+
+
+class Case(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """A checked task, whose executor took `run_ms`."""
+
+    row: TaskRow
+    lease_ms: int
+    run_ms: int
+
+
+async def list_cases(place: Place, account: bytes, capability: bytes) -> list[Case]:
+    """The newest first, but before all the task for which the account has a strike. A light node
+    asks the members, for as long as they take to answer."""
+    while place.light is not None:
+        try:
+            items = await place.light.ask("checked", capability)
+        except Problem:
+            continue
+        return [schema.decode(item, Case, size_max=TOLD_BYTES_MAX) for item in items]
+    ledger = place.node.ledger
+    await ledger.flush()
+    given = (place.node.home.ledger_path, place.id, capability, CANDIDATES_MAX)
+    rows = await trio.to_thread.run_sync(read_checked_tasks, *given)
+    for strike in place.chain.state.list_strikes(account):
+        row = await ledger.get_task(place.id, strike.task)
+        if strike.capability == capability and row is not None and row.output is not None:
+            rows = [row, *(each for each in rows if each.task != row.task)]
+    return [case for row in rows if (case := await _make_case(place, row))]
+
+
+async def _make_case(place: Place, row: TaskRow) -> Case | None:
+    where = (place.node.ledger, place.id, row.task)
+    found = await read_task_facts(*where, TaskOpened)
+    if not found or found[0][1].terms.sealed is True:
+        return None
+    awards = await read_task_facts(*where, Awarded)
+    seals = await read_task_facts(*where, WorkCommitted)
+    ended_ms = next((ms for ms, seal in seals if seal.party == row.winner), None)
+    if not awards or ended_ms is None:
+        return None
+    return Case(row, found[0][1].terms.lease_ms, ended_ms - awards[0][0])

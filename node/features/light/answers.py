@@ -1,0 +1,78 @@
+"""A full node's answers to the questions of light nodes."""
+
+from collections.abc import Sequence
+from contextlib import suppress
+
+import trio
+
+from identity import schema
+from node.agents.cases import list_cases
+from node.audit.prove import prove_about
+from node.ledger.epoch_ends import read_ends
+from node.ledger.excerpts import read_history
+from node.place import Place
+from node.problem import Problem
+from protocols.briefs.content import cut_account, cut_market
+from protocols.briefs.messages import PART_BYTES_MAX, AskMember
+from protocols.messages import EPOCHS_OFFERED_MAX
+
+PROVABLE = ("task", "result", "members")
+"""What a light node may have proven. Other proofs hold the whole state."""
+MARKET_SECONDS = 0.5
+"""The market is cut out of the state at most once in this time."""
+
+
+class Answers:
+    """Answers in one committee, one question at a time."""
+
+    def __init__(self, place: Place) -> None:
+        self._place, self._node = place, place.node
+        self._market: tuple[int, float, list[bytes]] = (-1, float("-inf"), [])
+
+    async def find(self, peer: bytes, asked: AskMember) -> Sequence[bytes] | None:
+        """The items of the answer. None where this node has not reached position `until`."""
+        place = self._place
+        if asked.question == "ends":
+            bounds = {"bytes_max": PART_BYTES_MAX, "count_max": EPOCHS_OFFERED_MAX}
+            await self._node.ledger.flush()
+            ends = await read_ends(self._node.ledger, place.id, asked.after, **bounds)
+            return list(map(schema.encode, ends))
+        books = place.chain.state.books
+        if books.position < asked.until:
+            return None
+        match asked.question:
+            case "market":
+                return self._find_market()
+            case "account":
+                is_known = books.stake.has(asked.subject)
+                return [schema.encode(cut_account(books, asked.subject))] if is_known else []
+            case "checked":
+                return list(map(schema.encode, await list_cases(place, peer, asked.subject)))
+            case "history":
+                return await self._read_history(peer, asked)
+            case "proof":
+                return await self._prove(asked.subject)
+
+    def _find_market(self) -> list[bytes]:
+        books, now_s = self._place.chain.state.books, trio.current_time()
+        position, cut_s, _ = self._market
+        if position != books.position and now_s >= cut_s + MARKET_SECONDS:
+            self._market = (books.position, now_s, list(map(schema.encode, cut_market(books))))
+        return self._market[2]
+
+    async def _read_history(self, peer: bytes, asked: AskMember) -> list[bytes]:
+        tasks = [asked.subject[at : at + 32] for at in range(0, len(asked.subject), 32)]
+        given = (self._node.home.ledger_path, self._place.id, peer, tasks, asked.after, asked.until)
+        await self._place.flush()
+        page = await trio.to_thread.run_sync(read_history, *given)
+        return [] if page is None else [schema.encode(page)]
+
+    async def _prove(self, subject: bytes) -> list[bytes]:
+        """`subject` is what is to be proven, a space, and its id as the API spells it."""
+        about, _, id_ = subject.decode(errors="replace").partition(" ")
+        where = (self._node.home.ledger_path, self._node.network, self._place.id)
+        if about in PROVABLE:
+            await self._node.ledger.flush()
+            with suppress(Problem, ValueError):  # not held, not certified yet, or no id
+                return [await trio.to_thread.run_sync(prove_about, *where, about, id_)]
+        return []

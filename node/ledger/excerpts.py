@@ -1,0 +1,187 @@
+"""Excerpts of the log: what a light node keeps in its ledger, and what members read for it.
+
+A light node's ledger has the usual tables, with only the entries and facts that concern it.
+The table `excerpt` marks it, and holds the newest brief (under the empty key) and the open tasks.
+"""
+
+import sqlite3
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from crdt import log
+from crdt.tasks import ENDED_STATES, TaskRow
+from identity import envelope, schema
+from identity.errors import EconodeError
+from node.ledger.file import open_readonly
+from node.ledger.ledger import Ledger
+from node.ledger.projections import project_tasks
+from node.ledger.rows import (
+    CHAIN_START,
+    CommitteeTip,
+    ExecutedBatch,
+    Rows,
+    build_row,
+    decode_list,
+    make_marks,
+)
+from node.ledger.states import SELECT_GAPS
+from protocols.briefs.content import Brief, BriefedEntry, HistoryPage
+from protocols.briefs.follower import Update
+from protocols.briefs.messages import TOLD_BYTES_MAX
+from protocols.requests import STATEMENT_BYTES_MAX
+
+PAGE_ENTRIES_MAX = 256
+PAGE_BYTES_MAX = 1024 * 1024
+"""A page of history ends with the entry that passes this size."""
+
+_TABLES = (
+    "CREATE TABLE excerpt (key BLOB NOT NULL PRIMARY KEY, data BLOB NOT NULL) STRICT",
+    "CREATE TABLE excerpt_gaps (first INTEGER NOT NULL PRIMARY KEY, last INTEGER NOT NULL) STRICT",
+)
+_PUT = "INSERT OR REPLACE INTO excerpt VALUES (?, ?)"
+
+
+class ExcerptStore:
+    """Keeps what a light node believes. Each update is one transaction."""
+
+    def __init__(self, ledger: Ledger, committee: bytes) -> None:
+        self._ledger, self._committee = ledger, committee
+        self._tip = CommitteeTip(0, log.GENESIS_PREVIOUS, CHAIN_START)
+
+    async def load(self) -> Brief | None:
+        """The newest brief, whole. A new ledger becomes a light one. Raises EconodeError."""
+        ledger = self._ledger
+        if not ledger.is_light:
+            if await ledger.read_committees():
+                raise EconodeError(
+                    f"{ledger.path} holds the whole log, but [network] light is true in"
+                    " config.toml. Set it to false, or move the file away: a light node then"
+                    " starts without the record of its earlier tasks."
+                )
+            await ledger.change([(sql, [()]) for sql in _TABLES])
+            await ledger.flush()
+            ledger.is_light = True
+        self._tip.tasks = project_tasks(await ledger.read_tasks_open(self._committee))
+        self._tip.record_hash = await ledger.read_record_hash(self._committee)
+        held = await ledger.read_excerpt()
+        if b"" not in held:
+            return None
+        brief = schema.decode(held.pop(b""), Brief, size_max=TOLD_BYTES_MAX)
+        return replace(brief, tasks=tuple(held.items()))
+
+    def put(self, update: Update, bought: Sequence[TaskRow]) -> None:
+        """Queue an update. After a gap, `bought` replaces the rows of the open tasks."""
+        brief = update.brief
+
+        def build(rows: Rows) -> None:
+            for entry in update.entries:
+                if entry.facts or entry.operations:
+                    rows.add_batch(to_batch(entry), self._tip)
+            rows.deltas.clear()  # the brief has the balances
+            if update.gap is not None:
+                self._skip(rows, update.gap, bought)
+            if update.is_whole:
+                rows.statements.append(("DELETE FROM excerpt", [()]))
+            bare = schema.encode(replace(brief, tasks=(), gone=(), entry=None))
+            rows.statements += [
+                ("DELETE FROM excerpt WHERE key = ?", [(id_,) for id_ in brief.gone]),
+                (_PUT, [(b"", bare), *brief.tasks]),
+            ]
+
+        facts = sum(len(fact) for entry in update.entries for fact in entry.facts)
+        size = facts + sum(len(data) for _, data in brief.tasks)
+        self._ledger.append_rows(size, build, is_alone=update.gap is not None)
+
+    def _skip(self, rows: Rows, gap: tuple[int, int], bought: Sequence[TaskRow]) -> None:
+        """How the tasks ended that are open no more is not held, so their rows go."""
+        forget = f"DELETE FROM tasks WHERE state NOT IN ({make_marks(ENDED_STATES)})"
+        rows.statements += [
+            ("INSERT OR REPLACE INTO excerpt_gaps VALUES (?, ?)", [gap]),
+            (forget, [ENDED_STATES]),
+        ]
+        rows.add("tasks", *(build_row(self._committee, row) for row in bought))
+        self._tip.tasks = project_tasks(bought)
+
+
+def to_batch(part: BriefedEntry) -> ExecutedBatch:
+    header = part.header
+    where = (header.author, header.position, part.digest, header.time_ms)
+    return ExecutedBatch(*where, part.operations, (), log.Entry(header, part.facts))
+
+
+def read_history(
+    path: Path, committee: bytes, account: bytes, tasks: Iterable[bytes], after: int, until: int
+) -> HistoryPage | None:
+    """The first page of the entries behind `after` that concern an account, which had these `tasks`
+    then. None where the ledger at `path` lacks some up to `until`. Raises Problem."""
+    with open_readonly(path) as connection:
+        connection.execute("BEGIN")
+        gaps = connection.execute(SELECT_GAPS, (committee,))
+        if any(first <= until and last > after for first, last in gaps):
+            return None
+        positions = connection.execute(
+            "SELECT DISTINCT position FROM record_accounts WHERE committee = ? AND account = ? "
+            "AND position > ? AND position <= ? ORDER BY position LIMIT ?",
+            (committee, account, after, until, PAGE_ENTRIES_MAX),
+        ).fetchall()
+        until = positions[-1][0] if len(positions) == PAGE_ENTRIES_MAX else until
+        found = _find_items(connection, committee, account, tasks, (after, until))
+        entries, size = [], 0
+        for position in sorted(found):
+            entries.append(_read_entry(connection, committee, account, position, found[position]))
+            size += sum(map(len, (*entries[-1].facts, *entries[-1].operations)))
+            if size > PAGE_BYTES_MAX:
+                return HistoryPage(position, tuple(entries))
+    return HistoryPage(until, tuple(entries))
+
+
+def _find_items(
+    connection: sqlite3.Connection,
+    committee: bytes,
+    account: bytes,
+    tasks: Iterable[bytes],
+    span: tuple[int, int],
+) -> dict[int, set[int]]:
+    """By position, the facts that name the account or are about a task that it opened."""
+    named = connection.execute(
+        "SELECT position, item, r.task FROM record_accounts a CROSS JOIN records r "
+        "USING (committee, position, item) WHERE committee = ? AND a.account = ? "
+        "AND position > ? AND position <= ?",
+        (committee, account, *span),
+    ).fetchall()
+    found: defaultdict[int, set[int]] = defaultdict(set)
+    for position, item, _ in named:
+        found[position].add(item)
+    for task in {*tasks, *(task for _, _, task in named if task)}:
+        for position, item in connection.execute(
+            "SELECT position, item FROM tasks t CROSS JOIN records r INDEXED BY records_by_task "
+            "USING (committee, task) WHERE committee = ? AND task = ? AND t.requester = ? "
+            "AND r.task IS NOT NULL AND position > ? AND position <= ?",
+            (committee, task, account, *span),
+        ):
+            found[position].add(item)
+    return found
+
+
+def _read_entry(
+    connection: sqlite3.Connection, committee: bytes, account: bytes, position: int, items: set[int]
+) -> BriefedEntry:
+    digest, listed, *header = connection.execute(
+        "SELECT b.digest, b.operations, e.previous, e.time_ms, e.root FROM batches b "
+        "JOIN entries e USING (committee, position) WHERE committee = ? AND position = ?",
+        (committee, position),
+    ).fetchone()
+    own = [
+        data
+        for data in decode_list(listed)
+        if account in data and envelope.parse(data, size_max=STATEMENT_BYTES_MAX).signer == account
+    ]
+    records = connection.execute(
+        "SELECT item, data FROM records WHERE committee = ? AND position = ? ORDER BY item",
+        (committee, position),
+    )
+    facts = tuple(data for item, data in records if item in items)
+    return BriefedEntry(log.Header(committee, position, *header), digest, tuple(own), facts)

@@ -1,0 +1,314 @@
+"""Drives a light node's `Follower`: briefs go to the ledger, the state and the listeners."""
+
+import hashlib
+import logging
+from collections import deque
+from collections.abc import Callable
+
+import trio
+
+from crdt.exchange import LogEntries
+from crdt.facts import decode_fact
+from identity import schema
+from identity.errors import InvalidBytes
+from node.consensus.driver import Driver
+from node.ledger.epoch_ends import read_kept
+from node.ledger.excerpts import ExcerptStore, to_batch
+from node.ledger.ledger import Ledger
+from node.ledger.states import build_ends
+from node.light.logs import LightLogs
+from node.light.seat import LightSeat
+from node.links.transport import Transport
+from node.logger.lines import about
+from node.machine.clock import read_timer_ms
+from node.problem import Problem
+from protocols import light
+from protocols.bounded import put_newest
+from protocols.briefs.content import Brief, BriefedAccount, BriefedEntry
+from protocols.briefs.excerpt import Excerpt
+from protocols.briefs.follower import Follower, Update
+from protocols.briefs.messages import FEATURE, TOLD_BYTES_MAX, Question, Subscribed, ToLight
+from protocols.briefs.polls import Items
+from protocols.economy.chain import Chain
+from protocols.economy.tasks.rows import make_task_row
+from protocols.pbft.core import Core
+from protocols.router import AnyHop
+from protocols.step import Executed, Transferred
+
+logger = logging.getLogger("econode.light")
+
+TICK_SECONDS = 0.25
+MARKET_SECONDS = 1.0
+"""A look at the market is good for so long."""
+REQUESTERS_MAX = 16_384
+WAIT_SECONDS_MAX = 10.0
+"""The longest wait for members that agree on an answer."""
+
+
+class Following:
+    """A light node's tie to its committee. Await `load`, then `run`."""
+
+    def __init__(
+        self,
+        chain: Chain,
+        core: Core,
+        driver: Driver,
+        transport: Transport,
+        ledger: Ledger,
+        logs: LightLogs,
+    ) -> None:
+        self._chain, self._driver, self._transport = chain, driver, transport
+        self._ledger, self.logs, self._me = ledger, logs, core.me
+        self.seat = LightSeat(core, self.is_current)
+        self.on_members: Callable[[], None] = lambda: None
+        """Called when the members have changed."""
+        self._store = ExcerptStore(ledger, core.committee.id)
+        self._follower = Follower(core.committee, core.me)
+        self._excerpt = Excerpt()
+        self._updates: deque[Update] = deque()
+        self._unasked: set[bytes] = set()
+        """Linked peers that have not said yet that they take these messages."""
+        self._outdated: set[bytes] = set()
+        self._requesters: dict[bytes, bytes] = {}
+        self._changed, self._news = trio.Event(), trio.Event()
+        self._looking, self._looked_s = trio.Lock(), float("-inf")
+
+    def is_current(self) -> bool:
+        return self._follower.is_following and not any(each.is_whole for each in self._updates)
+
+    async def load(self) -> None:
+        """Resume where the ledger ends. Raises EconodeError."""
+        committee, brief = self._follower.committee, await self._store.load()
+        for end in await read_kept(self._ledger, committee.id):
+            committee = light.follow_end(committee, end)
+        self.seat.enter(committee)
+        self._follower = Follower(committee, self._me)
+        if brief is not None:
+            self._excerpt.apply(brief)
+            self._follower = Follower(committee, self._me, brief.position, self._excerpt.tasks)
+            self._show()
+
+    async def run(self) -> None:
+        """Follow until cancelled. Raises LedgerError, or InvalidBytes for a brief that the members
+        agree on and this program cannot read."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._keep_updates)
+            nursery.start_soon(self._greet_peers)
+            while True:
+                self._follower.on_timer(read_timer_ms())
+                self._drive()
+                await trio.sleep(TICK_SECONDS)
+
+    def handle(self, peer: bytes, message: AnyHop) -> None:
+        """See `OtherMessages`."""
+        if isinstance(message, LogEntries):
+            self.logs.handle(peer, message)
+        if not isinstance(message, ToLight) or message.committee != self._follower.committee.id:
+            return
+        if isinstance(message, Subscribed) and self._follower.committee.is_member(peer):
+            self.seat.core.clock.compare(peer, message.clock_ms, read_timer_ms())
+        try:
+            self._follower.handle(peer, message, read_timer_ms())
+        finally:
+            self._drive()
+
+    def note_link(self, peer: bytes, is_up: bool) -> None:
+        """See `OtherMessages`."""
+        self._outdated.discard(peer)
+        if is_up:
+            self._unasked.add(peer)
+        else:
+            self._unasked.discard(peer)
+            self._follower.on_link(peer, False, read_timer_ms())
+        self._drive()
+
+    def list_alarms(self) -> list[str]:
+        committee = self._follower.committee
+        outdated = len(self._outdated.intersection(committee.members))
+        if self.is_current() or committee.n - outdated >= committee.q:
+            return []
+        alarm = (
+            f"this light node cannot follow its network: {outdated} of {committee.n} members run a"
+            " release that serves no light nodes. Ask their owners to upgrade, or join without"
+            " --light"
+        )
+        return [alarm]
+
+    async def ask(
+        self, question: Question, subject: bytes = b"", peer: bytes | None = None
+    ) -> Items:
+        """The items on which f+1 members agree, or those of one `peer`. Only members that have
+        reached the newest brief answer. Raises Problem."""
+        with trio.move_on_after(WAIT_SECONDS_MAX):
+            await self._wait(self.is_current)
+            while True:
+                since = self._chain.get_position()
+                poll = self._follower.ask(question, read_timer_ms(), subject, 0, since, peer)
+                self._drive()
+                await self._wait(lambda poll=poll: poll.is_over)  # type: ignore[misc]
+                if poll.items is not None or peer is not None:
+                    return poll.items or ()
+                await trio.sleep(TICK_SECONDS)
+        committee = self._follower.committee
+        raise Problem(
+            "members-away",
+            f"this light node got no matching answers in {WAIT_SECONDS_MAX:.0f} s: it is linked to"
+            f" {len(self.list_members())} of {committee.n} members, and needs {committee.q}",
+            remedy="see `econode peers` and `econode status`, then try again",
+            status=503,
+        )
+
+    def get_requester(self, task: bytes) -> bytes | None:
+        """Who opened a task that concerned this node lately. Its ledger lists only its own."""
+        return self._requesters.get(task)
+
+    def list_members(self) -> list[bytes]:
+        """The members that can be asked now."""
+        return self._follower.list_members()
+
+    async def read_account(self, key: bytes) -> BriefedAccount | None:
+        """Any account; None if it never held credits. Raises Problem."""
+        return next(map(_decode_account, await self.ask("account", key)), None)
+
+    async def look_at_market(self, age_s_max: float = MARKET_SECONDS) -> None:
+        """Bring the sellers in the state and their logs up to date. Raises Problem."""
+        async with self._looking:
+            if trio.current_time() < self._looked_s + age_s_max:
+                return
+            market = tuple(map(_decode_account, await self.ask("market")))
+            await self.logs.fetch([row.key for row in market if row.key != self._me])
+            self._looked_s = trio.current_time()
+            if market != self._excerpt.market:
+                self._excerpt.market = market
+                self._show()
+
+    async def _wait(self, holds: Callable[[], bool]) -> None:
+        while not holds():
+            await self._changed.wait()
+
+    def _drive(self) -> None:
+        follower = self._follower
+        sends, follower.sends = follower.sends, []
+        for send in sends:
+            self._driver.send(send)
+        self._updates += follower.updates
+        follower.updates = []
+        if self._updates or follower.ends:
+            self._news.set()
+        self._announce()
+
+    def _announce(self) -> None:
+        self._changed.set()
+        self._changed = trio.Event()
+
+    async def _greet_peers(self) -> None:
+        """Earlier releases count these messages as faults, so each peer is asked first."""
+
+        async def greet(peer: bytes) -> None:
+            while peer in self._unasked:
+                takes_them = await self._transport.features.ask(peer, FEATURE)
+                if takes_them and peer in self._unasked:
+                    self._unasked.remove(peer)
+                    self._outdated.discard(peer)
+                    self._follower.on_link(peer, True, read_timer_ms())
+                    self._drive()
+                    break
+                if takes_them is False:
+                    self._outdated.add(peer)
+                await trio.sleep(TICK_SECONDS)
+            greeted.remove(peer)
+
+        greeted: set[bytes] = set()
+        async with trio.open_nursery() as nursery:
+            while True:
+                for peer in self._unasked - greeted:
+                    greeted.add(peer)
+                    nursery.start_soon(greet, peer)
+                await self._changed.wait()
+
+    async def _keep_updates(self) -> None:
+        """The ledger has queued each update before the state shows it."""
+        while True:
+            await self._news.wait()
+            self._news = trio.Event()
+            await self._enter_epochs()
+            await self._ledger.wait_room(0)
+            updates, self._updates = self._updates, deque()
+            events = [event for update in updates for event in self._keep(update)]
+            if updates:
+                self._show()
+            for event in events:
+                self._driver.tell(event)
+            self._announce()
+
+    async def _enter_epochs(self) -> None:
+        ends, self._follower.ends = self._follower.ends, []
+        if ends:
+            committee = self._follower.committee
+            await self._ledger.change([build_ends(committee.id, ends)])
+            self.seat.enter(committee)
+            self._show()
+            self.on_members()
+
+    def _keep(self, update: Update) -> list[Executed | Transferred]:
+        brief, had_brief = update.brief, self._excerpt.brief is not None
+        self._excerpt.apply(brief)
+        for id_, _ in brief.tasks:
+            put_newest(self._requesters, id_, self._excerpt.tasks[id_].requester, REQUESTERS_MAX)
+        tasks = self._excerpt.tasks.values() if update.gap else ()
+        self._store.put(update, [make_task_row(x) for x in tasks if x.requester == self._me])
+        if update.gap and had_brief:
+            logger.warning(
+                "the members no longer hold what happened between log positions %d and %d, while"
+                " this light node was away: tasks that ended then are not listed",
+                *update.gap,
+                extra=about("briefs_missed", position=brief.position),
+            )
+        events: list[Executed | Transferred] = [*map(_to_executed, update.entries)]
+        return [*events, self._to_transferred(brief)] if update.is_whole else events
+
+    def _show(self) -> None:
+        """Put the excerpt into the state that all services read."""
+        if self._excerpt.brief is not None:
+            books = self._chain.state.make_books(self.seat.core.committee)
+            self._excerpt.fill(books)
+            self._chain.load_books(books, self._excerpt.brief.head)
+
+    def _to_transferred(self, brief: Brief) -> Transferred:
+        """Listeners learn by it that the state is another, and look at that themselves."""
+        where = (self._follower.committee.id, brief.position, b"", brief.head)
+        return Transferred(*where, b"", 0, b"", b"", (), ())
+
+
+def _to_executed(part: BriefedEntry) -> Executed:
+    batch = to_batch(part)
+    return Executed(
+        *(batch.committee, batch.position, batch.digest, batch.time_ms, batch.operations),
+        operation_digests=tuple(hashlib.sha256(data).digest() for data in batch.operations),
+        proof=(),
+        entry=batch.entry,
+        facts=tuple(map(decode_fact, part.facts)),
+    )
+
+
+def _decode_account(data: bytes) -> BriefedAccount:
+    try:
+        return schema.decode(data, BriefedAccount, size_max=TOLD_BYTES_MAX)
+    except InvalidBytes as error:
+        raise Problem(
+            "program-too-old",
+            f"the members describe an account in a form that this program cannot read: {error}",
+            remedy="install the release that the members run",
+            status=503,
+        ) from None
+
+
+def refuse_light(what: str) -> Problem:
+    """The refusal of a request that needs the whole log."""
+    return Problem(
+        "light-node",
+        f"{what} needs the whole log, and this is a light node: it knows only its own account and"
+        " tasks, and who sells what",
+        remedy="use a node that joined without --light",
+        status=409,
+    )

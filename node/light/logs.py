@@ -1,0 +1,119 @@
+"""Peers' logs at a light node: it hands its own to the members, and fetches others on demand."""
+
+from collections.abc import Collection, Iterable
+from typing import Any
+
+import trio
+
+from crdt.antientropy import read_count
+from crdt.exchange import (
+    ENTRIES_MAX,
+    WANTS_MAX,
+    AntiEntropyMessage,
+    CarriedEntry,
+    LogEntries,
+    LogRanges,
+    LogWant,
+    Want,
+)
+from crdt.replica import ENTRY_BYTES_MAX
+from node.replication.peer_logs import TICK_SECONDS, Logs
+from protocols.bounded import put_newest
+
+WANTED_MAX = 8_192
+"""Authors whose entries are taken, because this node asked for them lately."""
+FETCH_SECONDS_MAX = 1.0
+FETCH_ROUNDS_MAX = 8
+CARDS_SECONDS = 30.0
+"""The time between two looks at the members' cards, which say where they listen."""
+
+
+class LightLogs(Logs):
+    """Entries carry their authors' signatures, so a member can only withhold them."""
+
+    def __init__(self, *arguments: Any) -> None:
+        super().__init__(*arguments)
+        self._wanted: dict[bytes, None] = {}
+        self._held: dict[bytes, int] = {}
+        """By member, how many entries of the own log it said it holds."""
+        self._answered: dict[bytes, trio.Event] = {}
+
+    async def run(self) -> None:
+        """Keep the own log at the members, and their cards here, until cancelled."""
+        async with trio.open_nursery() as nursery:
+            self._start_writers(nursery)
+            nursery.start_soon(self.keep_cards)
+            while True:
+                self._write()
+                count = self.replica.get_count(self._key.public)
+                self._ask_held(key for key in self._list_linked() if self._held.get(key) != count)
+                await trio.sleep(TICK_SECONDS)
+
+    async def fetch(self, authors: Collection[bytes]) -> None:
+        """Bring these logs up to what f+1 members hold, as far as they answer within a moment."""
+        members = self._list_linked()[: self._get_committee().f + 1]
+        for _ in range(FETCH_ROUNDS_MAX):
+            before = self.replica.get_root()
+            self._want(members, authors)
+            answered = [self._answered.setdefault(key, trio.Event()) for key in members]
+            self._ask_held(members)  # its answer comes behind the entries
+            with trio.move_on_after(FETCH_SECONDS_MAX):
+                for event in answered:
+                    await event.wait()
+            if self.replica.get_root() == before:
+                return
+
+    def handle(self, peer: bytes, message: AntiEntropyMessage) -> None:
+        me = self._key.public
+        if isinstance(message, LogEntries) and message.author in self._wanted:
+            self._exchange.handle(peer, message)
+        elif isinstance(message, LogRanges) and (held := read_count(message, me)) is not None:
+            self._answered.pop(peer, trio.Event()).set()
+            self._note_held(peer, held)
+            if self._get_committee().is_member(peer):
+                self._held[peer] = held
+                self._level(peer, held)
+
+    def _level(self, member: bytes, held: int) -> None:
+        """Give a member what it lacks of the own log, or fetch what a lost ledger held."""
+        me, replica = self._key.public, self.replica
+        if held > replica.get_count(me):
+            self._want([member], [me])
+        elif held < replica.get_count(me):
+            begin = replica.get_begin(me) if held < replica.get_start(me) else None
+            found = replica.entries_since(
+                me, held, count_max=1 if begin else ENTRIES_MAX, bytes_max=ENTRY_BYTES_MAX
+            )
+            carried = tuple(CarriedEntry(each.entry, each.proof) for each in found)
+            start = begin and CarriedEntry(begin.entry, begin.proof)
+            self._send([(member, LogEntries(me, replica.get_count(me), carried, None, start))])
+
+    def _announce(self, entries: LogEntries) -> None:
+        self._send([(member, entries) for member in self._list_linked()])
+
+    def _want(self, peers: Iterable[bytes], authors: Iterable[bytes]) -> None:
+        wants = [Want(author, self.replica.get_count(author)) for author in authors]
+        for want in wants:
+            put_newest(self._wanted, want.author, None, WANTED_MAX)
+        parts = [LogWant(tuple(wants[i : i + WANTS_MAX])) for i in range(0, len(wants), WANTS_MAX)]
+        self._send([(peer, part) for peer in peers for part in parts])
+
+    def _ask_held(self, members: Iterable[bytes]) -> None:
+        self._send([(member, self._exchange.ask_for(self._key.public)) for member in members])
+
+    def _list_linked(self) -> list[bytes]:
+        linked = {link.peer for link in self._transport.links() if link.connected}
+        return [key for key in self._get_committee().members if key in linked]
+
+    async def keep_cards(self) -> None:
+        """Any peer may have the card of a member that cannot be reached, so all are asked."""
+        due_s = 0.0
+        while True:
+            members = self._get_committee().members
+            linked = [link.peer for link in self._transport.links() if link.connected]
+            missing = set(members).difference(linked)
+            is_unknown = any(self.directory.get_card(key) is None for key in missing)
+            if linked and (is_unknown or trio.current_time() >= due_s):
+                self._want(linked, members)
+                due_s = trio.current_time() + CARDS_SECONDS
+            await trio.sleep(TICK_SECONDS)

@@ -1,0 +1,203 @@
+"""A member's side of briefs: after each batch, what it changed for each subscribed light node.
+
+Honest members must send equal bytes at equal positions, whenever each was subscribed. So whether an
+account gets a brief, and what that holds, follows from the batch and the state alone. The cost
+grows with the batch, not with the subscribers.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+
+from crdt.accounts import list_accounts
+from crdt.facts import BidCommitted, BidRevealed, Fact, Progressed, TaskOpened
+from crdt.log import Entry
+from identity import schema
+from protocols.briefs.content import TOTAL_BUCKETS, Brief, BriefedEntry, cut_account, list_parties
+from protocols.briefs.messages import Kind, Subscribed, WantBriefs, split
+from protocols.economy.operations.tasks import Heartbeat
+from protocols.economy.state import EconomyState
+from protocols.economy.statefile import dump_task
+from protocols.pbft.pool import Request
+from protocols.step import Send
+
+SUBSCRIPTION_MS = 30_000
+"""A subscription that is not renewed ends after this time."""
+WHOLE_PAUSE_MS = 500
+"""The least time between two wishes for a whole brief that are served."""
+WHOLE_POSITIONS, WHOLES_LATER = 16, 2
+"""Busy members are seldom at one position when they are asked. So each sends a whole brief again at
+the next two multiples of 16."""
+_WORDS = frozenset({BidCommitted, BidRevealed, Progressed})
+"""Facts by which one party speaks, and which change no other party's duties."""
+
+
+@dataclass(slots=True)
+class _Subscriber:
+    after: int
+    heard_ms: int
+    wholes: int = 0
+    whole_due_ms: int = 0
+
+
+@dataclass(slots=True)
+class _News:
+    """What one batch changed for one account."""
+
+    operations: list[bytes] = field(default_factory=list)
+    facts: list[bytes] = field(default_factory=list)
+    tasks: set[bytes] = field(default_factory=set)
+    gone: set[bytes] = field(default_factory=set)
+
+
+class Briefer:
+    """The subscriptions that one member serves in one committee. Links bound their number."""
+
+    def __init__(self, state: EconomyState, me: bytes) -> None:
+        self._state, self._me = state, me
+        self._position = state.position
+        self._subscribers: dict[bytes, _Subscriber] = {}
+        self._seekers: set[bytes] = set()
+        """Subscribers that are owed a whole brief."""
+        self._holders: dict[bytes, set[bytes]] = {}
+        """By open task, the subscribers that it concerns."""
+        self._buyers: dict[bytes, bytes] = {}
+        """By open task, its requester if that is a subscriber."""
+        self._encoded: dict[bytes, bytes] = {}
+        """Tasks as they are at the present position."""
+
+    def __len__(self) -> int:
+        return len(self._subscribers)
+
+    def subscribe(
+        self, peer: bytes, want: WantBriefs, head: bytes, now_ms: int, clock_ms: int
+    ) -> list[Send]:
+        """`head` is the hash of the newest entry. A node that is no member only tells its epoch."""
+        self._move_to(self._state.position, self._position)
+        committee = self._state.committee
+        if not committee.is_member(self._me):
+            return [Send(peer, Subscribed(committee.epoch, 0, clock_ms, committee=committee.id))]
+        subscriber = self._subscribers.get(peer)
+        if subscriber is None:
+            subscriber = self._subscribers[peer] = _Subscriber(self._position, now_ms)
+            for task in self._list_tasks(peer):
+                self._hold(task, [peer])
+        subscriber.heard_ms = now_ms
+        told = Subscribed(committee.epoch, subscriber.after, clock_ms, committee=committee.id)
+        sends = [Send(peer, told)]
+        if not want.whole:
+            self._seekers.discard(peer)
+        elif now_ms >= subscriber.whole_due_ms:
+            subscriber.wholes, subscriber.whole_due_ms = WHOLES_LATER, now_ms + WHOLE_PAUSE_MS
+            self._seekers.add(peer)
+            sends += self._tell_whole(peer, head)
+        return sends
+
+    def expire(self, now_ms: int) -> None:
+        for peer, subscriber in list(self._subscribers.items()):
+            if now_ms >= subscriber.heard_ms + SUBSCRIPTION_MS:
+                del self._subscribers[peer]
+                self._seekers.discard(peer)
+
+    def note_batch(
+        self, digest: bytes, requests: Sequence[Request], entry: Entry, facts: Sequence[Fact]
+    ) -> list[Send]:
+        """Call it after each batch, before the next one changes the state."""
+        header = entry.header
+        self._move_to(header.position, self._position + 1)
+        if not self._subscribers:
+            return []
+        self._encoded.clear()
+        sends, head = [], header.hash()
+        for peer, news in self._collect(requests, entry, facts).items():
+            part = BriefedEntry(header, digest, tuple(news.operations), tuple(news.facts))
+            brief = self._make_brief(peer, head, news.tasks, tuple(sorted(news.gone)), part)
+            subscriber = self._subscribers[peer]
+            sends += self._tell(peer, "brief", subscriber.after, brief)
+            subscriber.after = header.position
+        for peer in list(self._seekers) if header.position % WHOLE_POSITIONS == 0 else ():
+            sends += self._tell_whole(peer, head)
+            self._subscribers[peer].wholes -= 1
+            if not self._subscribers[peer].wholes:
+                self._seekers.remove(peer)
+        return sends
+
+    def _move_to(self, position: int, expected: int) -> None:
+        """A member that fetched a state has skipped batches, and its subscriptions end."""
+        if position != expected or not self._subscribers:
+            for known in (self._subscribers, self._holders, self._buyers, self._encoded):
+                known.clear()
+            self._seekers.clear()
+        self._position = position
+
+    def _collect(
+        self, requests: Sequence[Request], entry: Entry, facts: Sequence[Fact]
+    ) -> dict[bytes, _News]:
+        books, subscribers = self._state.books, self._subscribers
+        news: defaultdict[bytes, _News] = defaultdict(_News)
+        subjects = [fact.subject if fact.topic == "task" else None for fact in facts]
+        moved = {
+            id_ for id_, x in zip(subjects, facts, strict=True) if id_ and type(x) not in _WORDS
+        }
+        ended = []
+        for id_ in moved:
+            former, task = self._holders.pop(id_, set()), books.tasks.get(id_)
+            parties = subscribers.keys() & list_parties(task) if task else set()
+            self._hold(id_, parties)
+            for peer in parties:
+                news[peer].tasks.add(id_)
+            for peer in subscribers.keys() & (former - parties):
+                news[peer].gone.add(id_)
+            ended += [] if task else [id_]
+        for id_, fact, item in zip(subjects, facts, entry.items, strict=True):
+            if isinstance(fact, TaskOpened) and fact.requester in subscribers:
+                self._buyers[fact.task] = fact.requester
+            for peer in subscribers.keys() & {*list_accounts(fact), self._buyers.get(id_ or b"")}:
+                news[peer].facts.append(item)
+                if id_ and peer in self._holders.get(id_, ()):
+                    news[peer].tasks.add(id_)
+        for id_ in ended:
+            self._buyers.pop(id_, None)
+        for request in (each for each in requests if each.signer in subscribers):
+            news[request.signer].operations.append(request.data)
+            if isinstance(request.operation.body, Heartbeat):  # some change a task without a fact
+                news[request.signer].tasks.update(x.id for x in books.list_waiting(request.signer))
+        return news
+
+    def _hold(self, task: bytes, peers: Iterable[bytes]) -> None:
+        for peer in peers:
+            self._holders.setdefault(task, set()).add(peer)
+            if peer == self._state.books.tasks[task].requester:
+                self._buyers[task] = peer
+
+    def _list_tasks(self, peer: bytes) -> list[bytes]:
+        return [task.id for task in self._state.books.tasks.values() if peer in list_parties(task)]
+
+    def _tell_whole(self, peer: bytes, head: bytes) -> list[Send]:
+        return self._tell(peer, "whole", 0, self._make_brief(peer, head, self._list_tasks(peer)))
+
+    def _make_brief(
+        self,
+        peer: bytes,
+        head: bytes,
+        tasks: Iterable[bytes],
+        gone: tuple[bytes, ...] = (),
+        entry: BriefedEntry | None = None,
+    ) -> Brief:
+        books, encoded = self._state.books, self._encoded
+        for id_ in tasks:
+            if id_ not in encoded:
+                encoded[id_] = dump_task(books.tasks[id_])
+        transit, treasury, burned, minted = map(books.stake.get_total, TOTAL_BUCKETS)
+        return Brief(
+            *(books.position, books.time_ms, head, cut_account(books, peer)),
+            totals=(transit, treasury, burned, minted),
+            tasks=tuple((id_, encoded[id_]) for id_ in sorted(tasks)),
+            gone=gone,
+            entry=entry,
+        )
+
+    def _tell(self, peer: bytes, kind: Kind, after: int, brief: Brief) -> list[Send]:
+        committee, data = self._state.committee, schema.encode(brief)
+        parts = split(committee.id, kind, committee.epoch, brief.position, after, data)
+        return [Send(peer, part) for part in parts]

@@ -1,0 +1,144 @@
+"""What briefs and answers hold, and how a member cuts it out of the economy's state."""
+
+import heapq
+from collections.abc import Iterable
+
+import msgspec
+
+from crdt.facts import Bucket, OfferedCapability, OfferedQuote
+from crdt.log import Header
+from identity.schema import U63, Amount, Digest, Key, TimeMs
+from protocols.economy.books import Books
+from protocols.economy.model import Strike, Task
+from protocols.economy.unbondings import Unbonding
+
+OWN_BUCKETS: tuple[Bucket, ...] = ("free", "bonded", "locked", "escrow")
+TOTAL_BUCKETS: tuple[Bucket, ...] = ("transit", "treasury", "burned", "minted")
+SELLERS_MAX = 256
+"""The sellers of one capability that a light node learns of: those with the largest bonds."""
+MARKET_ROWS_MAX = 4_096
+
+
+class _Row(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """Base of what is encoded as an array."""
+
+
+class BriefedAgent(_Row, frozen=True):
+    """An account's offer, as the committee holds it."""
+
+    capabilities: tuple[OfferedCapability, ...]
+    quotes: tuple[OfferedQuote, ...]
+    slots: tuple[tuple[Digest, U63], ...]
+    paused: bool
+    banned: bool
+
+
+class BriefedAccount(_Row, frozen=True):
+    """One account. `balances` are its free, bonded, locked and escrowed credits."""
+
+    key: Key
+    balances: tuple[Amount, Amount, Amount, Amount]
+    score_ppm: U63
+    agent: BriefedAgent | None
+    nonce: U63 = 0
+    unbondings: tuple[Unbonding, ...] = ()
+    strikes: tuple[Strike, ...] = ()
+    successor: Key | None = None
+
+
+class BriefedEntry(_Row, frozen=True):
+    """One entry of the log as far as it concerns an account: its own operations, and the facts that
+    name it or are about a task that it opened. `digest` is the batch's."""
+
+    header: Header
+    digest: Digest
+    operations: tuple[bytes, ...]
+    facts: tuple[bytes, ...]
+
+
+class Brief(_Row, frozen=True):
+    """What concerns one account after the entry at `position`, whose hash is `head`.
+
+    `totals` are the credits in transit, in the treasury, burned and minted. `tasks` are those that
+    changed, each with its id, and `gone` those that concern the account no more. A whole brief has
+    all its tasks, and no `entry`.
+    """
+
+    position: U63
+    time_ms: TimeMs
+    head: Digest
+    account: BriefedAccount
+    totals: tuple[Amount, Amount, Amount, Amount]
+    tasks: tuple[tuple[Digest, bytes], ...] = ()
+    gone: tuple[Digest, ...] = ()
+    entry: BriefedEntry | None = None
+
+
+class HistoryPage(_Row, frozen=True):
+    """All entries that concern an account, from where it asked up to position `until`."""
+
+    until: U63
+    entries: tuple[BriefedEntry, ...]
+
+
+class MemberAnswer(_Row, frozen=True):
+    """The answer to a question. Without items the member does not hold what was asked for."""
+
+    items: tuple[bytes, ...]
+
+
+def cut_account(books: Books, key: bytes) -> BriefedAccount:
+    free, bonded, locked, escrow = (books.stake.get(key, bucket) for bucket in OWN_BUCKETS)
+    return BriefedAccount(
+        key,
+        (free, bonded, locked, escrow),
+        books.reputation.score_ppm(key),
+        _cut_agent(books, key),
+        books.nonces.get(key, 0),
+        tuple(books.unbondings.list_of(key)),
+        tuple(strike for strike in books.strikes.values() if strike.account == key),
+        books.closed.get(key),
+    )
+
+
+def cut_market(books: Books) -> list[BriefedAccount]:
+    """The members and each capability's largest sellers, ascending. A row has only the standing
+    bond of all balances: it must not change with each task, or members would seldom agree on it."""
+    sellers: dict[bytes, list[tuple[int, bytes]]] = {}
+    for key, agent in books.agents.items():
+        rank = (-books.get_standing_bond(key), key)
+        for capability in () if agent.banned else agent.capabilities:
+            sellers.setdefault(capability.id, []).append(rank)
+    # Each capability's first seller comes before any capability's second.
+    turns = (
+        pair
+        for ranks in sellers.values()
+        for pair in enumerate(heapq.nsmallest(SELLERS_MAX, ranks))
+    )
+    chosen = {key for _, (_, key) in heapq.nsmallest(MARKET_ROWS_MAX, turns)}
+    return [
+        BriefedAccount(
+            key,
+            (0, books.get_standing_bond(key), 0, 0),
+            books.reputation.score_ppm(key),
+            _cut_agent(books, key),
+        )
+        for key in sorted(chosen.union(books.committee.members))
+    ]
+
+
+def list_parties(task: Task) -> Iterable[bytes]:
+    """The accounts that a task concerns now."""
+    if task.stage in ("bid_commit", "bid_reveal"):
+        return (task.requester, *task.invited)
+    if task.stage == "queued":
+        return (task.requester,)
+    return (task.requester, *filter(None, [task.executor]), *task.verifiers)
+
+
+def _cut_agent(books: Books, key: bytes) -> BriefedAgent | None:
+    agent = books.agents.get(key)
+    if agent is None:
+        return None
+    slots = tuple(sorted(agent.slots.items()))
+    return BriefedAgent(agent.capabilities, agent.quotes, slots, agent.paused, agent.banned)

@@ -1,0 +1,61 @@
+"""The excerpt: the part of the economy's state that a light node knows, as ordinary books.
+
+Agents, buyers and the API read it as they read the whole state. It has the node's own account and
+tasks, and the members and sellers of the last look at the market.
+"""
+
+from collections.abc import Iterable
+
+from crdt.facts import COMMON, Bucket, Score
+from protocols.briefs.content import OWN_BUCKETS, TOTAL_BUCKETS, Brief, BriefedAccount
+from protocols.economy.books import Books
+from protocols.economy.model import Agent, Task
+from protocols.economy.statefile import load_task
+from protocols.economy.unbondings import Unbondings
+
+
+class Excerpt:
+    """Folds the briefs that are believed."""
+
+    def __init__(self) -> None:
+        self.brief: Brief | None = None
+        self.tasks: dict[bytes, Task] = {}
+        self.market: tuple[BriefedAccount, ...] = ()
+
+    def apply(self, brief: Brief) -> None:
+        """Raises InvalidBytes, and changes nothing then."""
+        changed = {id_: load_task(data) for id_, data in brief.tasks}
+        for id_ in list(self.tasks) if brief.entry is None else brief.gone:
+            self.tasks.pop(id_, None)
+        self.tasks |= changed
+        self.brief = brief
+
+    def fill(self, books: Books) -> None:
+        """Put the excerpt into new books. There must have been a brief."""
+        brief = self.brief
+        assert brief is not None
+        own = brief.account
+        rows = {row.key: row for row in (*self.market, own)}
+        books.position, books.time_ms = brief.position, brief.time_ms
+        totals = [(COMMON, *pair) for pair in zip(TOTAL_BUCKETS, brief.totals, strict=True)]
+        books.stake.restore([*totals, *_list_balances(rows.values())], rows)
+        books.reputation.restore([Score(key, 0, 0, x.score_ppm) for key, x in rows.items()], b"")
+        books.nonces[own.key] = own.nonce
+        books.unbondings = Unbondings(own.unbondings)
+        books.strikes = {(each.account, each.capability): each for each in own.strikes}
+        books.closed = {own.key: own.successor} if own.successor else {}
+        for key, row in rows.items():
+            if (x := row.agent) is not None:
+                slots = dict(x.slots)
+                agent = Agent(x.capabilities, x.paused, x.banned, slots=slots, quotes=x.quotes)
+                books.agents[key] = agent
+        for task in sorted(self.tasks.values(), key=lambda each: each.number):
+            books.tasks[task.id] = task
+            if task.executor is not None:
+                books.agents.setdefault(task.executor, Agent())
+        books.restore_indexes(())
+
+
+def _list_balances(rows: Iterable[BriefedAccount]) -> list[tuple[bytes, Bucket, int]]:
+    pairs = ((row.key, zip(OWN_BUCKETS, row.balances, strict=True)) for row in rows)
+    return [(key, bucket, amount) for key, held in pairs for bucket, amount in held if amount]

@@ -1,0 +1,298 @@
+"""A light node's side of briefs: what it asks of the members, and what it believes.
+
+    seeking ──q equal whole briefs──► fetching ──the facts that it missed──► following
+       ▲                                                                        │
+       └────────────── f+1 members are ahead, or the members changed ───────────┘
+
+Seeking takes a quorum, as a certificate does: f+1 *former* members could otherwise deceive a node
+that was away. Who the members are, it learns only from the certified ends of epochs.
+"""
+
+from collections import Counter, deque
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from crdt.facts import TaskOpened, decode_fact
+from identity import schema
+from identity.errors import InvalidSchema
+from protocols import light
+from protocols.briefs.content import Brief, BriefedEntry, HistoryPage, MemberAnswer
+from protocols.briefs.messages import (
+    TOLD_BYTES_MAX,
+    AskMember,
+    Joiner,
+    Question,
+    Subscribed,
+    TellLight,
+    ToLight,
+    WantBriefs,
+)
+from protocols.briefs.polls import ANSWER_MS_MAX, Poll
+from protocols.committee import Committee
+from protocols.economy.semantics import SUPPORTED
+from protocols.messages import EPOCH_END_BYTES_MAX
+from protocols.step import Send
+
+RENEW_MS = 10_000
+RETRY_MS = 1_000
+"""The time after which a light node asks again, and for which it waits for a second member."""
+WAITING_BYTES_MAX = 2 * TOLD_BYTES_MAX
+"""One member's briefs that wait for those of others; the oldest are dropped."""
+WHOLES_KEPT_MAX = 3
+MISSED_BYTES_MAX = 64 * 1024 * 1024
+"""Missed facts beyond this are not fetched, and the ledger has a gap instead."""
+_BRIEF_BYTES_LEAST = 256
+
+
+class Update(NamedTuple):
+    """A brief that is believed, and the entries that led to it. Between the positions of `gap`,
+    both included, the entries are unknown."""
+
+    brief: Brief
+    entries: tuple[BriefedEntry, ...]
+    gap: tuple[int, int] | None = None
+
+    @property
+    def is_whole(self) -> bool:
+        return self.brief.entry is None
+
+
+class _Told(NamedTuple):
+    after: int
+    epoch: int
+    position: int
+    data: bytes
+
+
+@dataclass(slots=True)
+class _Peer:
+    joiner: Joiner = field(default_factory=Joiner)
+    briefs: deque[_Told] = field(default_factory=deque)
+    size: int = 0
+    wholes: deque[_Told] = field(default_factory=lambda: deque(maxlen=WHOLES_KEPT_MAX))
+    after: int = 0
+    ends_due_ms: int = 0
+
+    def put(self, told: _Told) -> None:
+        self.briefs.append(told)
+        self.size += _BRIEF_BYTES_LEAST + len(told.data)
+        while self.size > WAITING_BYTES_MAX:
+            self.drop()
+
+    def drop(self) -> None:
+        self.size -= _BRIEF_BYTES_LEAST + len(self.briefs.popleft().data)
+
+
+@dataclass(slots=True)
+class _Fetch:
+    """The way to a whole brief: the entries up to position `until` are here."""
+
+    brief: Brief
+    until: int
+    entries: list[BriefedEntry] = field(default_factory=list)
+    size: int = 0
+    poll: Poll | None = None
+
+
+class Follower:
+    """Follows one committee for the account `me`, from `position` on, where it had `tasks`.
+
+    The caller empties `sends`, `updates` and `ends` after each call. Where f+1 members agree on
+    bytes that this program cannot read, the call raises InvalidBytes.
+    """
+
+    def __init__(
+        self, committee: Committee, me: bytes, position: int = 0, tasks: Iterable[bytes] = ()
+    ) -> None:
+        self.committee, self.position = committee, position
+        self.is_following = False
+        self.sends: list[Send] = []
+        self.updates: list[Update] = []
+        self.ends: list[light.EpochEnd] = []
+        self._me, self._tasks = me, set(tasks)
+        self._peers: dict[bytes, _Peer] = {}
+        self._polls: dict[int, Poll] = {}
+        self._ends_asked: set[int] = set()
+        self._fetch: _Fetch | None = None
+        self._number = self._renew_ms = 0
+        self._ahead_since_ms: int | None = None
+
+    def list_members(self) -> list[bytes]:
+        """The members that are linked, in an order of this account's own."""
+        members = self.committee.members
+        first = int.from_bytes(self._me[:4]) % len(members)
+        return [key for key in (*members[first:], *members[:first]) if key in self._peers]
+
+    def on_link(self, peer: bytes, is_up: bool, now_ms: int) -> None:
+        """The link to a peer that takes these messages is there, or broke."""
+        self._peers.pop(peer, None)
+        if is_up:
+            self._peers[peer] = _Peer()
+        self._renew(now_ms)
+
+    def on_timer(self, now_ms: int) -> None:
+        """Call it a few times in each RETRY_MS."""
+        for number, poll in list(self._polls.items()):
+            if not poll.is_over and now_ms >= poll.deadline_ms:
+                poll.close()
+            if poll.is_over:
+                del self._polls[number]
+                self._ends_asked.discard(number)
+        if self._fetch is not None:
+            self._go_on_fetching(self._fetch, now_ms)
+        if self.is_following:
+            self._watch(now_ms)
+        if now_ms >= self._renew_ms:
+            self._renew(now_ms)
+
+    def handle(self, key: bytes, message: ToLight, now_ms: int) -> None:
+        """Raises InvalidBytes for what no honest peer sends."""
+        peer = self._peers.get(key)
+        if peer is None:
+            return
+        if message.epoch > self.committee.epoch and now_ms >= peer.ends_due_ms:
+            peer.ends_due_ms = now_ms + RETRY_MS
+            self.ask("ends", now_ms, after=self.committee.epoch, peer=key)
+            self._ends_asked.add(self._number)
+        if isinstance(message, Subscribed):
+            peer.after = message.after
+        elif (data := peer.joiner.add(message)) is not None:
+            self._take(key, message, data, now_ms)
+
+    def ask(
+        self,
+        question: Question,
+        now_ms: int,
+        subject: bytes = b"",
+        after: int = 0,
+        until: int = 0,
+        peer: bytes | None = None,
+    ) -> Poll:
+        """Ask the linked members, of whom f+1 must agree; or one peer, for what proves itself."""
+        self._number += 1
+        asked, needed = ([peer], 1) if peer else (self.list_members(), self.committee.f + 1)
+        poll = self._polls[self._number] = Poll(asked, needed, now_ms + ANSWER_MS_MAX)
+        if len(asked) < needed:
+            poll.close()
+            return poll
+        fields = (self._number, question, subject, after, until)
+        self.sends += [Send(key, AskMember(*fields, committee=self.committee.id)) for key in asked]
+        return poll
+
+    def _take(self, key: bytes, message: TellLight, data: bytes, now_ms: int) -> None:
+        told = _Told(message.after, message.epoch, message.number, data)
+        if message.kind == "answer":
+            self._take_answer(key, message.number, data, now_ms)
+        elif message.kind == "brief":
+            self._peers[key].put(told)
+            self._advance()
+        elif not self.is_following and self._fetch is None:
+            self._peers[key].wholes.append(told)
+            self._find_whole(told, now_ms)
+
+    def _take_answer(self, key: bytes, number: int, data: bytes, now_ms: int) -> None:
+        poll = self._polls.get(number)
+        if poll is None or poll.is_over or key not in poll.asked:
+            return
+        items = schema.decode(data, MemberAnswer, size_max=TOLD_BYTES_MAX).items
+        poll.hear(key, items)
+        if number in self._ends_asked:
+            self._follow_ends(items, now_ms)
+        elif self._fetch is not None and poll is self._fetch.poll and poll.items is not None:
+            self._go_on_fetching(self._fetch, now_ms)
+
+    def _follow_ends(self, items: Iterable[bytes], now_ms: int) -> None:
+        for item in items:
+            end = schema.decode(item, light.EpochEnd, size_max=EPOCH_END_BYTES_MAX)
+            if light.read_ended(end) >= self.committee.epoch:
+                self.committee = light.follow_end(self.committee, end)
+                self.ends.append(end)
+                self._seek(now_ms)
+
+    def _seek(self, now_ms: int) -> None:
+        self.is_following, self._fetch, self._renew_ms = False, None, now_ms
+
+    def _renew(self, now_ms: int) -> None:
+        """Of 2f+1 members f+1 are honest. A seeker asks every peer: any may know of new members."""
+        is_seeking = not self.is_following and self._fetch is None
+        self._renew_ms = now_ms + (RETRY_MS if is_seeking else RENEW_MS)
+        if self.committee.semantics <= SUPPORTED:
+            chosen = self._peers if is_seeking else self.list_members()[: 2 * self.committee.f + 1]
+            want = WantBriefs(is_seeking, committee=self.committee.id)
+            self.sends += [Send(peer, want) for peer in chosen]
+
+    def _find_whole(self, told: _Told, now_ms: int) -> None:
+        members = [self._peers[key] for key in self.list_members()]
+        is_new = told.epoch == self.committee.epoch and told.position >= self.position
+        if is_new and sum(told in member.wholes for member in members) >= self.committee.q:
+            self._fetch = _Fetch(self._decode(told), self.position)
+            for peer in self._peers.values():
+                peer.wholes.clear()
+            self._renew(now_ms)
+            self._go_on_fetching(self._fetch, now_ms)
+
+    def _go_on_fetching(self, fetch: _Fetch, now_ms: int) -> None:
+        """A node that was never briefed fetches nothing, so it starts at once in any network."""
+        poll, target = fetch.poll, fetch.brief.position
+        if poll is not None and not poll.is_over:
+            return
+        if poll is not None and poll.items:
+            page = schema.decode(poll.items[0], HistoryPage, size_max=TOLD_BYTES_MAX)
+            fetch.entries += page.entries
+            facts = (decode_fact(item) for entry in page.entries for item in entry.facts)
+            self._tasks.update(fact.task for fact in facts if isinstance(fact, TaskOpened))
+            fetch.until, fetch.size = page.until, fetch.size + len(poll.items[0])
+        is_lost = (poll is not None and poll.items == ()) or fetch.size > MISSED_BYTES_MAX
+        if fetch.until < target and self.position and not is_lost:
+            tasks = b"".join(sorted(self._tasks))
+            fetch.poll = self.ask("history", now_ms, tasks, fetch.until, target)
+            return
+        gap = (self.position + 1, target) if fetch.until < target else None
+        self._tasks.clear()
+        self._believe(Update(fetch.brief, () if gap else tuple(fetch.entries), gap))
+        self.is_following, self._fetch = True, None
+        self._advance()
+
+    def _advance(self) -> None:
+        """Believe each next brief on which f+1 members agree that have left out nothing before."""
+        members = [self._peers[key] for key in self.list_members()]
+        while self.is_following:
+            votes: Counter[_Told] = Counter()
+            for member in members:
+                while member.briefs and member.briefs[0].position <= self.position:
+                    member.drop()
+                if member.briefs and member.briefs[0].after <= self.position:
+                    votes[member.briefs[0]._replace(after=0)] += 1
+            told = next((each for each, count in votes.items() if count > self.committee.f), None)
+            if told is None or told.epoch != self.committee.epoch:
+                return
+            brief = self._decode(told)
+            self._believe(Update(brief, (brief.entry,) if brief.entry else ()))
+
+    def _decode(self, told: _Told) -> Brief:
+        brief = schema.decode(told.data, Brief, size_max=TOLD_BYTES_MAX)
+        if (brief.position, brief.account.key) != (told.position, self._me):
+            raise InvalidSchema("a brief of another position or account")
+        return brief
+
+    def _believe(self, update: Update) -> None:
+        brief = update.brief
+        self.position, self._ahead_since_ms = brief.position, None
+        self._tasks.difference_update(brief.gone)
+        self._tasks.update(id_ for id_, _ in brief.tasks)
+        self.updates.append(update)
+
+    def _watch(self, now_ms: int) -> None:
+        """Seek anew when f+1 members stay ahead. Fewer may be lying, so they only make this node
+        ask the others where they are."""
+        members = (self._peers[key] for key in self.list_members())
+        ahead = [each for each in members if each.briefs or each.after > self.position]
+        if len(ahead) <= self.committee.f and not any(each.briefs for each in ahead):
+            self._ahead_since_ms = None
+        elif self._ahead_since_ms is None:
+            self._ahead_since_ms = now_ms
+        elif now_ms >= self._ahead_since_ms + RETRY_MS:
+            self._ahead_since_ms, self._renew_ms = now_ms, now_ms
+            if len(ahead) > self.committee.f:
+                self._seek(now_ms)

@@ -1,0 +1,98 @@
+"""The hop messages between light nodes and members."""
+
+from collections.abc import Iterator
+from typing import Annotated, Literal
+
+import msgspec
+
+from identity.errors import InvalidSchema
+from identity.schema import U63, TimeMs
+from protocols.messages import Hop
+
+FEATURE = "briefs"
+"""The last part of the protocol id by which a peer shows that it takes these messages."""
+PART_BYTES_MAX = 256 * 1024
+PARTS_MAX = 32
+TOLD_BYTES_MAX = PARTS_MAX * PART_BYTES_MAX
+SUBJECT_BYTES_MAX = 512 * 1024
+
+Question = Literal["ends", "history", "market", "account", "checked", "proof"]
+Kind = Literal["brief", "whole", "answer"]
+
+
+class WantBriefs(Hop, frozen=True, tag="want_briefs"):
+    """A light node begins or renews its subscription. With `whole` it also asks for everything that
+    concerns it in the present state."""
+
+    whole: bool
+
+
+class Subscribed(Hop, frozen=True, tag="subscribed"):
+    """The answer to WantBriefs. The sender is in `epoch`, and has had nothing to tell since
+    position `after`. `clock_ms` is its wall clock."""
+
+    epoch: U63
+    after: U63
+    clock_ms: TimeMs
+
+
+class AskMember(Hop, frozen=True, tag="ask_member"):
+    """A light node's question. The answer carries the same `number`."""
+
+    number: U63
+    question: Question
+    subject: Annotated[bytes, msgspec.Meta(max_length=SUBJECT_BYTES_MAX)] = b""
+    after: U63 = 0
+    until: U63 = 0
+
+
+class TellLight(Hop, frozen=True, tag="tell_light"):
+    """A part of a brief, of a whole brief or of an answer; `left` more parts follow at once.
+
+    `number` is the position of a brief, or the number of a question. A brief also says that nothing
+    concerned the receiver between position `after` and its own.
+    """
+
+    kind: Kind
+    epoch: U63
+    number: U63
+    after: U63
+    part: Annotated[int, msgspec.Meta(ge=0, le=PARTS_MAX - 1)]
+    left: Annotated[int, msgspec.Meta(ge=0, le=PARTS_MAX - 1)]
+    data: Annotated[bytes, msgspec.Meta(max_length=PART_BYTES_MAX)]
+
+
+ToMember = WantBriefs | AskMember
+ToLight = Subscribed | TellLight
+
+
+def split(
+    committee: bytes, kind: Kind, epoch: int, number: int, after: int, data: bytes
+) -> Iterator[TellLight]:
+    """The messages that carry `data`; none if it is longer than TOLD_BYTES_MAX."""
+    count = max(1, -(-len(data) // PART_BYTES_MAX))
+    for part in range(count if count <= PARTS_MAX else 0):
+        piece = data[part * PART_BYTES_MAX : (part + 1) * PART_BYTES_MAX]
+        left = count - 1 - part
+        yield TellLight(kind, epoch, number, after, part, left, piece, committee=committee)
+
+
+class Joiner:
+    """Joins the parts that one peer sends. What lacks a part is dropped: links may lose frames."""
+
+    def __init__(self) -> None:
+        self._parts: list[TellLight] = []
+
+    def add(self, told: TellLight) -> bytes | None:
+        """The whole data, once this was the last part. Raises InvalidSchema."""
+        if told.part + told.left >= PARTS_MAX:
+            raise InvalidSchema(f"a message in more than {PARTS_MAX} parts")
+        parts = self._parts if told.part else []
+        is_next = told.part == len(parts) and (not parts or _name(parts[0]) == _name(told))
+        parts = [*parts, told] if is_next else []
+        self._parts = parts if told.left else []
+        return b"".join(each.data for each in parts) if is_next and not told.left else None
+
+
+def _name(told: TellLight) -> tuple[str, int, int]:
+    return told.kind, told.number, told.part + told.left

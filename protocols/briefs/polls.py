@@ -1,0 +1,43 @@
+"""A light node's questions to several members, and the answer on which enough of them agree."""
+
+from collections import Counter
+from collections.abc import Collection
+from dataclasses import dataclass, field
+
+ANSWER_MS_MAX = 5_000
+
+Items = tuple[bytes, ...]
+
+
+@dataclass(slots=True)
+class Poll:
+    """One question. An item counts once `needed` of the `asked` peers have given it.
+
+    After `is_over`, `items` are those that count. They are empty where enough peers hold nothing,
+    and None where too few agreed in time.
+    """
+
+    asked: Collection[bytes]
+    needed: int
+    deadline_ms: int
+    is_over: bool = False
+    items: Items | None = None
+    _answers: dict[bytes, Items] = field(default_factory=dict)
+
+    def hear(self, peer: bytes, items: Items) -> None:
+        if peer not in self.asked or self.is_over:
+            return
+        self._answers.setdefault(peer, items)
+        same = sum(each == items for each in self._answers.values())
+        # A liar and a member that has pruned its log must not outrun two that hold the answer.
+        if same >= (self.needed if items else 2 * self.needed - 1):
+            self.is_over, self.items = True, items
+        elif len(self._answers) == len(self.asked):
+            self.close()
+
+    def close(self) -> None:
+        """Decide by the answers that are there."""
+        votes = Counter(item for items in self._answers.values() for item in set(items))
+        agreed = tuple(sorted(item for item, count in votes.items() if count >= self.needed))
+        empty = sum(not items for items in self._answers.values())
+        self.is_over, self.items = True, agreed if agreed or empty >= self.needed else None
