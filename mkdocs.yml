@@ -58,6 +58,7 @@ nav:
           - integrations.md
       - Run a node:
           - operations.md
+          - light-nodes.md
           - deploy.md
       - faq.md
       - repository/CONTRIBUTING.md

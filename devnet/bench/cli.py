@@ -451,8 +451,8 @@ def workers(
 ) -> None:
     """Measure what a task costs the economy with 10, 200 and 10,000 workers.
 
-    It reports CPU time and facts for a task, without signatures and links, and the time of a
-    checkpoint after every worker has settled a task.
+    It reports CPU time and facts for a task, without signatures and links, the same with briefs
+    for light workers, and the time of a checkpoint after every worker has settled a task.
 
     \b
     Example:
@@ -461,6 +461,24 @@ def workers(
     from devnet.bench.workers import measure_workers
 
     _show(measure_workers((10, 200, most), passes, _tell(json)), json)
+
+
+@app.command("light")
+def light(
+    most: Annotated[int, typer.Option(min=11, max=1_000, help="The larger crowd.")] = 200,
+    tasks: Annotated[int, typer.Option(min=4, max=10_000, help="Tasks of one pass.")] = 60,
+    directory: DirectoryOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Measure what a task costs a member with 10 and 200 light workers on real links.
+
+    \b
+    Example:
+      econode bench light --most 50
+    """
+    from devnet.bench.light import measure_light
+
+    _show(measure_light((10, most), tasks, directory, _tell(json)), json)
 
 
 @app.command("api")

@@ -8,9 +8,14 @@ import gc
 import time
 from collections.abc import Callable, Sequence
 
+from crdt import log
+from crdt.facts import Fact, encode_fact
 from devnet.bench.report import Recorder, Report
 from devnet.sim.market.crowd import CAPABILITY, MEMBERS, Crowd
+from protocols.briefs.briefer import Briefer
+from protocols.briefs.messages import WantBriefs
 from protocols.economy.operations.operation import Offer
+from protocols.router import encode_frame
 from protocols.state_tree import digest_state
 
 _TASKS_AT_ONCE = 32
@@ -30,6 +35,27 @@ def _measure_pass(crowd: Crowd) -> tuple[float, float]:
     crowd.finish()
     assert not crowd.state.books.tasks, "a task did not end"
     return 1_000 * crowd.seconds / _TASKS_AT_ONCE, crowd.facts / _TASKS_AT_ONCE
+
+
+def _measure_briefed(crowd: Crowd, passes: int) -> list[float]:
+    """Milliseconds of CPU for each task, when the member also briefs every worker."""
+    state, head = crowd.state, bytes(32)
+    briefer, want = Briefer(state, crowd.members[0]), WantBriefs(False, committee=bytes(16))
+    for worker in crowd.prices.keys() - crowd.members:
+        briefer.subscribe(worker, want, head, 0, 0)
+
+    def brief(facts: Sequence[Fact]) -> None:
+        items = list(map(encode_fact, facts))
+        entry = log.append(state.committee.id, state.position, head, state.time_ms, items)
+        began = time.process_time()
+        for send in briefer.note_batch(head, (), entry, facts):
+            encode_frame(send.message)
+        crowd.seconds += time.process_time() - began
+
+    crowd.on_facts = brief
+    rows = [_measure_pass(crowd)[0] for _ in range(passes)]
+    crowd.on_facts = lambda _: None
+    return rows
 
 
 def _give_work_to_all(crowd: Crowd) -> None:
@@ -75,6 +101,12 @@ def measure_workers(
         costs.append(recorder.add(f"task_cpu_{size}", "ms", [row[size][0] for row in rows]))
         recorder.add(f"task_facts_{size}", "facts", [row[size][1] for row in rows])
     recorder.add("task_cpu_most_over_fewest", "ratio", [costs[-1] / costs[0]])
+    progress("tasks with briefs")
+    costs = [
+        recorder.add(f"briefed_task_cpu_{size}", "ms", _measure_briefed(crowd, passes))
+        for size, crowd in crowds.items()
+    ]
+    recorder.add("briefed_task_cpu_most_over_fewest", "ratio", [costs[-1] / costs[0]])
     progress("every worker settles a task")
     crowd = crowds[sizes[-1]]
     _give_work_to_all(crowd)

@@ -84,7 +84,7 @@ def check_config(config: Config, place: Place) -> None:
 
 
 def _check_light(config: Config, place: Place) -> None:
-    needing = {
+    needing: dict[tuple[str | int, ...], object] = {
         ("want", 0): config.want,
         ("sell", 0): config.sell,
         ("committees", "follow"): config.committees.follow,

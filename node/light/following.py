@@ -124,6 +124,12 @@ class Following:
 
     def list_alarms(self) -> list[str]:
         committee = self._follower.committee
+        if committee.is_member(self._me):
+            alarm = (
+                "this account is a member, but its node is a light one and does not vote. Set"
+                " [network] light to false and move ledger.sqlite3 away"
+            )
+            return [alarm]
         outdated = len(self._outdated.intersection(committee.members))
         if self.is_current() or committee.n - outdated >= committee.q:
             return []

@@ -149,13 +149,16 @@ class Briefer:
             for peer in subscribers.keys() & (former - parties):
                 news[peer].gone.add(id_)
             ended += [] if task else [id_]
-        for id_, fact, item in zip(subjects, facts, entry.items, strict=True):
+        for subject, fact, item in zip(subjects, facts, entry.items, strict=True):
             if isinstance(fact, TaskOpened) and fact.requester in subscribers:
                 self._buyers[fact.task] = fact.requester
-            for peer in subscribers.keys() & {*list_accounts(fact), self._buyers.get(id_ or b"")}:
+            for peer in subscribers.keys() & {
+                *list_accounts(fact),
+                self._buyers.get(subject or b""),
+            }:
                 news[peer].facts.append(item)
-                if id_ and peer in self._holders.get(id_, ()):
-                    news[peer].tasks.add(id_)
+                if subject and peer in self._holders.get(subject, ()):
+                    news[peer].tasks.add(subject)
         for id_ in ended:
             self._buyers.pop(id_, None)
         for request in (each for each in requests if each.signer in subscribers):

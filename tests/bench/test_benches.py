@@ -18,6 +18,7 @@ from devnet.bench.floods import Measured
 from devnet.bench.floods import evaluate as evaluate_flood
 from devnet.bench.graphs import count_turns, measure_graphs
 from devnet.bench.honest import JOIN_SECONDS_MAX
+from devnet.bench.light import measure_light
 from devnet.bench.limits import measure_limits
 from devnet.bench.member_protocol import Event, Reading
 from devnet.bench.misdeeds import MISDEEDS
@@ -296,6 +297,12 @@ def test_real_nodes_live_through_weeks(tmp_path):
     check_figures(report)
     assert (report.get("tasks"), report.get("days"), report.get("failed")) == (16, 28, 0)
     assert list(tmp_path.iterdir()) == []
+
+
+def test_light_workers_on_real_links_do_the_tasks(tmp_path):
+    report = measure_light((2, 5), 4, tmp_path, lambda _: None)
+    check_figures(report)
+    assert report.get("tasks_5") > 0
 
 
 def test_workers_reports_tasks_and_a_checkpoint():

@@ -5,6 +5,7 @@ If it did, it would fail on every member at once.
 
 from functools import cache, partial
 
+from devnet.sim.market.crowd import Crowd
 from devnet.vectors.cases import CASE_BYTES_MAX, StepCase
 from devnet.vectors.check_cases import load_request, read_genesis
 from devnet.vectors.kinds import list_kinds
@@ -14,6 +15,10 @@ from identity import cbor, schema
 from identity.errors import InvalidBytes
 from identity.keys import PrivateKey
 from node.links.framing import FrameSplitter
+from protocols.briefs.briefer import Briefer
+from protocols.briefs.content import Brief
+from protocols.briefs.excerpt import Excerpt
+from protocols.briefs.messages import WantBriefs
 from protocols.committee import Committee
 from protocols.economy.books import Books
 from protocols.economy.chain import Chain
@@ -106,3 +111,30 @@ def load_state(data: bytes) -> None:
     """A state that members certified, as whoever fetched it loads it."""
     genesis, committee = read_genesis(list_cases()[0].genesis)
     load(data, Books(genesis, committee, partial(check_receipt, committee)))
+
+
+@cache
+def _brief_buyer():
+    """A market in the middle of its auctions, and the whole brief of its buyer."""
+    crowd = Crowd()
+    crowd.hire([(20_000, 100)] * 2)
+    crowd.open(1)
+    crowd.answer()
+    want = WantBriefs(True, committee=crowd.state.committee.id)
+    sends = Briefer(crowd.state, crowd.members[0]).subscribe(crowd.buyer, want, bytes(32), 0, 0)
+    return crowd, sends[-1].message.data
+
+
+def list_briefs() -> list[bytes]:
+    return [_brief_buyer()[1]]
+
+
+def list_briefed_tasks() -> list[bytes]:
+    return [data for _, data in schema.decode(list_briefs()[0], Brief, size_max=1 << 20).tasks]
+
+
+def read_brief(data: bytes) -> None:
+    """A brief, up to the books that a light node's services read."""
+    state, excerpt = _brief_buyer()[0].state, Excerpt()
+    excerpt.apply(schema.decode(data, Brief, size_max=1 << 20))
+    excerpt.fill(state.make_books(state.committee))

@@ -32,6 +32,7 @@ from protocols.agents.strategies import Cost
 from protocols.archive import read_records
 from protocols.auction.verify import InvalidResult
 from protocols.economy.operations.receipts import check_receipt
+from protocols.economy.statefile import load_task
 from protocols.evidence import decode_file
 from protocols.genesis import (
     Genesis,
@@ -241,6 +242,8 @@ TARGETS: dict[str, Target] = {
     "samples": Target(
         decode_samples, (InvalidBytes,), lambda: [encode_samples({NETWORK: Sample(*[NETWORK] * 3)})]
     ),
+    "brief": Target(economy.read_brief, (InvalidBytes,), economy.list_briefs),
+    "briefed_task": Target(load_task, (InvalidBytes,), economy.list_briefed_tasks),
     "run_report": Target(read_run_report, (InvalidBytes,), make_run_reports),
     "item": judge("item-card", "item-*"),
     "chunk": judge("checkpoint-state"),

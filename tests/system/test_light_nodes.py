@@ -7,6 +7,7 @@ import pytest
 
 import econode
 from node.problem import Problem
+from node.routes import core
 from tests.system.network import Network, RealNode, wait_until
 from tests.system.test_serve import Serving
 
@@ -31,7 +32,7 @@ def _serve(node, folder, gate, price):
 
 
 def _wait_ready(node):
-    wait_until(lambda: not node.client.ready().missing, f"{node.log_path}", 90)
+    wait_until(lambda: node.client.call(core.READY).ready, f"{node.log_path}", 90)
 
 
 @pytest.fixture(scope="module")
@@ -111,7 +112,7 @@ def test_a_light_node_holds_nothing_of_others_and_asks_for_it(town):
     assert asked == payer.client.stake(stranger.peer_id).accounts
     assert stranger.econode("data", "set", "notes", "pump", "hall 2").code == 0
     read = ("data", "get", "notes", "pump", "--peer", stranger.peer_id)
-    wait_until(lambda: b"hall 2" in town.worker.econode(*read).out, "the stranger's data")
+    wait_until(lambda: "hall 2" in town.worker.econode(*read).out, "the stranger's data")
     wait_until(lambda: payer.client.card(town.worker.peer_id), "the worker's card at a member")
 
 
@@ -122,13 +123,14 @@ def test_a_light_node_holds_nothing_of_others_and_asks_for_it(town):
 def test_what_needs_the_log_is_refused_with_the_reason(town, words):
     done = town.buyer.econode(*words)
     assert done.code != 0
-    assert b"light node" in done.err
-    assert b"without --light" in done.err
+    assert "light node" in done.err
+    assert "without --light" in done.err
 
 
 @pytest.mark.parametrize("words", [("status",), ("stake", "show"), ("task", "list"), ("peers",)])
 def test_everyday_commands_work(town, words):
-    assert town.buyer.econode(*words).code == 0
+    done = town.buyer.econode(*words)
+    assert done.code == 0, done.err
 
 
 def test_a_killed_buyer_finds_its_results_after_a_change_of_members(town, newcomer):
@@ -154,6 +156,6 @@ def test_a_light_home_does_not_start_as_a_full_one(town):
     assert town.buyer.stop() == 0
     done = town.buyer.econode("start", "--set", "network.light=false")
     assert done.code != 0
-    assert b"is the ledger of a light node" in done.err
+    assert "is the ledger of a light node" in done.err
     with pytest.raises(Problem):
         town.buyer.client.status()

@@ -1,0 +1,100 @@
+"""Hundreds of light workers in one process. Each has real links, follows briefs and plans as a node
+does, but has no ledger, API or worker processes: its capability gives the input back."""
+
+import hashlib
+
+import trio
+
+from crdt.facts import OfferedCapability
+from identity.keys import PrivateKey, parse_peer_id
+from node.audit.verify import make_chain
+from node.links.transport import PeerAddress, Transport
+from node.machine.clock import read_timer_ms
+from protocols.agents.plan import Output, Planner, plan_offer
+from protocols.agents.strategies import STRATEGIES, Cost
+from protocols.briefs.excerpt import Excerpt
+from protocols.briefs.follower import Follower
+from protocols.briefs.messages import ToLight
+from protocols.economy.operations.operation import AnyBody, Bond
+from protocols.genesis import Genesis
+from protocols.pbft.pool import Request
+from protocols.router import decode_frame, encode_frame
+from protocols.submitter import Submitter, pack_submits
+
+_TICK_SECONDS = 0.5
+
+
+def make_worker_key(number: int) -> PrivateKey:
+    return PrivateKey(hashlib.sha256(b"econode bench light %d" % number).digest())
+
+
+class LightWorker:
+    """Bonds, offers `capability` at `price`, and works, once its account has credits."""
+
+    def __init__(
+        self, genesis: Genesis, key: PrivateKey, capability: OfferedCapability, price: int
+    ) -> None:
+        self._committee = committee = genesis.make_committee()
+        self._key, self._capability = key, capability
+        self._peers = [PeerAddress(parse_peer_id(x.peer), x.address) for x in genesis.members]
+        self._transport = Transport(key.seed, [], network_id=committee.network)
+        self._follower, self._excerpt = Follower(committee, key.public), Excerpt()
+        self._state = make_chain(genesis, committee).state
+        costs = {capability.id: Cost(price)}
+        self._planner = Planner(committee, key.public, key.seed, STRATEGIES["truthful"], costs)
+        self._submitter = Submitter(committee, key, 1)
+        self._pending: list[Request] = []
+
+    def is_offering(self) -> bool:
+        return self._state.get_offer(self._key.public) is not None
+
+    async def run(self) -> None:
+        follower, transport = self._follower, self._transport
+        transport.on_link = lambda peer, is_up: follower.on_link(peer, is_up, read_timer_ms())
+        async with trio.open_nursery() as nursery:
+            await nursery.start(transport.run)
+            transport.set_peers(self._peers)
+            nursery.start_soon(self._keep_time)
+            async for inbound in transport.inbound:
+                if isinstance(message := decode_frame(inbound.frame), ToLight):
+                    follower.handle(inbound.peer, message, read_timer_ms())
+                    self._act()
+
+    async def _keep_time(self) -> None:
+        while True:
+            await trio.sleep(_TICK_SECONDS)
+            self._follower.on_timer(read_timer_ms())
+            self._act()
+            self._submit(self._submitter.get_overdue(read_timer_ms()))
+
+    def _act(self) -> None:
+        follower, state = self._follower, self._state
+        while follower.sends:
+            send = follower.sends.pop(0)
+            self._transport.send(send.to or b"", encode_frame(send.message))
+        if not follower.updates:
+            return
+        while follower.updates:
+            self._excerpt.apply(follower.updates.pop(0).brief)
+        state.books = state.make_books(self._committee)
+        self._excerpt.fill(state.books)
+        nonce = state.next_nonce(self._key.public)
+        self._submitter.on_executed(nonce)
+        self._pending = [each for each in self._pending if each.operation.nonce >= nonce]
+        signed = list(filter(None, map(self._submitter.sign, self._plan())))
+        self._pending += signed
+        self._submit(signed)
+
+    def _plan(self) -> list[AnyBody]:
+        state, me, planner = self._state, self._key.public, self._planner
+        pending = [each.operation for each in self._pending]
+        if not state.get_standing_bond(me):
+            return [] if pending else [Bond(state.parameters.bond_min)]
+        offer = plan_offer(state, me, (self._capability,), pending, planner.list_quotes())
+        outputs = {x.id: Output(x.input, x.input_bytes) for x in state.books.tasks.values()}
+        return [*filter(None, [offer]), *planner.plan_operations(state, outputs, pending)]
+
+    def _submit(self, requests: list[Request]) -> None:
+        for frame in map(encode_frame, pack_submits(self._committee.id, requests)):
+            for member in self._committee.members:
+                self._transport.send(member, frame)
