@@ -32,5 +32,7 @@ FUND = Route(
     repeat="adds",
     body=schemas.FundingRequest,
 )
-FUNDINGS = Route("GET", "/v1/fundings", schemas.Fundings, right="read", problems=(409,))
-FUNDING = Route("GET", "/v1/fundings/{prefix}", schemas.Funding, right="read")
+FUNDINGS = Route(
+    "GET", "/v1/fundings", schemas.Fundings, right="read", problems=(409,), light="own"
+)
+FUNDING = Route("GET", "/v1/fundings/{prefix}", schemas.Funding, right="read", light="own")

@@ -14,7 +14,7 @@ SUBMIT = Route(
     body=TaskBatch,
     light="market",
 )
-LIST = Route("GET", "/v1/tasks", TaskPage, right="read", light="market")
+LIST = Route("GET", "/v1/tasks", TaskPage, right="read")
 SHOW = Route("GET", "/v1/tasks/{prefix}", Task, right="read")
 RESULT = Route("GET", "/v1/tasks/{prefix}/result", bytes, right="read", problems=(409,))
 LOGS = Route("GET", "/v1/tasks/{prefix}/logs", schemas.TaskLog, right="read", problems=(409,))

@@ -3,6 +3,7 @@ node."""
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from typing import cast
 
 import trio
@@ -14,6 +15,7 @@ from node.agents.supply import read_supply
 from node.features.tasks.capability_names import list_names
 from node.ledger.history import read_offers
 from node.place import Place
+from node.problem import Problem
 from node.schemas.service import HaltedMarket
 from node.text.amounts import tell_range
 from protocols.bounded import put_newest
@@ -23,6 +25,8 @@ from protocols.economy.chain import Chain
 FORMER_NAMES_MAX = 1_024
 OFFERS_READ_MAX = 64
 """The newest offers of a capability whose names are compared."""
+OFFERS_SECONDS, LOOK_SECONDS_MAX = 5.0, 2.0
+"""How old a light node's copy of the offers may be here, and how long it waits for a new one."""
 NO_BID = "no bid that counts"
 """The reason that `crdt.tasks` gives for a round that sold nothing."""
 
@@ -54,7 +58,10 @@ class Waits:
 
     async def recall_names(self, place: Place, rows: Iterable[TaskRow]) -> None:
         """Look up in the ledger what the tasks' capabilities were called, where nobody offers them
-        any more."""
+        any more. A light node first asks for today's offers, unless it is cut off."""
+        if not place.seat.catch_up.is_behind():
+            with trio.move_on_after(LOOK_SECONDS_MAX), suppress(Problem):
+                await place.look_at_market(OFFERS_SECONDS)
         self._read()
         for id_ in {row.capability for row in rows} - self._names.keys() - self._former.keys():
             offers = await trio.to_thread.run_sync(
