@@ -31,7 +31,9 @@ async def list_cases(place: Place, account: bytes, capability: bytes) -> list[Ca
             items = await place.light.ask("checked", capability)
         except Problem:
             continue
-        return [schema.decode(item, Case, size_max=TOLD_BYTES_MAX) for item in items]
+        struck = {strike.task for strike in place.chain.state.list_strikes(account)}
+        cases = (schema.decode(item, Case, size_max=TOLD_BYTES_MAX) for item in items)
+        return sorted(cases, key=lambda x: (x.row.task not in struck, -(x.row.ended_ms or 0)))
     ledger = place.node.ledger
     await ledger.flush()
     given = (place.node.home.ledger_path, place.id, capability, CANDIDATES_MAX)

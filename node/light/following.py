@@ -40,6 +40,7 @@ logger = logging.getLogger("econode.light")
 TICK_SECONDS = 0.25
 MARKET_SECONDS = 1.0
 """A look at the market is good for so long."""
+SEEKING_SECONDS_MAX = 60.0
 REQUESTERS_MAX = 16_384
 WAIT_SECONDS_MAX = 10.0
 """The longest wait for members that agree on an answer."""
@@ -72,6 +73,7 @@ class Following:
         self._requesters: dict[bytes, bytes] = {}
         self._changed, self._news = trio.Event(), trio.Event()
         self._looking, self._looked_s = trio.Lock(), float("-inf")
+        self._current_s = trio.current_time()
 
     def is_current(self) -> bool:
         return self._follower.is_following and not any(each.is_whole for each in self._updates)
@@ -96,6 +98,8 @@ class Following:
             nursery.start_soon(self._greet_peers)
             while True:
                 self._follower.on_timer(read_timer_ms())
+                if self.is_current():
+                    self._current_s = trio.current_time()
                 self._drive()
                 await trio.sleep(TICK_SECONDS)
 
@@ -131,8 +135,15 @@ class Following:
             )
             return [alarm]
         outdated = len(self._outdated.intersection(committee.members))
-        if self.is_current() or committee.n - outdated >= committee.q:
+        if self.is_current():
             return []
+        if committee.n - outdated >= committee.q:
+            alarm = (
+                f"this light node has not followed its network for {SEEKING_SECONDS_MAX:.0f} s or"
+                f" more, and does no work: {committee.q} members must tell it the same, and"
+                f" {len(self.list_members())} are linked. See `econode peers`"
+            )
+            return [alarm] * (trio.current_time() > self._current_s + SEEKING_SECONDS_MAX)
         alarm = (
             f"this light node cannot follow its network: {outdated} of {committee.n} members run a"
             " release that serves no light nodes. Ask their owners to upgrade, or join without"
@@ -240,11 +251,15 @@ class Following:
             await self._enter_epochs()
             await self._ledger.wait_room(0)
             updates, self._updates = self._updates, deque()
-            events = [event for update in updates for event in self._keep(update)]
+            for update in updates:
+                self._keep(update)
             if updates:
                 self._show()
-            for event in events:
-                self._driver.tell(event)
+            for entry in (entry for update in updates for entry in update.entries):
+                self._driver.tell(_to_executed(entry))
+            # Last, or the account would give up operations that a later brief shows executed.
+            if any(update.is_whole for update in updates):
+                self._driver.tell(self._to_transferred(updates[-1].brief))
             self._announce()
 
     async def _enter_epochs(self) -> None:
@@ -256,7 +271,7 @@ class Following:
             self._show()
             self.on_members()
 
-    def _keep(self, update: Update) -> list[Executed | Transferred]:
+    def _keep(self, update: Update) -> None:
         brief, had_brief = update.brief, self._excerpt.brief is not None
         self._excerpt.apply(brief)
         for id_, _ in brief.tasks:
@@ -270,8 +285,6 @@ class Following:
                 *update.gap,
                 extra=about("briefs_missed", position=brief.position),
             )
-        events: list[Executed | Transferred] = [*map(_to_executed, update.entries)]
-        return [*events, self._to_transferred(brief)] if update.is_whole else events
 
     def _show(self) -> None:
         """Put the excerpt into the state that all services read."""

@@ -15,6 +15,7 @@ from crdt.log import Entry
 from identity import schema
 from protocols.briefs.content import TOTAL_BUCKETS, Brief, BriefedEntry, cut_account, list_parties
 from protocols.briefs.messages import Kind, Subscribed, WantBriefs, split
+from protocols.economy.model import Stage
 from protocols.economy.operations.tasks import Heartbeat
 from protocols.economy.state import EconomyState
 from protocols.economy.statefile import dump_task
@@ -23,8 +24,8 @@ from protocols.step import Send
 
 SUBSCRIPTION_MS = 30_000
 """A subscription that is not renewed ends after this time."""
-WHOLE_PAUSE_MS = 500
-"""The least time between two wishes for a whole brief that are served."""
+WHOLE_PAUSE_MS, TASK_PAUSE_MS = 500, 2
+"""The least time between two wishes for a whole brief that are served, and what each task adds."""
 WHOLE_POSITIONS, WHOLES_LATER = 16, 2
 """Busy members are seldom at one position when they are asked. So each sends a whole brief again at
 the next two multiples of 16."""
@@ -63,6 +64,8 @@ class Briefer:
         """By open task, the subscribers that it concerns."""
         self._buyers: dict[bytes, bytes] = {}
         """By open task, its requester if that is a subscriber."""
+        self._stages: dict[bytes, Stage] = {}
+        """Of those tasks, the stages of the ones that are voted on: some begin without a fact."""
         self._encoded: dict[bytes, bytes] = {}
         """Tasks as they are at the present position."""
 
@@ -80,17 +83,19 @@ class Briefer:
         subscriber = self._subscribers.get(peer)
         if subscriber is None:
             subscriber = self._subscribers[peer] = _Subscriber(self._position, now_ms)
-            for task in self._list_tasks(peer):
-                self._hold(task, [peer])
+            for task in self._state.books.tasks.values():
+                self._hold(task.id, {peer}.intersection(list_parties(task)))
         subscriber.heard_ms = now_ms
         told = Subscribed(committee.epoch, subscriber.after, clock_ms, committee=committee.id)
         sends = [Send(peer, told)]
         if not want.whole:
             self._seekers.discard(peer)
         elif now_ms >= subscriber.whole_due_ms:
-            subscriber.wholes, subscriber.whole_due_ms = WHOLES_LATER, now_ms + WHOLE_PAUSE_MS
+            tasks = self._list_held({peer})[peer]
+            subscriber.whole_due_ms = now_ms + WHOLE_PAUSE_MS + TASK_PAUSE_MS * len(tasks)
+            subscriber.wholes = WHOLES_LATER
             self._seekers.add(peer)
-            sends += self._tell_whole(peer, head)
+            sends += self._tell(peer, "whole", 0, self._make_brief(peer, head, tasks))
         return sends
 
     def expire(self, now_ms: int) -> None:
@@ -115,8 +120,9 @@ class Briefer:
             subscriber = self._subscribers[peer]
             sends += self._tell(peer, "brief", subscriber.after, brief)
             subscriber.after = header.position
-        for peer in list(self._seekers) if header.position % WHOLE_POSITIONS == 0 else ():
-            sends += self._tell_whole(peer, head)
+        is_due = self._seekers and header.position % WHOLE_POSITIONS == 0
+        for peer, tasks in self._list_held(self._seekers).items() if is_due else ():
+            sends += self._tell(peer, "whole", 0, self._make_brief(peer, head, tasks))
             self._subscribers[peer].wholes -= 1
             if not self._subscribers[peer].wholes:
                 self._seekers.remove(peer)
@@ -125,7 +131,13 @@ class Briefer:
     def _move_to(self, position: int, expected: int) -> None:
         """A member that fetched a state has skipped batches, and its subscriptions end."""
         if position != expected or not self._subscribers:
-            for known in (self._subscribers, self._holders, self._buyers, self._encoded):
+            for known in (
+                self._subscribers,
+                self._holders,
+                self._buyers,
+                self._stages,
+                self._encoded,
+            ):
                 known.clear()
             self._seekers.clear()
         self._position = position
@@ -139,9 +151,13 @@ class Briefer:
         moved = {
             id_ for id_, x in zip(subjects, facts, strict=True) if id_ and type(x) not in _WORDS
         }
+        for id_, stage in self._stages.items():
+            if id_ in books.tasks and books.tasks[id_].stage != stage:
+                moved.add(id_)
         ended = []
         for id_ in moved:
             former, task = self._holders.pop(id_, set()), books.tasks.get(id_)
+            self._stages.pop(id_, None)
             parties = subscribers.keys() & list_parties(task) if task else set()
             self._hold(id_, parties)
             for peer in parties:
@@ -167,17 +183,23 @@ class Briefer:
                 news[request.signer].tasks.update(x.id for x in books.list_waiting(request.signer))
         return news
 
-    def _hold(self, task: bytes, peers: Iterable[bytes]) -> None:
-        for peer in peers:
-            self._holders.setdefault(task, set()).add(peer)
-            if peer == self._state.books.tasks[task].requester:
-                self._buyers[task] = peer
+    def _hold(self, id_: bytes, peers: set[bytes]) -> None:
+        if not peers:
+            return
+        task = self._state.books.tasks[id_]
+        self._holders.setdefault(id_, set()).update(peers)
+        if task.requester in peers:
+            self._buyers[id_] = task.requester
+        if task.verification == "votes":
+            self._stages[id_] = task.stage
 
-    def _list_tasks(self, peer: bytes) -> list[bytes]:
-        return [task.id for task in self._state.books.tasks.values() if peer in list_parties(task)]
-
-    def _tell_whole(self, peer: bytes, head: bytes) -> list[Send]:
-        return self._tell(peer, "whole", 0, self._make_brief(peer, head, self._list_tasks(peer)))
+    def _list_held(self, peers: set[bytes]) -> dict[bytes, list[bytes]]:
+        """The tasks that concern each of these subscribers, in one pass for all."""
+        held: dict[bytes, list[bytes]] = {peer: [] for peer in peers}
+        for id_, holders in self._holders.items():
+            for peer in holders & peers:
+                held[peer].append(id_)
+        return held
 
     def _make_brief(
         self,

@@ -128,12 +128,15 @@ def cut_market(books: Books) -> list[BriefedAccount]:
 
 
 def list_parties(task: Task) -> Iterable[bytes]:
-    """The accounts that a task concerns now."""
+    """The accounts that a task concerns now. One that refused to check or to vote is none of them:
+    a requester could otherwise fill its briefs."""
     if task.stage in ("bid_commit", "bid_reveal"):
         return (task.requester, *task.invited)
     if task.stage == "queued":
         return (task.requester,)
-    return (task.requester, *filter(None, [task.executor]), *task.verifiers)
+    works = task.works
+    willing = (key for key in task.verifiers if key not in works or works[key].commitment)
+    return (task.requester, *filter(None, [task.executor]), *willing)
 
 
 def _cut_agent(books: Books, key: bytes) -> BriefedAgent | None:

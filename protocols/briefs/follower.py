@@ -2,7 +2,7 @@
 
     seeking ──q equal whole briefs──► fetching ──the facts that it missed──► following
        ▲                                                                        │
-       └────────────── f+1 members are ahead, or the members changed ───────────┘
+       └────────────── f+1 members stay ahead, or too few are linked ───────────┘
 
 Seeking takes a quorum, as a certificate does: f+1 *former* members could otherwise deceive a node
 that was away. Who the members are, it learns only from the certified ends of epochs.
@@ -129,6 +129,8 @@ class Follower:
         self._peers.pop(peer, None)
         if is_up:
             self._peers[peer] = _Peer()
+        elif len(self.list_members()) <= self.committee.f:
+            self._seek(now_ms)
         self._renew(now_ms)
 
     def on_timer(self, now_ms: int) -> None:
@@ -208,7 +210,10 @@ class Follower:
             if light.read_ended(end) >= self.committee.epoch:
                 self.committee = light.follow_end(self.committee, end)
                 self.ends.append(end)
-                self._seek(now_ms)
+                self._renew_ms = now_ms
+                if not self.is_following or self.committee.semantics > SUPPORTED:
+                    self._seek(now_ms)
+        self._advance()  # members that stay have gone on briefing, so work need not pause
 
     def _seek(self, now_ms: int) -> None:
         self.is_following, self._fetch, self._renew_ms = False, None, now_ms

@@ -12,7 +12,7 @@ from protocols.messages import Hop
 FEATURE = "briefs"
 """The last part of the protocol id by which a peer shows that it takes these messages."""
 PART_BYTES_MAX = 256 * 1024
-PARTS_MAX = 32
+PARTS_MAX = 60
 TOLD_BYTES_MAX = PARTS_MAX * PART_BYTES_MAX
 SUBJECT_BYTES_MAX = 512 * 1024
 

@@ -59,6 +59,9 @@ def test_in_brawls_each_light_node_has_the_duties_and_credits_of_the_whole_state
     kinds = set()
     for seed in range(6):
         kinds |= _Watched(make_plan(seed, None, usual=True)).run().kinds
+    for seed in range(2):
+        kinds |= _Watched(make_plan(seed, "lazy_voter")).run().kinds
+    assert kinds >= {"answer", "open_answer"}
     assert kinds >= {"bid", "reveal_bid", "work", "beat", "reveal_work", "deliver", "judge"}
 
 
@@ -145,6 +148,18 @@ def test_a_liar_and_lost_frames_delay_a_light_node_and_never_mislead_it(crowd, s
     assert [light.gaps for light in crowd.lights] == [[(1, crowd.began)]] * 2
 
 
+def test_a_node_that_lost_its_links_needs_a_quorum_again(crowd):
+    star, light = crowd.star, crowd.lights[0]
+    for is_up, members in ((False, star.members), (True, star.members[:2])):
+        for member in members:
+            light.follower.on_link(member, is_up, star.now_ms)
+    star.pass_time(3_000)
+    assert not light.follower.is_following
+    light.follower.on_link(star.members[2], True, star.now_ms)
+    star.pass_time(1_000)
+    assert light.follower.is_following
+
+
 def test_two_of_four_members_cannot_give_a_newcomer_a_state(crowd):
     """They may be former members, whose bonds are free."""
     star = crowd.star
@@ -222,7 +237,7 @@ def test_a_long_brief_comes_in_parts_and_is_dropped_if_one_is_lost(monkeypatch):
     assert [joiner.add(part) for part in (parts[0], *parts[2:])] == [None] * 3
     assert [joiner.add(part) for part in (*parts[:2], *parts)][-1] == data
     with pytest.raises(InvalidBytes):
-        joiner.add(replace(parts[0], part=31, left=31))
+        joiner.add(replace(parts[0], part=59, left=59))
 
 
 def test_a_poll_takes_only_the_items_that_two_members_gave():

@@ -19,13 +19,14 @@ def shout(data):
         time.sleep(0.05)
     return data.upper()
 """
+EXACT = ("--verification", "exact")
 ANY_PORT = ("--listen", "/ip4/127.0.0.1/tcp/0")
 
 
-def _serve(node, folder, gate, price):
+def _serve(node, folder, gate, price, *options):
     folder.mkdir()
     (folder / "work.py").write_text(f"GATE = {str(gate)!r}\n{WORK}")
-    options = ("--verification", "exact", "--price", str(price))
+    options = ("--price", str(price), *options)
     serving = Serving(node, folder, "work:shout", *options)
     serving.wait_for("Ctrl-C withdraws it")
     return serving
@@ -49,10 +50,11 @@ def town(tmp_path_factory):
         town.worker.run("join", invited.document["line"], *ANY_PORT)
         line = founder.client.invitations.make(30_000, 3_600_000).line
         town.buyer.run("join", line, "--light", *ANY_PORT)
-        servings += [_serve(town.nodes[n], folder / f"m{n}", town.gate, 14) for n in (1, 2)]
+        servings += [_serve(town.nodes[n], folder / f"m{n}", town.gate, 14, *EXACT) for n in (1, 2)]
         _wait_ready(town.worker)
         _wait_ready(town.buyer)
         assert town.worker.econode("stake", "bond", 20_000).code == 0
+        wait_until(lambda: founder.client.capabilities().capabilities, "an offer")
         servings.append(_serve(town.worker, folder / "w", town.gate, 10))
         offers = lambda: town.buyer.client.capabilities().capabilities  # noqa: E731
         wait_until(lambda: offers() and len(offers()[0].agents) == 3, "three offers")

@@ -9,6 +9,7 @@ from node.api.bodies import answer
 from node.api.checks import CommitteeName, Position, invalid
 from node.api.feeds import TOPICS, Start, Topic, feed_topics, parse_event_id
 from node.api.handlers.base import Handlers, handles
+from node.light.following import refuse_light
 from node.routes import core as routes
 from node.schemas import service
 from protocols.genesis import MAIN_COMMITTEE
@@ -68,6 +69,8 @@ class LogHandlers(Handlers):
         (Peer) when a connection changes, and `views` (ViewsUpdate).
         """
         node = self._node.at(committee)
+        if "views" in topic and self._node.is_light:
+            raise refuse_light("the topic `views`")
         start = None if position is None else Start(position)
         if last_event_id is not None:
             start = parse_event_id(last_event_id)

@@ -98,7 +98,9 @@ class Courier:
         target = self.target
         page = await log.wait_facts(target.position, ENTRIES_PER_READ)
         for entry in page.entries:
-            if entry.position > target.position:
+            # A light node's entries skip those that do not concern it.
+            skipped = (x.start < entry.position and x.end >= target.position for x in page.not_held)
+            if entry.position > target.position and any(skipped):
                 self._tell_gap(entry.position)
                 await self._write()
             start = Start(target.position, target.item)

@@ -94,7 +94,7 @@ async def _move_all(place: Place, source: bytes, to: bytes) -> int:
             with trio.move_on_at(deadline):
                 await _transfer(place, to, amount)
         for alarm in place.light.list_alarms() if place.light else ():
-            raise Problem("members-outdated", alarm, status=409)
+            raise Problem("not-following", alarm, status=503)
         if trio.current_time() >= deadline:
             raise Problem(
                 "no-progress",

@@ -28,15 +28,13 @@ class Answers:
     def __init__(self, place: Place) -> None:
         self._place, self._node = place, place.node
         self._market: tuple[int, float, list[bytes]] = (-1, float("-inf"), [])
+        self._ends: tuple[tuple[int, int], list[bytes]] = ((0, 0), [])
 
     async def find(self, peer: bytes, asked: AskMember) -> Sequence[bytes] | None:
         """The items of the answer. None where this node has not reached position `until`."""
         place = self._place
         if asked.question == "ends":
-            bounds = {"bytes_max": PART_BYTES_MAX, "count_max": EPOCHS_OFFERED_MAX}
-            await self._node.ledger.flush()
-            ends = await read_ends(self._node.ledger, place.id, asked.after, **bounds)
-            return list(map(schema.encode, ends))
+            return await self._find_ends(asked.after)
         books = place.chain.state.books
         if books.position < asked.until:
             return None
@@ -52,6 +50,16 @@ class Answers:
                 return await self._read_history(peer, asked)
             case "proof":
                 return await self._prove(asked.subject)
+
+    async def _find_ends(self, epoch: int) -> list[bytes]:
+        """All light nodes ask for the same end at once, so the last answer is kept."""
+        place, wanted = self._place, (epoch, self._place.committee.epoch)
+        if self._ends[0] != wanted or epoch + len(self._ends[1]) < place.committee.epoch:
+            bounds = {"bytes_max": PART_BYTES_MAX, "count_max": EPOCHS_OFFERED_MAX}
+            await self._node.ledger.flush()
+            ends = await read_ends(self._node.ledger, place.id, epoch, **bounds)
+            self._ends = (wanted, list(map(schema.encode, ends)))
+        return self._ends[1]
 
     def _find_market(self) -> list[bytes]:
         books, now_s = self._place.chain.state.books, trio.current_time()

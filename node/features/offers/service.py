@@ -50,6 +50,8 @@ class OfferService:
         loans, name = self._offers.loans, wanted.name
         self._check_answers(wanted)
         way = "votes" if wanted.answers else wanted.verification
+        if way is None:
+            await self._node.main.look_at_market()
         item = _make_item(wanted, way or self._choose(wanted, loans.get(name)))
         if name in loans and loans[name].item == item:
             await trio.lowlevel.checkpoint()

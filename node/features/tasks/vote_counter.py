@@ -14,6 +14,7 @@ from identity.sealing import agree
 from node.consensus.listeners import Woken
 from node.logger.lines import about
 from node.place import Place
+from node.problem import Problem
 from node.replication.blob_store import BlobError, StoreFull
 from protocols.agents.asking import plan_asking
 from protocols.step import Executed
@@ -41,6 +42,8 @@ class Teller(Woken):
                 if me in requesters or any(seat.party == me for seat in fact.seats):
                     self._results.append(fact)
             self._news.set()
+        if self._place.light is not None:  # a brief may show a duty without any fact
+            self._news.set()
 
     async def run(self) -> None:
         """Look after votes until cancelled."""
@@ -52,6 +55,11 @@ class Teller(Woken):
             await self._keep_results()
             if place.seat.catch_up.is_behind():
                 continue
+            if place.light and any(x.kind == "ask" for x in place.chain.state.duties(key.public)):
+                try:
+                    await place.look_at_market()  # for who else could vote
+                except Problem:
+                    continue
             pending = place.account.get_pending()
             asking = plan_asking(place.chain.state, key.public, partial(agree, key), pending)
             if asking is not None:
