@@ -187,6 +187,8 @@ def render(kind: types.Type) -> str:
             return " / ".join(_quote(value) for value in sorted(kind.values, key=str))
         case types.VarTupleType():
             return f"[{_render_count(kind)} {_group(render(kind.item_type))}]"
+        case types.TupleType():
+            return f"[{', '.join(_group(render(item)) for item in kind.item_types)}]"
         case types.StructType():
             return kind.cls.__name__
         case types.UnionType():

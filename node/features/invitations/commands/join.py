@@ -116,14 +116,18 @@ def join(
         show(document, json, lambda: render_pairs(pairs))
         hint(f"next: {render_command('start', home=node_home.path)}", json)
         return
-    hint("next, in another terminal, submit a task: econode task submit", json)
-    if not offer:
-        bond = node_home.load_genesis().parameters.bond_min
-        hint(f"or sell work: econode stake bond {bond}, then econode serve", json)
+    _hint_next(node_home, bool(offer), json)
     take_roles(node_home, credits, offer, member, json)
     code = run_home(node_home, load_for_start(node_home, []))
     show({**document, "stopped": True, "exit_code": code}, json, list)
     raise typer.Exit(code)
+
+
+def _hint_next(home: "Home", is_selling: bool, as_json: bool) -> None:
+    hint("next, in another terminal, submit a task: econode task submit", as_json)
+    if not is_selling:
+        bond = home.load_genesis().parameters.bond_min
+        hint(f"or sell work: econode stake bond {bond}, then econode serve", as_json)
 
 
 def read_invitation(text: str) -> "Invitation":
