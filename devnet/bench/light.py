@@ -65,7 +65,7 @@ async def _hire(lab: Lab, numbers: range, nursery: trio.Nursery) -> list[LightWo
     def pay() -> OfferedCapability:
         with lab.connect(NAMES[-1]) as node:
             paid = [{"to": compute_peer_id(key.public), "amount": _CREDITS} for key in keys]
-            node.ask("POST", "/v1/payments", json={"payments": paid})
+            node.ask("POST", "/v1/payments", body={"payments": paid})
             (sold,) = node.ask("GET", "/v1/capabilities")["capabilities"]
         return OfferedCapability(bytes.fromhex(sold["id"]), sold["name"], sold["version"])
 
