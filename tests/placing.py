@@ -23,6 +23,11 @@ NETWORK_FILES = {
     *("cli/test_printed_commands.py", "cli/test_saved_files.py", "node/test_capabilities.py"),
     *("features/auctions/test_commands.py", "features/offers/test_commands.py"),
     *("pbft/test_epochs.py", "sim/test_judge.py", "serving/test_blame.py"),
+    *("node/test_account_links.py", "node/test_websocket.py", "node/test_relays.py"),
+    *("node/test_logs.py", "node/test_items.py", "features/invitations/test_joining.py"),
+    *("cli/test_first_start.py", "cli/test_completion.py", "cli/test_interrupts.py"),
+    *("sim/test_market.py", "sim/test_years.py", "economy/test_real_work.py"),
+    *("scripts/test_sandbox.py", "test_distribution.py"),
 }
 """So do all in these files: they run many processes, real links or long simulations."""
 SHARED_NETWORKS = ("village", "network")
@@ -30,6 +35,18 @@ SHARED_NETWORKS = ("village", "network")
 
 _GROUPS = pytest.StashKey[Path]()
 _running: list[pytest.Item] = []
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """Where `-m` excludes network tests, their files are not even imported."""
+    is_excluded = "not networks" in config.getvalue("markexpr").split(" and ")
+    if is_excluded and collection_path.is_relative_to(TESTS) and collection_path != TESTS:
+        return _is_network(collection_path.relative_to(TESTS)) or None
+    return None
+
+
+def _is_network(path: Path) -> bool:
+    return path.parts[0] in NETWORK_FOLDERS or path.as_posix() in NETWORK_FILES
 
 
 @pytest.hookimpl(tryfirst=True)  # before -m selects
@@ -40,7 +57,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     for item in items:
         path = item.path.relative_to(TESTS)
         folder = path.parts[0]
-        if folder in NETWORK_FOLDERS or path.as_posix() in NETWORK_FILES:
+        if _is_network(path):
             item.add_marker(pytest.mark.networks)
         if group := folder if folder == "browser" else _find_shared(item):
             groups.setdefault(item.nodeid.partition("::")[0], group)
