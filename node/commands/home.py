@@ -213,8 +213,10 @@ def load_for_start(home: "Home", flags: list[str]) -> "Config":
 
 def run_home(home: "Home", config: "Config") -> int:
     """The node from its lock to its end; logs go to standard error."""
+    from node.links import leave_out_autotls
     from node.logger.file import keep_log
 
+    leave_out_autotls()
     begin_service()
     with home.lock(), keep_log(home, config.log):
         _check_runnable(home, config)
@@ -224,8 +226,10 @@ def run_home(home: "Home", config: "Config") -> int:
         gc.disable()
         # KeyboardInterrupt is lost where Python ignores exceptions, as in callbacks of imports.
         handler = signal.signal(signal.SIGINT, end_at_once)
+        from node.feature import load_features
         from node.main import run_node
 
+        load_features()
         signal.signal(signal.SIGINT, handler)
         gc.freeze()  # what modules made lives on: collections need not look at it, now or later
         gc.enable()

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from copy import copy
 from importlib import metadata
-from typing import Annotated, Any
+from typing import Annotated, Any, cast
 
 import typer
 
@@ -161,10 +161,26 @@ def _root(
 
 def choose_branch(arguments: Sequence[str]) -> typer.Typer:
     """As much of `app` as these arguments need: the library builds all verbs before it runs one."""
+    if list(arguments) in (["--help"], ["-h"], ["--version"]):
+        return _make_outline(app)
     branch, named = copy(app), arguments[:1]
     branch.registered_commands = [each for each in app.registered_commands if each.name in named]
     branch.registered_groups = [each for each in app.registered_groups if each.name in named]
     return branch if branch.registered_commands or branch.registered_groups else app
+
+
+def _make_outline(whole: typer.Typer) -> typer.Typer:
+    """The verbs with their help, without their parameters and the verbs below them."""
+    outline = copy(whole)
+    outline.registered_commands = list(map(copy, whole.registered_commands))
+    outline.registered_groups = list(map(copy, whole.registered_groups))
+    for command in outline.registered_commands:
+        command.help = command.help or command.callback.__doc__
+        command.callback = lambda: None
+    for group in outline.registered_groups:
+        group.typer_instance = bare = copy(cast(typer.Typer, group.typer_instance))
+        bare.registered_commands, bare.registered_groups = [], []
+    return outline
 
 
 use_tree(choose_branch)

@@ -2,6 +2,7 @@
 
 from identity.legacy import find_former
 from node.links import _optional
+from node.links._optional import leave_out_autotls as leave_out_autotls
 
 _optional.replace_missing()
 

@@ -13,19 +13,35 @@ _NEEDS = {
     "miniupnpc": ("libp2p.discovery.upnp.upnp", ("UpnpManager",)),
 }
 """For each library, the module that imports it, and the classes that libp2p imports from there."""
+_AUTOTLS = {
+    "libp2p.security.tls.autotls.acme": ("ACMEClient", "compute_b36_peer_id"),
+    "libp2p.security.tls.autotls.broker": ("BrokerClient",),
+}
 
 
 def replace_missing() -> None:
     """Replace the modules whose library is missing. Call it before libp2p is imported."""
     for library, (name, classes) in _NEEDS.items():
-        if name not in sys.modules and find_spec(library) is None:
-            module = sys.modules[name] = ModuleType(name, f"Needs {library}; see {__name__}.")
-            vars(module).update({each: _make_refusing(each, library) for each in classes})
+        if find_spec(library) is None:
+            _replace(name, classes, f"needs the package {library}, which is not installed")
 
 
-def _make_refusing(name: str, library: str) -> type:
+def leave_out_autotls() -> None:
+    """For a process that is only a node: it never orders TLS certificates, and the two HTTP clients
+    that libp2p loads for that slow each start. Call it before libp2p is imported."""
+    for name, classes in _AUTOTLS.items():
+        _replace(name, classes, "is not loaded in a node")
+
+
+def _replace(name: str, classes: tuple[str, ...], why: str) -> None:
+    if name not in sys.modules:
+        module = sys.modules[name] = ModuleType(name, f"It {why}; see {__name__}.")
+        vars(module).update({each: _make_refusing(each, why) for each in classes})
+
+
+def _make_refusing(name: str, why: str) -> type:
     def refuse(*_: object) -> None:
         # coincurve raises ValueError for a malformed key, so libp2p treats a peer's key as one.
-        raise ValueError(f"libp2p's {name} needs the package {library}, which is not installed")
+        raise ValueError(f"libp2p's {name} {why}")
 
     return type(name, (), {"__init__": refuse, "from_bytes": staticmethod(refuse)})

@@ -8,7 +8,9 @@ import sys
 from contextlib import closing
 
 import pytest
+from typer.testing import CliRunner
 
+from node.commands.tree import choose_branch
 from tests.cli.people import ROOT, Person, make_environment
 from tests.waiting import wait_until
 
@@ -99,3 +101,9 @@ def test_a_port_in_use_is_named(person):
         port = taken.getsockname()[1]
         error = person.fail("port-in-use", "start", "--allow-single", "--api-port", str(port))
         assert str(port) in error["detail"]
+
+
+def test_the_outline_gives_the_help_of_the_whole_tree():
+    shown = [CliRunner().invoke(choose_branch(x), ["--help"]).output for x in (["--help"], [])]
+    assert shown[0] == shown[1]
+    assert "Join a network" in shown[0]
