@@ -1,6 +1,6 @@
 """The market on trial: worlds hold every invariant, attacks do not pay, mistakes are found.
 
-`make test` runs a few seeds, `make test-networks` each attack once and the quick defects, and
+`make test-networks` runs a few seeds, each attack once and the quick defects, and
 `make test-full` 1,000 seeds and every defect.
 """
 
