@@ -60,6 +60,8 @@ class _Shape(msgspec.Struct, frozen=True):
     nested: tuple[str, ...]
     """Fields that may hold structs."""
     is_array: bool
+    optional: tuple[str, ...]
+    """Fields that are left out while they are UNSET."""
 
 
 def _to_plain(value: msgspec.Struct) -> Any:
@@ -71,8 +73,12 @@ def _to_plain(value: msgspec.Struct) -> Any:
         return astuple(value)
     content = shape.frame.copy()
     content.update(zip(value.__struct_encode_fields__, astuple(value), strict=True))
+    for name in shape.optional:
+        if content[name] is msgspec.UNSET:
+            del content[name]
     for name in shape.nested:
-        content[name] = _convert(content[name])
+        if name in content:
+            content[name] = _convert(content[name])
     return list(content.values()) if shape.is_array else content
 
 
@@ -87,11 +93,12 @@ def _convert(value: Any) -> Any:
 
 @cache
 def _find_shape(kind: type[msgspec.Struct]) -> _Shape | None:
-    """None for what does not always have the same keys, or holds more than structs, tuples and
-    scalars."""
+    """None for what leaves out defaults, or holds more than structs, tuples and scalars."""
     config, found = kind.__struct_config__, inspect.type_info(kind)
     assert isinstance(found, inspect.StructType)
-    if config.omit_defaults or msgspec.UNSET in kind.__struct_defaults__:
+    always = list_always(found)
+    optional = tuple(field.encode_name for field in found.fields if field not in always)
+    if config.omit_defaults or (optional and config.array_like):
         return None
     if not all(_holds_only(field.type, True) for field in found.fields):
         return None
@@ -102,7 +109,7 @@ def _find_shape(kind: type[msgspec.Struct]) -> _Shape | None:
     if not config.array_like:
         content = {key: content[key] for key in cbor.order_keys(content)}
     nested = (f.encode_name for f in found.fields if not _holds_only(f.type, False))
-    return _Shape(content, tuple(nested), config.array_like)
+    return _Shape(content, tuple(nested), config.array_like, optional)
 
 
 def _holds_only(kind: inspect.Type, with_structs: bool) -> bool:

@@ -45,6 +45,13 @@ class Nested(msgspec.Struct, frozen=True):
     either: Tagged | Sparse
 
 
+class Newer(msgspec.Struct, frozen=True, tag_field="kind", tag="newer"):
+    one: int
+    within: Tagged | msgspec.UnsetType = msgspec.UNSET
+    at: int | msgspec.UnsetType | None = msgspec.UNSET
+    on: int = 0
+
+
 class Open(msgspec.Struct, frozen=True):
     """Anything within, as the state of a fold has it."""
 
@@ -83,6 +90,7 @@ plain = st.recursive(
     ),
     max_leaves=6,
 )
+unset = st.just(msgspec.UNSET)
 structs = st.one_of(
     flat,
     tagged,
@@ -95,6 +103,7 @@ structs = st.one_of(
         st.lists(rows, max_size=2).map(tuple),
         tagged | sparse,
     ),
+    st.builds(Newer, st.just(1), tagged | unset, st.none() | st.just(0) | unset),
     st.builds(Open, plain, st.integers(0, 9)),
     st.builds(Renamed, st.integers(0, 9), st.integers(0, 9)),
 )
