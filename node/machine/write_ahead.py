@@ -32,5 +32,9 @@ def reserve_log(database: Path) -> None:
         try:
             os.write(fd, bytes(max(0, LOG_BYTES - os.fstat(fd).st_size)))
             os.fsync(fd)
+            # Linux caches so large a write in pages of up to 2 MiB, and a transaction would then
+            # make a whole one dirty.
+            if hasattr(os, "posix_fadvise"):
+                os.posix_fadvise(fd, 0, 0, os.POSIX_FADV_DONTNEED)
         finally:
             os.close(fd)
