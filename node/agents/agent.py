@@ -1,6 +1,6 @@
 """This node's agent: does what the committed state asks of it, again and again.
 
-Whenever a batch was executed it looks at its duties (`protocols/agents`), runs the capabilities
+Whenever a batch may concern it, it looks at its duties (`protocols/agents`), runs the capabilities
 that are asked for and submits the operations that the planner made. Nothing is remembered that a
 restart could lose: duties follow from the state, salts from the key, results from the blob store
 or from running again.
@@ -10,10 +10,11 @@ import hashlib
 import logging
 from dataclasses import replace
 from functools import partial
+from operator import attrgetter
 
 import trio
 
-from crdt.facts import FeesShared, Paid, PaidAll
+from crdt import facts
 from identity.errors import InvalidSeal
 from identity.keys import PrivateKey
 from identity.sealing import agree, seal_result
@@ -52,8 +53,17 @@ from protocols.step import Executed
 
 logger = logging.getLogger("econode.agent")
 
-PAYMENTS = frozenset({Paid, PaidAll, FeesShared})
+PAYMENTS = frozenset({facts.Paid, facts.PaidAll, facts.FeesShared})
 """Facts that give an agent nothing to do."""
+_ROUTINE = PAYMENTS | {
+    *(facts.Charged, facts.TaskOpened, facts.BiddingOpened, facts.BidCommitted, facts.BidsClosed),
+    *(facts.BidRevealed, facts.Awarded, facts.WorkCommitted, facts.VerifiersDrawn),
+    *(facts.WorkClosed, facts.WorkRevealed, facts.DeliveryBegan, facts.OutputHeld),
+    *(facts.SampleOpened, facts.SpotChecked, facts.Progressed, facts.Accepted, facts.Settled),
+    facts.TaskEnded,
+}
+"""Facts that concern an agent only if they change its duties."""
+_name_duty = attrgetter("kind", "task", "round", "phase", "deadline_ms", "beat_ms", "key", "output")
 STOPPED = Failure("unreachable")
 """The failure that a stopping node reports. After it the rules may ask the agent again."""
 RUNS_MAX = 64
@@ -92,7 +102,9 @@ class Agent(Woken):
         self._runs = Runs(place, tell_run, self._note_run_ended, RUNS_MAX)
         self._run_ended = trio.Event()
         self._began_at = self._offered_at = float("-inf")
-        self._was_behind = self._has_given_up = False
+        self._has_given_up = False
+        self._seen: object = None
+        """`_describe_work` at the end of the last look; None during a look, or while behind."""
         self._changes = 0
         """See `Offers.changes`: how many the last offer knew of."""
         self._finder = Finder(
@@ -106,10 +118,20 @@ class Agent(Woken):
         node.executor.health.on_change.append(lambda: self._news.set())
 
     def on_executed(self, executed: Executed) -> None:
-        books = self._place.chain.state.books
-        is_busy = self._was_behind or books.tasks or books.auctions
-        if is_busy or not PAYMENTS.issuperset(map(type, executed.facts)):
+        if (
+            self._seen is None
+            or self._place.chain.state.books.auctions
+            or not _ROUTINE.issuperset(map(type, executed.facts))
+            or self._seen != self._describe_work()
+        ):
+            self._seen = None
             self._news.set()
+
+    def _describe_work(self) -> object:
+        """The agent's duties and the number of its operations under way. While both stay the same,
+        another look would submit nothing new."""
+        duties = self._place.chain.state.duties(self._node.key.public)
+        return list(map(_name_duty, duties)), len(self._place.account)
 
     async def run(self) -> None:
         """Act until cancelled."""
@@ -119,9 +141,8 @@ class Agent(Woken):
             while True:
                 with trio.move_on_after(self._finder.get_wait_s(OFFER_PAUSE_SECONDS)):
                     await self._news.wait()
-                self._news = trio.Event()
-                self._was_behind = self._place.seat.catch_up.is_behind()
-                if not self._was_behind:
+                self._news, self._seen = trio.Event(), None
+                if not self._place.seat.catch_up.is_behind():
                     position = self._place.chain.get_position()
                     await self._await_quick_runs(self._start_work(nursery))
                     if position == self._place.chain.get_position():
@@ -130,6 +151,7 @@ class Agent(Woken):
                     self._finder.start(nursery, self._outcomes)
                     self._checker.start(nursery, STOPPED if self._has_given_up else None)
                     self._submit()
+                    self._seen = self._describe_work()
 
     def give_up(self) -> None:
         """Report every run as failed from now on: the node stops, and silence would cost more."""
@@ -258,15 +280,18 @@ class Agent(Woken):
 
     def _submit(self) -> None:
         place = self._place
-        account, pool = place.account, place.seat.core.pool
+        account, pool, books = place.account, place.seat.core.pool, place.chain.state.books
+        me = self._node.key.public
+        if not (books.list_todo(me) or books.list_overdue()):
+            return
         held = ((request.signer, request.operation) for request in pool.requests())
         away = self._offers.list_away()
-        invitations = place.chain.state.books.list_invitations(self._node.key.public)
+        invitations = books.list_invitations(me)
         asked = {task.capability for task in invitations}
         loads = {id_: self._node.executor.get_load(id_) for id_ in asked}
         found = self._finder.get_findings()
         if self._has_given_up:
-            unjudged = list_judging(place.chain.state, self._node.key.public, found)
+            unjudged = list_judging(place.chain.state, me, found)
             failed = {(duty.task, duty.round): STOPPED for duty in unjudged}
             found = replace(found, scores={**failed, **found.scores})
         for body in self._planner.plan_operations(

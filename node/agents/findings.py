@@ -121,8 +121,10 @@ class Finder:
             ):
                 self._delivering.add(duty.task)
                 nursery.start_soon(self._gather, duty.task, outcome)
-        judging = list_judging(state, me, Findings(scores=self._scores))
-        answering = list(filter(self._is_paid_enough, list_answering(state, me, self._answers)))
+        judging, answering = [], []
+        if any(state.books.tasks[duty.task].verification != "exact" for duty in duties):
+            judging = list_judging(state, me, Findings(scores=self._scores))
+            answering = list(filter(self._is_paid_enough, list_answering(state, me, self._answers)))
         self._runs.drop_others([*judging, *answering])
         for duty in judging:
             self._runs.start(nursery, duty, self._find_score, self._keep_score)

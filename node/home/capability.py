@@ -3,7 +3,7 @@
 import hashlib
 import re
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Literal, get_args
 from urllib.parse import urlsplit
 
@@ -73,6 +73,7 @@ class CapabilitySpec:
     verification: Verification = "exact"
     specification: str = ""
     answers: str = ""
+    _id: bytes = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
         for key, value in (("name", self.name), ("version", self.version)):
@@ -94,6 +95,8 @@ class CapabilitySpec:
             self._check_url()
         else:
             raise self._wrong(f"kind must be python, command or http, got {self.kind!r}")
+        promised = (self.name, self.version, self.specification, self.verification, self.form)
+        object.__setattr__(self, "_id", compute_id(*promised))
 
     def _wrong(self, reason: str) -> InvalidCapability:
         return InvalidCapability(f"capability {self.name}: {reason}")
@@ -119,7 +122,7 @@ class CapabilitySpec:
     @property
     def id(self) -> bytes:
         """SHA-256 over what is promised, not over how it is run: two owners may differ in that."""
-        return compute_id(self.name, self.version, self.specification, self.verification, self.form)
+        return self._id
 
 
 def compute_id(

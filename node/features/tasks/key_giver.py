@@ -33,8 +33,10 @@ class KeyGiver(Woken):
         self._place = place
 
     def on_executed(self, executed: Executed) -> None:
-        if executed.find(Awarded, VerifiersDrawn):
-            self._news.set()
+        tasks, me = self._place.chain.state.books.tasks, self._place.node.key.public
+        for fact in executed.find(Awarded, VerifiersDrawn):
+            if (task := tasks.get(fact.task)) and task.terms.sealed and task.requester == me:
+                self._news.set()
 
     async def run(self) -> None:
         """Give keys until cancelled."""

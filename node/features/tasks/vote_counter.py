@@ -34,13 +34,15 @@ class Teller(Woken):
         self._results: list[AnswersCounted] = []
 
     def on_executed(self, executed: Executed) -> None:
-        me = self._place.node.key.public
+        tasks, me = self._place.chain.state.books.tasks, self._place.node.key.public
         for fact in executed.find(AnswersCounted, WorkCommitted, WorkFailed):
             if isinstance(fact, AnswersCounted):
                 requesters = (move.source for move in fact.moves)
                 if me in requesters or any(seat.party == me for seat in fact.seats):
                     self._results.append(fact)
-            self._news.set()
+                self._news.set()
+            elif (task := tasks.get(fact.task)) and task.terms.votes and task.requester == me:
+                self._news.set()
 
     async def run(self) -> None:
         """Look after votes until cancelled."""
