@@ -1,5 +1,6 @@
 """This node's account: sign an operation, have it ordered, learn what became of it."""
 
+import math
 from collections.abc import Callable, Iterable
 
 import trio
@@ -9,12 +10,25 @@ from identity.errors import EconodeError
 from node.consensus.driver import Driver
 from node.machine.beat import await_beat
 from node.schemas.refusals import Rejection
-from protocols.economy.operations.operation import AnyBody, Operation
+from protocols.economy.operations.operation import (
+    AnyBody,
+    CommitBids,
+    CommitWork,
+    Operation,
+    RevealBids,
+    RevealWork,
+)
+from protocols.economy.operations.samples import OpenSamples
 from protocols.pbft.pool import Request
 from protocols.requests import parse_request
 from protocols.router import Seat
 from protocols.step import Certified, Executed, Send, Step, Transferred
 from protocols.submitter import RESEND_MS, Submitter, pack_submits
+
+SPREAD_SECONDS = 0.15
+"""How long only the primary has a member's bids and results. As a rule the others get them in its
+proposal meanwhile; if not, they must hold them to see that the primary leaves them out."""
+_ANSWERS = frozenset({CommitBids, RevealBids, CommitWork, RevealWork, OpenSamples})
 
 
 class Ordered:
@@ -70,6 +84,11 @@ class Account:
         self._submitter = submitter
         self._ordered: dict[bytes, Ordered] = {}
         self._unsent: list[Request] = []
+        self._unspread: list[Request] = []
+        """Sent to the primary alone. `_spreading` ends when the other members are to get them."""
+        self._spreading = trio.CancelScope()
+        self._is_quick = False
+        """Whether the last operation was executed within SPREAD_SECONDS."""
         self._room = trio.Event()
         self._turn = trio.Lock()
         self._was_unfunded = False
@@ -141,10 +160,19 @@ class Account:
 
     async def run(self) -> None:
         """Repeat what has not been executed, until cancelled."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._spread_in_time)
+            while True:
+                await await_beat(RESEND_MS / 1000)
+                self._give_up_unfunded()
+                self._driver.post(self._resend)
+
+    async def _spread_in_time(self) -> None:
         while True:
-            await await_beat(RESEND_MS / 1000)
-            self._give_up_unfunded()
-            self._driver.post(self._resend)
+            with self._spreading:
+                await trio.sleep_forever()
+            self._spreading, self._is_quick = trio.CancelScope(), False
+            self._driver.post(self._send_unsent)
 
     def _give_up_unfunded(self) -> None:
         """Without credits for the fee no member orders what waits. It would hang until somebody
@@ -176,6 +204,10 @@ class Account:
                 del self._ordered[digest]
                 ordered.settle(executed.position, executed.facts, rejected.get(digest))
                 self.observe(ordered.submitted_at)
+                self._is_quick = trio.current_time() - ordered.submitted_at < SPREAD_SECONDS
+        if own and not any(each.digest in self._ordered for each in self._unspread):
+            self._unspread.clear()
+            self._spreading.deadline = math.inf
         if executed.position == self._seat.core.executed:
             self._forget_done(
                 "it was not carried out, so try again: another operation of this account took the "
@@ -208,16 +240,38 @@ class Account:
 
     def _send_unsent(self, now_ms: int) -> Step:
         """What was submitted since the driver's last chunk goes out in one message."""
-        requests, self._unsent = self._unsent, []
-        return self._send(requests, now_ms)
+        requests, self._unsent, core = self._unsent, [], self._seat.core
+        if not self._is_for_primary(requests, now_ms):
+            earlier = [each for each in self._unspread if each.digest in self._ordered]
+            self._unspread, self._spreading.deadline = [], math.inf
+            return self._send([*earlier, *requests], now_ms)
+        if not self._unspread:
+            self._spreading.deadline = trio.current_time() + SPREAD_SECONDS
+        self._unspread += requests
+        return self._send(requests, now_ms, to=core.committee.get_primary(core.view))
 
-    def _send(self, requests: Iterable[Request], now_ms: int, *, is_repeat: bool = False) -> Step:
-        committee = self._seat.core.committee.id
+    def _is_for_primary(self, requests: list[Request], now_ms: int) -> bool:
+        """Whether these go to the primary alone at first."""
+        core = self._seat.core
+        is_well = self._is_quick and core.views.is_active and not core.suspicion.has_reason(now_ms)
+        kinds = {type(request.operation.body) for request in requests}
+        return is_well and core.is_member and bool(kinds) and kinds <= _ANSWERS
+
+    def _send(
+        self,
+        requests: list[Request],
+        now_ms: int,
+        *,
+        to: bytes | None = None,
+        is_repeat: bool = False,
+    ) -> Step:
+        core = self._seat.core
         if self._seat.is_halted:
             return Step()
-        requests = list(requests)
         step = self._seat.on_own_requests(requests, now_ms)
-        step.sends += [Send(None, each, is_repeat) for each in pack_submits(committee, requests)]
+        if to != core.me:
+            submits = pack_submits(core.committee.id, requests)
+            step.sends += [Send(to, each, is_repeat) for each in submits]
         return step
 
     def _resend(self, now_ms: int) -> Step:

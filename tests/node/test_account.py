@@ -7,9 +7,14 @@ import trio.testing
 from crdt import log
 from identity import envelope
 from identity.errors import EconodeError
-from node.consensus.account import Account, Ordered
+from node.consensus.account import SPREAD_SECONDS, Account, Ordered
 from protocols import submitter
-from protocols.economy.operations.operation import Transfer, decode_operation
+from protocols.economy.operations.operation import (
+    BidCommitment,
+    CommitBids,
+    Transfer,
+    decode_operation,
+)
 from protocols.messages import Submit
 from protocols.pbft.pool import Request
 from protocols.step import Executed, Send, Step
@@ -218,3 +223,71 @@ def test_what_is_submitted_at_one_moment_shares_a_message():
     long, foreign = submit(bytes(submitter.JOINED_BYTES_MAX)), submit(b"d", committee=b"2" * 16)
     sends = [submit(b"a"), submit(b"b", b"c"), foreign, submit(b"e"), long]
     assert submitter.join_submits(sends) == [submit(b"a", b"b", b"c"), *sends[2:]]
+
+
+BID = CommitBids((BidCommitment(bytes(32), 1, None),))
+
+
+class Backup(Bench):
+    """The account of a backup whose last operation took `took_s`."""
+
+    async def start(self, nursery, took_s=0.0):
+        self.seat = self.account._seat = World(4).nodes[1].seat
+        self.primary = self.committee.get_primary(0)
+        assert self.primary != self.seat.core.me
+        nursery.start_soon(self.account._spread_in_time)
+        ordered = self.submit()
+        self.queue.run()
+        await trio.sleep(took_s)
+        self.account.on_executed(self.execute(ordered.request))
+        return self
+
+    def list_sends(self):
+        """Receiver and nonces of each message that goes out now."""
+        sends = [send for step in self.queue.run() for send in step.sends]
+        return [(send.to, list_sent([Step(sends=[send])])) for send in sends]
+
+
+@pytest.mark.parametrize("is_ordered", [True, False])
+async def test_all_members_get_a_bid_that_the_primary_does_not_order(
+    nursery, autojump_clock, is_ordered
+):
+    bench = await Backup().start(nursery)
+    ordered = bench.account.try_submit(BID)
+    assert bench.list_sends() == [(bench.primary, [2])]
+    await trio.sleep(0.9 * SPREAD_SECONDS)
+    assert bench.list_sends() == []
+    if is_ordered:
+        bench.account.on_executed(bench.execute(ordered.request))
+    await trio.sleep(0.2 * SPREAD_SECONDS)
+    assert bench.list_sends() == ([] if is_ordered else [(None, [2])])
+    bench.account.try_submit(BID)
+    assert bench.list_sends() == [(bench.primary if is_ordered else None, [3])]
+
+
+async def test_later_bids_do_not_put_off_an_earlier_one(nursery, autojump_clock):
+    bench = await Backup().start(nursery)
+    for _ in range(2):
+        bench.account.try_submit(BID)
+        bench.list_sends()
+        await trio.sleep(0.6 * SPREAD_SECONDS)
+    assert bench.list_sends() == [(None, [2, 3])]
+
+
+async def test_another_operation_leaves_no_gap_in_the_nonces(nursery, autojump_clock):
+    bench = await Backup().start(nursery)
+    bench.account.try_submit(BID)
+    bench.list_sends()
+    bench.submit()
+    assert bench.list_sends() == [(None, [2, 3])]
+
+
+@pytest.mark.parametrize("trouble", ["slow", "lost", "changing"])
+async def test_a_bid_goes_to_all_at_once_if_the_primary_is_in_doubt(
+    nursery, autojump_clock, trouble
+):
+    bench = await Backup().start(nursery, 2 * SPREAD_SECONDS * (trouble == "slow"))
+    bench.seat.on_link(bench.primary, trouble != "lost", 0)
+    bench.seat.core.views.is_active = trouble != "changing"
+    bench.account.try_submit(BID)
+    assert bench.list_sends() == [(None, [2])]
