@@ -12,14 +12,17 @@ from collections.abc import Callable
 import trio
 
 from crdt.facts import AuctionEnded, Exported
+from crdt.tasks import get_task
 from node.ledger.ledger import Ledger
 from protocols.pbft.core import Core
-from protocols.step import Executed
+from protocols.step import Executed, Transferred
 
 SHARING_BATCHES = 16
 """At most so many share a certificate."""
 QUIET_SECONDS = 0.05
 """A batch that no other follows for so long gets its own."""
+TASKS_QUIET_SECONDS = 0.2
+"""The same for a batch about tasks: their agents answer it, and need no certificate to do so."""
 AWAITED = frozenset({AuctionEnded, Exported})
 """Facts whose certificate somebody usually waits for."""
 
@@ -35,6 +38,12 @@ def is_due(executed: Executed, core: Core) -> bool:
     )
 
 
+def choose_quiet_s(event: Executed | Transferred) -> float:
+    """How long the head of a batch that is not due waits for a later one."""
+    has_tasks = isinstance(event, Executed) and any(map(get_task, event.facts))
+    return TASKS_QUIET_SECONDS if has_tasks else QUIET_SECONDS
+
+
 class Confirmer:
     """`tell` gets a committee, and a position up to which the ledger holds its log for good."""
 
@@ -45,13 +54,15 @@ class Confirmer:
         """By committee: its newest position, and when that is due."""
         self._alarm = trio.CancelScope()
 
-    def note(self, committee: bytes, position: int, *, is_due: bool) -> None:
+    def note(
+        self, committee: bytes, position: int, *, is_due: bool, quiet_s: float = QUIET_SECONDS
+    ) -> None:
         """The ledger has queued the committee's log up to `position`."""
         if is_due:
             self._due[committee] = position
             self._waiting.pop(committee, None)
         else:
-            self._waiting[committee] = position, trio.current_time() + QUIET_SECONDS
+            self._waiting[committee] = position, trio.current_time() + quiet_s
         self._set_alarm()
 
     async def run(self) -> None:

@@ -17,7 +17,7 @@ import trio
 
 from identity.errors import BrokenCbor, InvalidBytes
 from identity.keys import compute_peer_id
-from node.consensus.confirmer import Confirmer, is_due
+from node.consensus.confirmer import Confirmer, choose_quiet_s, is_due
 from node.consensus.serving import Serving
 from node.consensus.vote_log import VoteLog
 from node.ledger.ledger import ExecutedBatch, Ledger
@@ -358,7 +358,8 @@ class Driver:
     def _on_kept(self, event: Executed | Transferred) -> None:
         core = self.router.seats[event.committee].core
         due = isinstance(event, Transferred) or is_due(event, core)
-        self._confirmer.note(event.committee, event.position, is_due=due)
+        quiet_s = choose_quiet_s(event)
+        self._confirmer.note(event.committee, event.position, is_due=due, quiet_s=quiet_s)
         self._tell(event)
 
     def _tell(self, event: Executed | Certified | Transferred) -> None:

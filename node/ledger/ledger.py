@@ -65,6 +65,8 @@ GROUP_COUNT_MAX = 2_000
 GROUP_BYTES_MAX = 16 * 1024 * 1024
 GROUP_WAIT_SECONDS = 0.25
 """How long a write waits for others to share its sync, unless somebody waits for it."""
+GROUP_SECONDS_MAX = 1.0
+"""Each further batch begins that wait anew, up to this in all."""
 
 PROJECTIONS = "the ledger's lists of tasks, auctions, balances and accounts"
 """What people read of projections that failed."""
@@ -161,6 +163,7 @@ class Ledger(LedgerReader):
         """The count of jobs up to the newest batch."""
         self._wake = trio.Event()
         self._hurry = trio.Event()
+        self._gathering, self._gathering_until = trio.CancelScope(), 0.0
         self._progress = trio.Event()
         self._closing = False
         self._failure: LedgerError | None = None
@@ -222,6 +225,8 @@ class Ledger(LedgerReader):
         self._put(batch.count_bytes(), lambda rows: self._build_batch(rows, batch))
         self._queued_tips[batch.committee] = (header.position, header.hash())
         self._last_batch = self._queue.accepted
+        later = trio.current_time() + GROUP_WAIT_SECONDS
+        self._gathering.deadline = min(later, self._gathering_until)
 
     async def append_wait(self, batch: ExecutedBatch) -> None:
         """`append`, after waiting for room in the queue."""
@@ -415,7 +420,8 @@ class Ledger(LedgerReader):
                     await self._wake.wait()
                     self._wake = trio.Event()
                     continue
-                with trio.move_on_after(GROUP_WAIT_SECONDS):
+                self._gathering_until = (now := trio.current_time()) + GROUP_SECONDS_MAX
+                with trio.CancelScope(deadline=now + GROUP_WAIT_SECONDS) as self._gathering:
                     await self._hurry.wait()
                 self._hurry = trio.Event()
                 await self._write_group()

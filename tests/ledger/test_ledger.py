@@ -287,3 +287,19 @@ async def test_any_number_of_changes_of_a_graph_share_one_write(tmp_path):
         await ledger.flush()
         ((_, job, data),) = await ledger.read_graphs("WHERE NOT is_open")
     assert (job, msgspec.msgpack.decode(data, type=State)) == (b"job", state)
+
+
+async def test_batches_that_keep_coming_are_written_though_nobody_waits(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(ledger_module, "GROUP_WAIT_SECONDS", 0.1)
+    monkeypatch.setattr(ledger_module, "GROUP_SECONDS_MAX", 0.2)
+    network = Network()
+    async with Ledger.open(tmp_path / "l", network.id) as ledger:
+        ledger.append(network.make_genesis_batch())
+        await ledger.flush()
+        ledger._hurry = trio.Event()
+        with trio.fail_after(20):
+            while ledger._queue.durable < 2:
+                ledger.append(network.make_batch(0))
+                await trio.lowlevel.checkpoint()

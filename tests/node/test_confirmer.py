@@ -6,8 +6,16 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from crdt.facts import AuctionEnded, Exported, Paid
-from node.consensus.confirmer import QUIET_SECONDS, SHARING_BATCHES, Confirmer, is_due
+from crdt.facts import AuctionEnded, BidCommitted, Exported, Paid
+from node.consensus.confirmer import (
+    QUIET_SECONDS,
+    SHARING_BATCHES,
+    Confirmer,
+    choose_quiet_s,
+    is_due,
+)
+from protocols.pbft.catch_up import STATUS_STUCK_MS
+from protocols.step import Executed
 from tests.crdt.samples import KINDS, make_facts
 
 ONE, OTHER = b"1" * 16, b"2" * 16
@@ -68,3 +76,17 @@ async def test_a_busy_committee_does_not_hold_up_a_quiet_one(nursery, autojump_c
         rig.note(position)
         await trio.sleep(QUIET_SECONDS / 2)
     assert rig.told == [(OTHER, 5)]
+
+
+async def test_the_steps_of_a_task_share_the_head_of_the_last(nursery, autojump_clock):
+    def choose(*kinds):
+        facts = tuple(make_facts(kind)[1] for kind in kinds)
+        return choose_quiet_s(Executed(ONE, 1, b"", 0, (), (), (), None, facts))
+
+    assert choose() == choose(Paid) == QUIET_SECONDS
+    rig = Rig(nursery)
+    for position in range(1, 7):
+        rig.confirmer.note(ONE, position, is_due=False, quiet_s=choose(Paid, BidCommitted))
+        await trio.sleep(2 * QUIET_SECONDS)
+    await trio.sleep(STATUS_STUCK_MS / 1000 - 2 * QUIET_SECONDS)  # members would ask for it then
+    assert rig.told == [(ONE, 6)]
