@@ -2,6 +2,9 @@
 
 What a peer sends is put into a bounded queue and handled by one task, so a slow disk holds up blobs
 and never consensus.
+
+A small blob is sent right behind its offer. The receiver takes it as the answer to a want that it
+then need not send; one that has sent the want already ignores the second answer.
 """
 
 import contextlib
@@ -14,7 +17,7 @@ from identity.errors import EconodeError
 from identity.keys import compute_peer_id
 from node.logger.lines import about
 from node.machine.beat import await_beat
-from node.replication.async_blob_store import AsyncBlobStore
+from node.replication.async_blob_store import SMALL_BYTES, AsyncBlobStore
 from node.replication.blob_store import (
     BlobAbsent,
     BlobCorrupt,
@@ -26,6 +29,9 @@ from protocols.blob_messages import (
     Action,
     Answer,
     Begin,
+    BlobChunk,
+    BlobOffer,
+    BlobWant,
     Complete,
     Failed,
     Lookup,
@@ -73,6 +79,8 @@ class Blobs:
         self._writers: dict[bytes, Writer] = {}
         self._whole: list[Writer] = []
         """Blobs whose last chunk has come; they are finished together."""
+        self._wants: dict[bytes, Send] = {}
+        """By small blob, its want, which waits for the messages that came with the offer."""
         self._fetched: dict[bytes, trio.Event] = {}
         self._failed: dict[bytes, str] = {}
         self._offered: dict[tuple[bytes, bytes], tuple[trio.Event, list[bool]]] = {}
@@ -91,6 +99,9 @@ class Blobs:
                         await self._do_all(self._work_out.receive_nowait()())
                     while self._whole:
                         await self._do_all(await self._complete())
+                    wants, self._wants = self._wants, {}
+                    for want in wants.values():
+                        self._send(want.peer, want.message)
             finally:
                 for writer in (*self._writers.values(), *self._whole):
                     writer.abort()
@@ -199,7 +210,7 @@ class Blobs:
     async def _do(self, action: Action) -> list[Action]:
         match action:
             case Send():
-                self._send(action.peer, action.message)
+                await self._pass_on(action)
             case Lookup():
                 held = self.store.store.has(action.digest)
                 answer = Answer.HELD if held else Answer.WANTED
@@ -232,6 +243,18 @@ class Blobs:
                 )
         return []
 
+    async def _pass_on(self, send: Send) -> None:
+        peer, message = send.peer, send.message
+        if type(message) is BlobWant and message.offset == 0 and message.size <= SMALL_BYTES:
+            self._wants[message.digest] = send
+            return
+        self._send(peer, message)
+        is_pushed = (peer, message.digest) in self._offered
+        if type(message) is BlobOffer and is_pushed and 0 < message.size <= SMALL_BYTES:
+            with contextlib.suppress(BlobAbsent, BlobError):  # the want is told that it is missing
+                data = await self.store.read(message.digest, 0, message.size)
+                self._send(peer, BlobChunk(digest=message.digest, offset=0, data=data))
+
     async def _read(self, action: Read) -> list[Action]:
         try:
             data = await self.store.read(action.digest, action.offset, action.size)
@@ -252,6 +275,7 @@ class Blobs:
         return []
 
     async def _write(self, action: Write) -> list[Action]:
+        self._wants.pop(action.digest, None)
         writer = self._writers.get(action.digest)
         if writer is None:
             return []

@@ -1,5 +1,6 @@
 """Receipts: members sign that they hold the inputs of tasks, before the tasks are opened."""
 
+from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping
 
 import trio
@@ -39,7 +40,8 @@ class Receipts:
         self._key = key
         self._blobs = blobs
         self._send = send
-        self._answers: dict[bytes, list[bytes]] = {}
+        self._answers: dict[bytes, dict[bytes, StorageReceipt]] = {}
+        """By member that was asked, its checked receipts."""
         self._arrived = trio.Event()
         self._asking = trio.Lock()
 
@@ -56,9 +58,9 @@ class Receipts:
                     answer = self._sign(held).data
                     self._send(peer, GiveReceipt(committee=self._committee.id, receipt=answer))
             case GiveReceipt():
-                signer, _ = check_receipt(self._committee, message.receipt)
+                signer, receipt = check_receipt(self._committee, message.receipt)
                 if signer == peer and peer in self._answers:
-                    self._answers[peer].append(message.receipt)
+                    self._answers[peer][message.receipt] = receipt
                     self._arrived.set()
 
     async def gather(self, blobs: Mapping[bytes, int], members: Collection[bytes]) -> list[bytes]:
@@ -81,7 +83,7 @@ class Receipts:
         own: list[bytes],
     ) -> list[bytes]:
         needed = self._committee.f + 1
-        self._answers = {peer: [] for peer in members}
+        self._answers = {peer: {} for peer in members}
         for peer in members:
             held = tuple(digest for digest in sorted(blobs) if peer in holders[digest])
             if held:
@@ -114,12 +116,11 @@ class Receipts:
         return holders
 
     def _is_covered(self, blobs: Iterable[bytes], own: list[bytes], needed: int) -> bool:
-        held: dict[bytes, set[bytes]] = {digest: set() for digest in blobs}
-        for data in [*own, *(a for answers in self._answers.values() for a in answers)]:
-            signer, receipt = check_receipt(self._committee, data)
-            for digest in receipt.blobs:
-                held.setdefault(digest, set()).add(signer)
-        return all(len(held[digest]) >= needed for digest in blobs)
+        """`own` is this node's receipt for all `blobs`, if it is a member."""
+        holders: Counter[bytes] = Counter()
+        for answers in self._answers.values():
+            holders.update({digest for receipt in answers.values() for digest in receipt.blobs})
+        return all(len(own) + holders[digest] >= needed for digest in blobs)
 
     def _sign(self, blobs: Iterable[bytes]) -> Statement:
         committee = self._committee

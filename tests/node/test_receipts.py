@@ -9,7 +9,7 @@ import trio
 from identity import envelope, schema
 from identity.envelope import Context
 from identity.keys import PrivateKey
-from node.replication.receipts import Receipts
+from node.replication.receipts import NotHeld, Receipts
 from protocols.committee import Committee
 from protocols.economy.operations.operation import RECEIPT_KIND, StorageReceipt
 from protocols.economy.operations.receipts import check_receipt
@@ -76,3 +76,17 @@ async def test_two_questions_at_once_get_their_own_answers(autojump_clock):
         signers = {check_receipt(COMMITTEE, data)[0] for data in found[blob]}
         assert len(signers) > COMMITTEE.f
         assert all(blob in check_receipt(COMMITTEE, data)[1].blobs for data in found[blob])
+
+
+async def test_a_member_that_answers_often_is_one_holder(autojump_clock, nursery):
+    others, blobs = [key.public for key in OTHERS], {bytes(32): 1}
+
+    async def answer(peer, want):
+        for more in ((), (b"1" * 32,), (bytes(32),)) if peer == others[0] else ():
+            wider = WantReceipt(committee=COMMITTEE.id, blobs=want.blobs + more)
+            receipts.handle(peer, give(peer, wider))
+
+    outsider = PrivateKey(bytes(32))
+    receipts = Receipts(lambda: COMMITTEE, outsider, Held(), partial(nursery.start_soon, answer))
+    with pytest.raises(NotHeld):
+        await receipts.gather(blobs, others)
