@@ -31,10 +31,13 @@ LOOK_SECONDS = 0.05
 LISTS_CACHED_MAX = 1_024
 
 
-async def gather_supply(place: Place, capability: bytes, verification: Verification) -> Supply:
-    """The supply now; waits a moment while too few prices are known and more are on their way."""
+async def gather_supply(
+    place: Place, capability: bytes, verification: Verification, *, only_to_quote: bool = False
+) -> Supply:
+    """The supply now; waits a moment while too few prices are known and more are on their way.
+    `only_to_quote`: recent awards, which take a search of all tasks, are left out if no quote can
+    depend on them."""
     directory, me = place.node.logs.directory, place.node.key.public
-    recent = await place.node.ledger.read_prices(place.id, capability, RECENT_MAX)
     until = trio.current_time() + PRICES_SECONDS_MAX
     while True:
         state = place.chain.state
@@ -42,8 +45,12 @@ async def gather_supply(place: Place, capability: bytes, verification: Verificat
         coming = [each for each in supply.sellers if each.cost is None and not each.hint]
         known = supply.list_asks(0, only_members=verification == "exact")
         if not coming or len(known) >= state.books.agreeing_min or trio.current_time() >= until:
-            return Supply(supply.sellers, recent, supply.is_fuelled)
+            break
         await trio.sleep(LOOK_SECONDS)
+    if only_to_quote and supply.is_priced():
+        return supply
+    recent = await place.node.ledger.read_prices(place.id, capability, RECENT_MAX)
+    return Supply(supply.sellers, recent, supply.is_fuelled)
 
 
 def read_supply(

@@ -304,9 +304,9 @@ class CommitteeService(TaskService):
         entries from there on."""
         while True:
             more = self.news.get_next()
-            if (last := self.news.last) is not None and last.position == position:
-                entry = self._describe_entry(last.entry, last.facts)
-                return service.LogPage(entries=(entry,), next=position + 1, not_held=())
+            if recent := self.news.list_recent(position, limit):
+                entries = tuple(self._describe_entry(each.entry, each.facts) for each in recent)
+                return service.LogPage(entries=entries, next=recent[-1].position + 1, not_held=())
             if position <= self._place.chain.get_position():
                 await self._node.ledger.flush()
                 page = await self.facts(position, limit)

@@ -1,11 +1,14 @@
 """Lets callers wait until a committee's log has grown."""
 
+from collections import deque
+
 import trio
 
 from node.place import Place
 from protocols.step import Certified, Executed
 
 SETTLE_SECONDS_MAX = 1.0
+RECENT_BATCHES_MAX = 4
 
 
 class LogNews:
@@ -13,19 +16,29 @@ class LogNews:
 
     def __init__(self, place: Place) -> None:
         self._place = place
-        self.last: Executed | None = None
-        """The newest batch: who keeps up with the log need not wait for the ledger."""
+        self._recent: deque[Executed] = deque(maxlen=RECENT_BATCHES_MAX)
         self._executed = trio.Event()
         self._certified = trio.Event()
         self._proven = place.seat.core.heads.certified
         place.node.driver.add_listener(place.id, self)
 
+    @property
+    def last(self) -> Executed | None:
+        """The newest batch, if this process has executed it."""
+        return self._recent[-1] if self._recent else None
+
+    def list_recent(self, position: int, limit: int) -> list[Executed]:
+        """Batches from `position` on, if that is one of the newest: who keeps up with the log need
+        not wait for the ledger."""
+        later = [each for each in self._recent if each.position >= position]
+        return later[:limit] if later and later[0].position == position else []
+
     def on_executed(self, executed: Executed) -> None:
-        self.last = executed
+        self._recent.append(executed)
         self._announce()
 
     def on_transferred(self, _: object) -> None:
-        self.last = None
+        self._recent.clear()
         self._announce()
 
     def _announce(self) -> None:

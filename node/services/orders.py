@@ -28,10 +28,13 @@ def explained() -> Iterator[None]:
         raise explain_reason(refused.reason) from None
 
 
-async def order(place: Place, body: AnyBody) -> Ordered:
-    """Have an operation executed. Raises Problem for one that is refused."""
+async def order(place: Place, body: AnyBody, *, is_last: bool = False) -> Ordered:
+    """Have an operation executed. Raises Problem for one that is refused. `is_last`: the request
+    does nothing more but respond."""
     _check_open(place)
-    return await finish(place, await once.submit(place, body))
+    ordered = await once.submit(place, body)
+    # The response to a request with a key is stored before it is sent, and the batch with it.
+    return await finish(place, ordered, must_flush=not is_last or once.ASKED.get() is None)
 
 
 async def order_transfer(place: Place, transfer: Transfer) -> Ordered:
@@ -73,11 +76,12 @@ def tell_fact(ordered: Ordered, is_told: Callable[[Fact], bool]) -> Executed:
     )
 
 
-async def finish(place: Place, ordered: Ordered) -> Ordered:
+async def finish(place: Place, ordered: Ordered, *, must_flush: bool = True) -> Ordered:
     """Wait until what was sent is executed. Raises Problem when it is refused."""
     try:
         await ordered.wait()
-        await place.node.ledger.flush()  # what is asked next is read from there
+        if must_flush:
+            await place.node.ledger.flush()  # what is asked next is read from there
     except Rejection as refused:
         raise explain_refusal(refused) from None
     return ordered

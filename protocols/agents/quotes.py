@@ -64,6 +64,11 @@ class Supply:
             if each.cost is not None and (each.is_member or not only_members)
         )
 
+    def is_priced(self) -> bool:
+        """Whether all sellers' prices are known, a member's among them. Quotes then guess none."""
+        is_known = all(each.cost is not None for each in self.sellers)
+        return is_known and any(each.is_member for each in self.sellers)
+
     def get_usual(self) -> int | None:
         """The median of the recent awards."""
         return sorted(self.recent)[len(self.recent) // 2] if self.recent else None

@@ -135,3 +135,11 @@ def test_a_price_list_gives_the_same_asks_to_its_reader():
     costs = {bytes([n]) * 32: Cost(10, 1, 100_000, 3, per_mib=2**62 * (n % 2)) for n in range(64)}
     assert decode_prices(encode_prices(costs)) == costs
     assert compute_ask(costs[bytes(32)], 2_049, 17_000) == 20
+
+
+def test_recent_awards_count_only_while_a_price_is_missing():
+    supplies = [sell(10), sell(10, 20, outsiders=[5]), sell(None), sell(10, None), sell()]
+    supplies.append(sell(outsiders=[5]))
+    assert [supply.is_priced() for supply in supplies] == [True, True] + 4 * [False]
+    for supply in supplies:
+        assert (quote(supply) == quote(replace(supply, recent=[900]))) == supply.is_priced()

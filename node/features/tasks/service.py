@@ -81,9 +81,8 @@ class TaskService:
                 remedy="see `econode peers`: are enough members connected?",
                 status=503,
             ) from None
-        ordered = await order(
-            self._place, OpenTasks(tuple(specs), tuple(receipts), wanted.options.pool)
-        )
+        body = OpenTasks(tuple(specs), tuple(receipts), wanted.options.pool)
+        ordered = await order(place, body, is_last=True)
         nonce = ordered.request.operation.nonce
         ids = [
             compute_task_id(node.network, place.id, node.key.public, nonce, i).hex()

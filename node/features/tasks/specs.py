@@ -33,7 +33,8 @@ async def make_specs(place: Place, wanted: TaskBatch | FundingRequest) -> list[T
     found = {}
     for name in dict.fromkeys(task.capability for task in wanted.tasks):
         chosen = choose_for(place, name, wanted.options.get_verification())
-        found[name] = chosen, await gather_supply(place, chosen.id, chosen.verification)
+        supply = await gather_supply(place, chosen.id, chosen.verification, only_to_quote=True)
+        found[name] = chosen, supply
     specs: list[TaskSpec] = []
     for task in wanted.tasks:
         try:
