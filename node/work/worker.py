@@ -64,7 +64,7 @@ REPLY = struct.Struct(">cI")
 
 SEVERAL = "*"
 COUNT = struct.Struct(">I")
-SEVERAL_S = 0.1
+SEVERAL_S = 0.5
 SEVERAL_BYTES = 1 << 20
 """No further input of a request is begun after so long, or after so much output."""
 

@@ -24,6 +24,9 @@ DEADLINE_PARTS = 8
 SPOT_PACKS_HELD, SPOT_RUN_US_MAX = 2, 8_000_000
 """With spot checks a pack grows until every seller's bond covers so many at once, unless it would
 then run longer than this."""
+SPOT_RUN_US_MIN = 4_000_000
+"""A pack with spot checks aims at SPOT_RUN_US_MAX, and falls to this: it takes more batches than
+another, and only one run."""
 
 
 @dataclass(slots=True)
@@ -93,23 +96,24 @@ def _list_bounds(
 ) -> dict[str, int]:
     """`fewest`: smaller packs need larger bonds than some sellers have."""
     count = sum(each.items for each in timed)
+    is_spot = bool(timed[-1].opened.terms.checks)
+    run_us, run_us_min = (SPOT_RUN_US_MAX, SPOT_RUN_US_MIN) if is_spot else (RUN_US, RUN_US_MIN)
     item_us = max(1, _estimate_us(timed))
     item_bytes = max(
         compute_item_bytes(max(each.opened.input_bytes, each.output_bytes), each.items)
         for each in timed
     )
     bounds = {
-        "the run time": RUN_US // item_us,
+        "the run time": run_us // item_us,
         "the few runs that were measured": GROWTH * count,
         "the size of inputs and outputs": PACK_BYTES_MAX // max(1, item_bytes),
         "the deadline": 1_000 * timed[-1].duration_ms // DEADLINE_PARTS // item_us,
         "the largest pack": PACK_ITEMS_MAX,
     }
     if left is not None:
-        bounds["the inputs that are left"] = max(-(-left // slots), RUN_US_MIN // item_us)
-    if fewest * item_us <= SPOT_RUN_US_MAX:
-        for name in bounds.keys() & {"the run time", "the inputs that are left"}:
-            bounds[name] = max(bounds[name], fewest)
+        bounds["the inputs that are left"] = max(-(-left // slots), run_us_min // item_us)
+        if fewest * item_us <= SPOT_RUN_US_MAX:
+            bounds["the inputs that are left"] = max(bounds["the inputs that are left"], fewest)
     return bounds
 
 

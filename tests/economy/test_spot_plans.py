@@ -37,11 +37,11 @@ def test_short_items_are_packed_until_the_smallest_bond_covers_two_packs():
     sizes = {}
     for checks in ({}, {"checks": "spot"}):
         town.run(town.open("alice", 1, 16 * 50, items=16, check_fee=16, **checks))
-        for item_us in (50_000, 1_000_000):
+        for item_us, left in ((50_000, None), (50_000, 10), (500_000, None), (500_000, 10)):
             earlier = [Measured(town.of(facts.TaskOpened)[-1], 3_600_000, 16 * item_us)]
-            sizes[bool(checks), item_us] = choose_pack_size(town.state, earlier, None, 10**9).items
-    assert (sizes[False, 50_000], sizes[True, 50_000]) == (100, 108)
-    assert sizes[True, 1_000_000] == sizes[False, 1_000_000]
+            size = choose_pack_size(town.state, earlier, left, 10**9).items
+            sizes.setdefault(bool(checks), []).append(size)
+    assert sizes == {False: [100, 40, 10, 4], True: [160, 108, 16, 8]}
 
 
 def test_the_budget_falls_to_what_the_least_bond_covers_as_far_as_the_asks_allow():
