@@ -238,7 +238,7 @@ class Backup(Bench):
         nursery.start_soon(self.account._spread_in_time)
         ordered = self.submit()
         self.queue.run()
-        await trio.sleep(took_s)
+        ordered.submitted_at -= took_s
         self.account.on_executed(self.execute(ordered.request))
         return self
 
