@@ -169,7 +169,7 @@ class Account:
 
     async def _spread_in_time(self) -> None:
         while True:
-            with self._spreading:
+            with trio.CancelScope(deadline=self._spreading.deadline) as self._spreading:
                 await trio.sleep_forever()
             self._spreading, self._is_quick = trio.CancelScope(), False
             self._driver.post(self._send_unsent)
