@@ -108,7 +108,8 @@ Bundles = Annotated[tuple[BundleBid, ...], msgspec.Meta(min_length=1, max_length
 class AuctionBid(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
     """One bidder's bid, as recorded in the result of an auction.
 
-    `time_ms` is when an open bid was ordered, 0 for a sealed one.
+    `time_ms` is when an english bid was ordered, or when a dutch clock showed the accepted price;
+    0 for a sealed bid.
     """
 
     bidder: Mentioned
@@ -172,7 +173,7 @@ class AuctionBidRevealed(AuctionFact, frozen=True, tag="auction_bid_revealed"):
 
 class BidPlaced(AuctionFact, frozen=True, tag="bid_placed"):
     """Records a public bid in an auction, which stands until a better one is placed. The bid may
-    have extended the auction's deadline."""
+    have extended an english auction's deadline, or shortened that of a dutch one."""
 
     bidder: Key
     weight_ppm: Amount

@@ -109,4 +109,4 @@ def _list_unsold(theirs: Any) -> frozenset[str]:
     """Fields of an auction that only facts contain (`protocols/economy/auctions/rows.py`)."""
     if theirs.state == "delivering":
         return DELIVERING
-    return frozenset({"bids"} if theirs.kind == "english" else ())
+    return frozenset({"bids"} if theirs.kind in ("english", "dutch") else ())

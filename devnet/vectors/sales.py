@@ -155,6 +155,16 @@ def sell_dutch(direction: str) -> Sale:
     return sale
 
 
+def held_acceptance() -> Village:
+    """Version 5: the primary holds back bob's acceptance of a dutch price, and orders a later one.
+    The inventories name bob, so the auction waits for him, and he wins at his price."""
+    sale = Sale("dutch", "forward", rules={"semantics": 5}, start=900, step=40, step_ms=100)
+    sale.village.act(("m2", AcceptPrice(sale.id, 600)), wait_ms=1_000)
+    sale.miss_deadline("auction_accept", *((name, ("bob",)) for name in ("m1", "m3", "m4")))
+    sale.village.act(("bob", AcceptPrice(sale.id, 800)))
+    return sale.village
+
+
 def sell_to_nobody(direction: str) -> Sale:
     """Nobody bids until the deadline."""
     sale = Sale("vickrey", direction)

@@ -6,6 +6,7 @@ import msgspec
 
 from crdt.facts import Awarded, OfferedQuote, VerifiersDrawn
 from devnet.vectors.places import digest
+from devnet.vectors.sales import held_acceptance
 from devnet.vectors.village import (
     CAPABILITY,
     FAIL,
@@ -341,5 +342,6 @@ LATER_STORIES: dict[str, Callable[[], Village]] = {
     "drawn-bidders": drawn_bidders,
     "reserved-cells": reserved_cells,
     "spot-checks": spot_checks,
+    "held-acceptance": held_acceptance,
 }
 """By newer versions of the rules: told as traces alone, so that other vectors stay as they are."""

@@ -24,6 +24,7 @@ from protocols.economy.operations.auctions import (
     RevealAuctionBid,
 )
 from protocols.economy.operations.operation import AnyBody, Operation
+from protocols.economy.semantics import WORK_SINCE
 from protocols.economy.state import EconomyState
 
 Bundles = tuple[BundleBid, ...]
@@ -218,7 +219,8 @@ class Trader:
         if due_ms is None:
             return None
         if due_ms <= now_ms:
-            return Act(auction, AcceptPrice(auction, price), bundles, want, deposit)
+            body = make_acceptance(state, auction, self.me, price, now_ms)
+            return Act(auction, body, bundles, want, deposit)
         plan.wake_ms = due_ms if plan.wake_ms is None else min(plan.wake_ms, due_ms)
         return None
 
@@ -243,6 +245,15 @@ class Trader:
             else:
                 first = middle + 1
         return first
+
+
+def make_acceptance(
+    state: EconomyState, auction: bytes, me: bytes, worst: int, now_ms: int
+) -> AcceptPrice:
+    """The acceptance of a dutch price that is `worst` or better at `now_ms`. From version 5 on it
+    names that price: `worst` would stand for an earlier, worse step of the clock."""
+    quote = state.quote(auction, me, now_ms) if state.committee.semantics >= WORK_SINCE else None
+    return AcceptPrice(auction, quote or worst)
 
 
 def count_units(bundles: Bundles) -> int:

@@ -7,6 +7,8 @@ auction truthful bidding is not a dominant strategy; in the english one it pays 
 value and no further (up to the increment).
 """
 
+from bisect import bisect_left
+
 from crdt.facts.auctions import AuctionTerms
 
 PPM = 1_000_000
@@ -63,3 +65,16 @@ def compute_dutch_price(terms: AuctionTerms, elapsed_ms: int, weight_ppm: int) -
     if terms.direction == "forward":
         return min(terms.cap, -(-clock * PPM // weight_ppm))
     return max(1, clock * weight_ppm // PPM)
+
+
+def find_dutch_step(terms: AuctionTerms, limit: int, weight_ppm: int) -> int | None:
+    """When the price for somebody of this weight first is `limit` or better, in milliseconds after
+    the opening; None if that is not within `bid_ms`."""
+
+    def is_good(elapsed_ms: int) -> bool:
+        price = compute_dutch_price(terms, elapsed_ms, weight_ppm)
+        return price <= limit if terms.direction == "forward" else price >= limit
+
+    steps = range(0, terms.bid_ms, terms.step_ms)
+    index = bisect_left(steps, True, key=is_good)
+    return steps[index] if index < len(steps) else None

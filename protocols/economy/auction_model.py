@@ -58,7 +58,7 @@ class Auction:
     """Listed bidders and their weights at the opening."""
     bids: dict[bytes, SealedBid] = field(default_factory=dict)
     placed: dict[bytes, AuctionBid] = field(default_factory=dict)
-    """english: the last bid of each bidder, the standing one last."""
+    """english: the last bid of each bidder, the standing one last. dutch: the standing one."""
     seed: bytes = bytes(32)
     agreements: dict[bytes, Agreement] = field(default_factory=dict)
     """By winner."""

@@ -70,6 +70,7 @@ VERSIONS = (
         "checks have a fee of their own, bad input is paid for, and a first wrong result "
         "costs a fine instead of the bond. One task may hold many inputs, "
         "of which verifiers may check a sample. Writers of cells can no longer end actors. "
+        "A dutch auction goes to the earliest price that was accepted, in whatever order. "
         "This version is a draft: later releases may change it "
         "and may not open its ledgers",
     ),

@@ -44,8 +44,8 @@ PRICES = st.sampled_from([1, 5, 9, 10, 11, 40, 99, 100, 101, 5_000, U63_MAX])
 class Checker:
     """A world with a twin that is dumped and loaded before each batch; both must agree."""
 
-    def __init__(self) -> None:
-        self.world = World(4, auctions_open_max=4)
+    def __init__(self, semantics: int = 1) -> None:
+        self.world = World(4, auctions_open_max=4, semantics=semantics)
         self.twin = self.reload(self.world.state)
         self.run([("alice", Transfer(self.world.keys["bob"], 2_000))], 0)
         self.sealed: dict[tuple[bytes, str], tuple[BundleBid, ...]] = {}
@@ -243,7 +243,7 @@ def take_stock(data: st.DataObject, checker: Checker) -> None:
 @settings(max_examples=20, suppress_health_check=[HealthCheck.too_slow], database=None)
 @given(st.data())
 def test_no_sequence_of_batches_breaks_the_rules(data: st.DataObject) -> None:
-    checker = Checker()
+    checker = Checker(data.draw(st.sampled_from([1, 5])))
     steps = ("open", "act", "act", "act", "act", "wait", "stock", "babble")
     for _ in range(data.draw(st.integers(1, 30))):
         match data.draw(st.sampled_from(steps)):

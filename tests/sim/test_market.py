@@ -60,6 +60,7 @@ SCENARIO_SEED = 5
 OTHER_SEEDS = {"idle_holder": 1, "withheld_delivery": 6, "repeating_liar": 6}
 """Where the attack comes to nothing in that one: nobody lets it, or the liar has won every task
 before its first strike, and cannot repeat its lie."""
+DUTCH_SEED = 2
 LASTING = ("staller", "slow_executor", "copying_verifier")
 QUICK = {
     "deposit_returned_twice": (22, "A5"),
@@ -145,6 +146,18 @@ def test_an_attack_does_not_pay(name):
         assert SHOWS[name](world, lambda kind: list_facts(world, kind))
     for each in (twin, world):
         assert len(list_facts(each, TaskEnded)) >= 10
+
+
+@pytest.mark.networks
+def test_holding_back_dutch_acceptances_pays_only_before_version_5():
+    gains = {}
+    for version in (4, 5):
+        plan = make_former(DUTCH_SEED, "late_dutch_leader", version=version)
+        twin, world, gain = run_pair(plan)
+        assert twin.referee.violations == world.referee.violations == []
+        assert world.view_changes
+        gains[version] = gain - compute_luck(twin, world)
+    assert gains[4] > 0 >= gains[5]
 
 
 def sum_prices(world, name):

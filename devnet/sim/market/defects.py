@@ -324,6 +324,15 @@ DEFECTS: tuple[Defect, ...] = (
         ),
     ),
     make(
+        "dutch_ends_at_once",
+        "the first acceptance that the primary orders ends a dutch auction",
+        (
+            "protocols.economy.auctions.bids:accept_price",
+            "if books.semantics >= WORK_SINCE:",
+            "if False:",
+        ),
+    ),
+    make(
         "no_soft_close",
         "a late english bid moves the end by nothing",
         (

@@ -52,7 +52,11 @@ def choose_setting(seed: int, attack: str | None) -> Setting:
         if tried.needs_workload:
             return Setting(is_plain=tried.is_plain)
         is_plain = bool(tried.sells or tried.tunes)
-        settings = {each: weight for each, weight in PAIRS.items() if each.is_plain or not is_plain}
+        settings = {
+            each: weight
+            for each, weight in PAIRS.items()
+            if (each.is_plain or not is_plain) and each.semantics >= tried.since
+        }
     rng = random.Random(f"market/{seed}/{attack or ''}/setting")
     return rng.choices(list(settings), list(settings.values()))[0]
 

@@ -28,6 +28,7 @@ from node.problem import Problem, not_found
 from node.schemas.refusals import explain_reason
 from node.services.log_news import LogNews
 from node.services.orders import explained, finish, order
+from protocols.agents.plan_auctions import make_acceptance
 from protocols.agents.quotes import Wanted
 from protocols.agents.task_plan import make_demand, plan_tasks
 from protocols.auction.bundles import find_fault
@@ -43,7 +44,6 @@ from protocols.economy.auctions.terms import (
 )
 from protocols.economy.operations.auctions import (
     AcceptDelivery,
-    AcceptPrice,
     CancelAuction,
     CommitAuctionBid,
     Deliver,
@@ -195,12 +195,13 @@ class AuctionService:
                 CommitAuctionBid(view.auction, seal), view.auction, bundles
             )
             return _describe_bid(view, "sealed", await finish(self._place, ordered))
-        self._check_open_price(view, price)
+        now_ms = self._place.estimate_agreed_ms()
+        self._check_open_price(view, price, now_ms)
         if view.stage == "auction_bid":
             ordered = await order(self._place, PlaceBid(view.auction, price))
             return _describe_bid(view, "placed", ordered)
-        ordered = await order(self._place, AcceptPrice(view.auction, price))
-        return _describe_bid(view, "accepted", ordered)
+        body = make_acceptance(self._place.chain.state, view.auction, self._me, price, now_ms)
+        return _describe_bid(view, "accepted", await order(self._place, body))
 
     async def cancel(self, prefix: str) -> schemas.AuctionSummary:
         view = self._get_open(await self._find(prefix))
@@ -298,11 +299,11 @@ class AuctionService:
                 least = f"at least {limit}" if forward else f"at most {limit}"
                 raise explain_reason("price_out_of_range", f"the bid must be {least}")
 
-    def _check_open_price(self, view: AuctionView, price: int) -> None:
+    def _check_open_price(self, view: AuctionView, price: int, now_ms: int) -> None:
         state, terms = self._place.chain.state, view.terms
         if view.standing == self._me:
             raise explain_reason("already_best")
-        quote = state.quote(view.auction, self._me, self._place.estimate_agreed_ms())
+        quote = state.quote(view.auction, self._me, now_ms)
         forward = terms.direction == "forward"
         english = view.stage == "auction_bid"
         if quote is None:

@@ -8,10 +8,10 @@ from crdt.facts.auctions import (
     BidPlaced,
 )
 from protocols.auction import bundles, open_prices
-from protocols.auction.commit_reveal import compute_auction_commitment
+from protocols.auction.commit_reveal import compute_auction_commitment, compute_draw
 from protocols.economy.auction_model import Auction, SealedBid
 from protocols.economy.auctions import floods
-from protocols.economy.auctions.phases import check_bidder, enter_phase, extend_phase
+from protocols.economy.auctions.phases import check_bidder, enter_phase, extend_phase, shorten_phase
 from protocols.economy.auctions.results import end_auction, end_sealed
 from protocols.economy.auctions.terms import SEALED_KINDS, compute_bid_deposit, count_bidders_max
 from protocols.economy.books import Books, Part, compute_moves
@@ -22,6 +22,12 @@ from protocols.economy.operations.auctions import (
     PlaceBid,
     RevealAuctionBid,
 )
+from protocols.economy.semantics import WORK_SINCE
+
+CLOSING_MS = 500
+"""From version 5 on a dutch auction is overdue this long after its clock reached an accepted price.
+Rivals' acceptances of that price then reach the members in time, even if the agreed time is ahead.
+"""
 
 
 def commit(books: Books, auction: Auction, signer: bytes, item: CommitAuctionBid) -> None:
@@ -106,17 +112,13 @@ def place_bid(books: Books, auction: Auction, signer: bytes, item: PlaceBid) -> 
     if not open_prices.is_within(terms, item.price):
         raise Refused("price_out_of_range")
     standing = get_standing(auction)
-    moves: list[Part] = []
     if standing is not None:
         if standing.bidder == signer:
             raise Refused("already_best")
         price = standing.bundles[0].price
         if not open_prices.beats(terms, item.price, weight_ppm, (price, standing.weight_ppm)):
             raise Refused("bid_too_small")
-        freed = compute_open_deposit(books, auction, price)
-        moves.append((standing.bidder, "locked", standing.bidder, "free", freed))
-    deposit = compute_open_deposit(books, auction, item.price)
-    books.require_free(signer, deposit)
+    moves = _lock_open_deposit(books, auction, signer, item.price)
     auction.placed.pop(signer, None)
     if len(auction.placed) >= books.parameters.auction_bidders_max:
         del auction.placed[next(iter(auction.placed))]  # the worst: it can never win any more
@@ -126,35 +128,83 @@ def place_bid(books: Books, auction: Auction, signer: bytes, item: PlaceBid) -> 
         terms, auction.opened_ms, auction.stage_deadline_ms, books.time_ms
     )
     extend_phase(books, auction, end_ms)
+    _record_placed(books, auction, auction.placed[signer], moves)
+
+
+def _lock_open_deposit(books: Books, auction: Auction, signer: bytes, price: int) -> list[Part]:
+    """The moves that free the standing bid's deposit and lock that of a new one. Raises Refused."""
+    moves: list[Part] = []
+    if (standing := get_standing(auction)) is not None:
+        freed = compute_open_deposit(books, auction, standing.bundles[0].price)
+        moves.append((standing.bidder, "locked", standing.bidder, "free", freed))
+    deposit = compute_open_deposit(books, auction, price)
+    books.require_free(signer, deposit)
+    return [*moves, (signer, "free", signer, "locked", deposit)]
+
+
+def _record_placed(books: Books, auction: Auction, bid: AuctionBid, moves: list[Part]) -> None:
     books.emit(
         BidPlaced(
             auction=auction.id,
-            bidder=signer,
-            weight_ppm=weight_ppm,
-            price=item.price,
-            deadline_ms=end_ms,
-            moves=compute_moves(*moves, (signer, "free", signer, "locked", deposit)),
+            bidder=bid.bidder,
+            weight_ppm=bid.weight_ppm,
+            price=bid.bundles[0].price,
+            deadline_ms=auction.stage_deadline_ms,
+            moves=compute_moves(*moves),
         )
     )
 
 
 def accept_price(books: Books, auction: Auction, signer: bytes, item: AcceptPrice) -> None:
-    """Take the price of a dutch auction as it is at the time of this batch. Raises Refused."""
+    """Take an acceptance in a dutch auction. Before version 5 it ends the auction, at the price of
+    this batch's time. Raises Refused."""
     terms = auction.terms
     if auction.stage != "auction_accept":
         raise Refused("too_late" if terms.kind == "dutch" else "not_dutch")
     weight_ppm = check_bidder(books, auction, signer)
+    if books.semantics >= WORK_SINCE:
+        _place_acceptance(books, auction, signer, item.limit, weight_ppm)
+        return
     elapsed_ms = books.time_ms - auction.opened_ms
     price = open_prices.compute_dutch_price(terms, elapsed_ms, weight_ppm)
     worse = price > item.limit if terms.direction == "forward" else price < item.limit
     if worse:
         raise Refused("price_beyond_limit")
-    deposit = compute_open_deposit(books, auction, price)
-    books.require_free(signer, deposit)
+    locked = _lock_open_deposit(books, auction, signer, price)
     single = bundles.make_single(price)
     auction.placed[signer] = AuctionBid(signer, weight_ppm, single, books.time_ms)
-    locked: tuple[Part, ...] = ((signer, "free", signer, "locked", deposit),)
     end_auction(books, auction, tuple(auction.placed.values()), locked)
+
+
+def _place_acceptance(
+    books: Books, auction: Auction, signer: bytes, limit: int, weight_ppm: int
+) -> None:
+    """Let an acceptance stand at the first step of the clock that meets its limit. The time and the
+    order of batches, which the primary chooses, change neither its price nor its rank."""
+    terms = auction.terms
+    elapsed_ms = open_prices.find_dutch_step(terms, limit, weight_ppm)
+    if elapsed_ms is None:
+        raise Refused("price_beyond_limit")
+    if signer in auction.placed:
+        raise Refused("already_best")
+    if elapsed_ms > find_last_winning_ms(auction, signer):
+        raise Refused("too_late")
+    price = open_prices.compute_dutch_price(terms, elapsed_ms, weight_ppm)
+    moves = _lock_open_deposit(books, auction, signer, price)
+    bid = AuctionBid(signer, weight_ppm, bundles.make_single(price), auction.opened_ms + elapsed_ms)
+    auction.placed = {signer: bid}
+    shorten_phase(books, auction, max(bid.time_ms + CLOSING_MS, books.time_ms + 1))
+    _record_placed(books, auction, bid, moves)
+
+
+def find_last_winning_ms(auction: Auction, bidder: bytes) -> int:
+    """The last moment of a dutch clock whose price `bidder` can still win with, in milliseconds
+    after the opening; negative if there is none. A draw decides within one step."""
+    standing = get_standing(auction)
+    if standing is None:
+        return auction.terms.bid_ms - 1
+    mine, other = (compute_draw(b"dutch", auction.id, key) for key in (bidder, standing.bidder))
+    return standing.time_ms - auction.opened_ms - (mine > other)
 
 
 def close_open(books: Books, auction: Auction) -> None:

@@ -128,6 +128,13 @@ def extend_phase(books: Books, auction: Auction, deadline_ms: int) -> None:
         books.schedule(auction, deadline_ms)
 
 
+def shorten_phase(books: Books, auction: Auction, deadline_ms: int) -> None:
+    """Move the end of the phase to `deadline_ms`, which is in the future, if that is earlier."""
+    if deadline_ms < auction.stage_deadline_ms:
+        auction.stage_deadline_ms = deadline_ms
+        books.schedule(auction, deadline_ms)
+
+
 def set_overdue(books: Books, auction: Auction) -> None:
     """The deadline has passed: members are asked for inventories."""
     books.mark_overdue(auction)

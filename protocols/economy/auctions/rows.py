@@ -1,6 +1,6 @@
 """The ledger's rows of general auctions under way, made from the state instead of from the facts.
 
-A node that starts from a state has not seen the facts before it: an english auction counts the bids
+A node that starts from a state has not seen the facts before it: an open auction counts the bids
 that the state still holds, and agreements that have ended are not among the winners.
 """
 

@@ -9,8 +9,9 @@ from protocols.economy.auction_model import (
     SolutionWanted,
     list_opened,
 )
-from protocols.economy.auctions.bids import get_standing
+from protocols.economy.auctions.bids import find_last_winning_ms, get_standing
 from protocols.economy.books import Books
+from protocols.economy.semantics import WORK_SINCE
 from protocols.genesis import PPM
 
 _DUTIES: dict[str, AuctionDutyKind] = {
@@ -24,7 +25,7 @@ _DUTIES: dict[str, AuctionDutyKind] = {
 def view_auction(books: Books, auction: Auction) -> AuctionView:
     terms, standing = auction.terms, get_standing(auction)
     price = standing.bundles[0].price if standing else None
-    if auction.stage == "auction_accept":
+    if auction.stage == "auction_accept" and standing is None:
         price = compute_dutch_price(terms, books.time_ms - auction.opened_ms, PPM)
     return AuctionView(
         auction=auction.id,
@@ -44,12 +45,18 @@ def view_auction(books: Books, auction: Auction) -> AuctionView:
 
 def quote_price(books: Books, auction: Auction, bidder: bytes, now_ms: int) -> int | None:
     """What `bidder` must bid in an english auction for its bid to stand, or what it pays (is paid)
-    if it accepts the price of a dutch one at the agreed time `now_ms`. None in others, and where
-    no further bid can stand."""
+    if it accepts the price of a dutch one at the agreed time `now_ms`: an earlier price if a rival
+    has accepted. None in others, and where no further bid can stand."""
     terms = auction.terms
     weight_ppm = auction.weights.get(bidder) or books.reputation.weight_ppm(bidder)
     if auction.stage == "auction_accept":
-        return compute_dutch_price(terms, now_ms - auction.opened_ms, weight_ppm)
+        elapsed_ms = now_ms - auction.opened_ms
+        if books.semantics >= WORK_SINCE:
+            last_ms = find_last_winning_ms(auction, bidder)
+            if last_ms < 0 or bidder in auction.placed:
+                return None
+            elapsed_ms = min(elapsed_ms, last_ms)
+        return compute_dutch_price(terms, elapsed_ms, weight_ppm)
     if auction.stage != "auction_bid":
         return None
     standing = get_standing(auction)

@@ -49,8 +49,8 @@ class PlaceBid(Body, frozen=True, tag="place_bid"):
 
 
 class AcceptPrice(Body, frozen=True, tag="accept_price"):
-    """Accept the price that a dutch auction has at the time of the batch, if it is `limit` or
-    better."""
+    """Accept a price of a dutch auction that is `limit` or better. From version 5 of the rules on
+    it is the first such price of the clock; before, the price at the time of the batch."""
 
     auction: Digest
     limit: Positive

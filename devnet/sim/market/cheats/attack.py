@@ -8,6 +8,7 @@ from crdt.facts.auctions import AuctionKind
 from devnet.sim.market.cheats.tasks import Honest
 from devnet.sim.market.parties.party import Party
 from devnet.sim.market.parties.plan import Extras
+from protocols.economy.semantics import FIRST
 
 Role = Literal["agent", "member", "requester", "spare", "stranger"]
 
@@ -46,6 +47,9 @@ class Attack:
     """Whether it occurs only under the newest rules, in worlds with queues."""
     is_plain: bool = False
     """Whether it is compared with its twin in plain worlds only, where checks pay best."""
+    since: int = FIRST
+    """The version of the rules that stopped it; it is not compared with its twin under earlier
+    ones, where it pays."""
 
     def get_party(self, name: str, *, attacking: bool) -> type[Party]:
         """The class of the party with this name."""

@@ -59,6 +59,7 @@ from devnet.sim.market.cheats.work import WORK_ATTACKS
 from devnet.sim.market.parties.goods import KINDS
 from devnet.sim.market.parties.party import Party
 from devnet.sim.market.parties.plan import Extras
+from protocols.economy.semantics import WORK_SINCE
 
 SEALED: tuple[AuctionKind, ...] = ("vickrey", "first_price", "multi_unit")
 _SPARE: dict[Role, type[Party]] = {"spare": Idle}
@@ -265,6 +266,7 @@ ATTACKS: dict[str, Attack] = {
             leader="censor_bids",
             sells=("dutch",),
             sets_draws_aside=True,
+            since=WORK_SINCE,
         ),
         Attack(
             "stingy_buyer",
@@ -372,7 +374,6 @@ ATTACKS: dict[str, Attack] = {
     )
 }
 
-KNOWN = frozenset({"lazy_judge", "late_dutch_leader"})
+KNOWN = frozenset({"lazy_judge"})
 """Attacks that pay. An opinion can only be checked against others' opinions, so a judge that agrees
-without looking is paid like those that look. A dutch price keeps falling while a leader holds back
-its rivals' acceptances, until it is replaced. See docs/testing.md."""
+without looking is paid like those that look. See docs/testing.md."""

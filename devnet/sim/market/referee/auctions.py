@@ -33,6 +33,7 @@ from protocols.economy.operations.auctions import (
     PlaceBid,
     RevealAuctionBid,
 )
+from protocols.economy.semantics import WORK_SINCE
 
 if TYPE_CHECKING:
     from devnet.sim.market.world import MarketWorld
@@ -46,6 +47,7 @@ WORDS = {
     AcceptDelivery: "answer",
 }
 Flows = Counter[tuple[bytes, str]]
+_DUTCH_CLOSING_MS = 500
 
 
 @dataclass
@@ -61,6 +63,8 @@ class Lots:
     weights: dict[bytes, int] = field(default_factory=dict)
     seed: bytes | None = None
     standing: tuple[bytes, int] | None = None
+    rank: tuple[int, bytes] | None = None
+    """Of the standing acceptance in a dutch auction: its step of the clock, and its draw."""
     owed: dict[bytes, tuple[bytes, int]] = field(default_factory=dict)
     """Lots and price of each winner whose delivery is pending."""
     delivered: set[bytes] = field(default_factory=set)
@@ -208,30 +212,52 @@ class Sales:
         self._check_weight(lots, fact.bidder, fact.weight_ppm)
         if fact.bidder == lots.opener:
             raise Breach("A2 recomputed", "the opener bids")
+        check = self._check_acceptance if terms.kind == "dutch" else self._check_raise
+        if fact.deadline_ms != check(fact, lots):
+            raise Breach("A1 timely words count", "a late bid that nobody can answer")
         due = Flows()
         if lots.standing is not None:
             other, price = lots.standing
-            weight = lots.weights[other]
-            if is_forward:
-                is_better = fact.price * fact.weight_ppm >= (price + terms.increment) * weight
-            else:
-                is_better = fact.price * weight <= (price - terms.increment) * fact.weight_ppm
-            if not is_better:
-                raise Breach("A2 recomputed", "a bid that is not better")
             freed = price if is_forward else self._compute_bid_deposit(terms)
             _pay(due, other, "locked", other, "free", freed)
         deposit = fact.price if is_forward else self._compute_bid_deposit(terms)
         _pay(due, fact.bidder, "free", fact.bidder, "locked", deposit)
         self._check_flows(fact, due)
+        lots.standing, lots.deadline_ms = (fact.bidder, fact.price), fact.deadline_ms
+
+    def _check_raise(self, fact: BidPlaced, lots: Lots) -> int:
+        """An english bid beats the standing one. Returns the deadline that follows from it."""
+        terms = lots.terms
+        if lots.standing is not None:
+            other, price = lots.standing
+            weight = lots.weights[other]
+            if terms.direction == "forward":
+                is_better = fact.price * fact.weight_ppm >= (price + terms.increment) * weight
+            else:
+                is_better = fact.price * weight <= (price - terms.increment) * fact.weight_ppm
+            if not is_better:
+                raise Breach("A2 recomputed", "a bid that is not better")
         now_ms, hard_ms = (
             self.world.state.time_ms,
             lots.opened_ms + terms.bid_ms + terms.extend_ms_max,
         )
         moved_ms = min(now_ms + terms.extend_ms, hard_ms)
-        end_ms = max(lots.deadline_ms, moved_ms) if moved_ms > now_ms else lots.deadline_ms
-        if fact.deadline_ms != end_ms:
-            raise Breach("A1 timely words count", "a late bid that nobody can answer")
-        lots.standing, lots.deadline_ms = (fact.bidder, fact.price), fact.deadline_ms
+        return max(lots.deadline_ms, moved_ms) if moved_ms > now_ms else lots.deadline_ms
+
+    def _check_acceptance(self, fact: BidPlaced, lots: Lots) -> int:
+        """A dutch acceptance has the first price that meets a limit which its bidder signed, and
+        ranks before the standing one. Returns the deadline that follows from it."""
+        limits = self._limits.get((fact.auction, fact.bidder), [])
+        firsts = (_find_first_step(lots.terms, each, fact.weight_ppm) for each in limits)
+        step = next((each[0] for each in firsts if each and each[1] == fact.price), None)
+        if step is None:
+            raise Breach("A3 committed before the close", "a price that nobody accepted")
+        rank = (step, _draw_tie(fact.auction, fact.bidder))
+        if lots.rank is not None and rank >= lots.rank:
+            raise Breach("A2 recomputed", "a bid that is not better")
+        lots.rank = rank
+        end_ms = lots.opened_ms + step * lots.terms.step_ms + _DUTCH_CLOSING_MS
+        return min(lots.deadline_ms, max(end_ms, self.world.state.time_ms + 1))
 
     def _check_heard(self, auction: bytes, kind: str, lots: Lots, there: Collection[bytes]) -> None:
         """A1: everything that every honest member had in time is there."""
@@ -279,23 +305,18 @@ class Sales:
         self._hand_out(fact, lots, got)
 
     def _find_open_awards(self, fact: AuctionEnded, lots: Lots) -> list[winners.Award]:
-        if fact.terms.kind == "english":
-            self._check_heard(fact.auction, "put", lots, ())
+        if lots.standing is not None or not fact.bids:
+            word = "put" if fact.terms.kind == "english" else "take"
+            self._check_heard(fact.auction, word, lots, ())
             return [] if lots.standing is None else [(lots.standing[0], b"\x00", lots.standing[1])]
-        if not fact.bids:
-            self._check_heard(fact.auction, "take", lots, ())
-            return []
+        if self.world.plan.semantics >= WORK_SINCE or fact.terms.kind == "english":
+            raise Breach("A1 timely words count", "a bid wins that never stood")
         bid, terms = fact.bids[0], fact.terms
         self._check_weight(lots, bid.bidder, bid.weight_ppm)
-        moved = terms.step * ((self.world.state.time_ms - lots.opened_ms) // terms.step_ms)
-        limit, said = terms.lots[0].limit, self._limits.get((fact.auction, bid.bidder), [])
-        if terms.direction == "forward":
-            clock = max(limit, terms.start - moved)
-            price = min(terms.cap, -(-clock * MILLION // bid.weight_ppm))
-            is_agreed = any(price <= each for each in said)
-        else:
-            price = max(1, min(limit, terms.start + moved) * bid.weight_ppm // MILLION)
-            is_agreed = any(price >= each for each in said)
+        step = (self.world.state.time_ms - lots.opened_ms) // terms.step_ms
+        price = _compute_step_price(terms, step, bid.weight_ppm)
+        said = self._limits.get((fact.auction, bid.bidder), [])
+        is_agreed = any(_meets(terms, price, each) for each in said)
         if not is_agreed or len(fact.bids) > 1 or bid.bidder == lots.opener:
             raise Breach("A3 committed before the close", "a price that nobody accepted")
         return [(bid.bidder, b"\x00", price)]
@@ -347,7 +368,7 @@ class Sales:
             elif not waits:
                 _pay(due, key, "locked", key, "free", deposit)
                 _pay(due, opener, "escrow", key, "free", won[key])
-        if terms.kind == "dutch":  # locked by the same fact that ends it
+        if terms.kind == "dutch" and lots.standing is None:  # locked by the fact that ends it
             for key, deposit in deposits.items():
                 _pay(due, key, "free", key, "locked", deposit)
         if is_forward:
@@ -439,6 +460,28 @@ class Sales:
         self._check_flows(fact, due)
         if not lots.owed:
             del self._open[fact.auction]
+
+
+def _compute_step_price(terms: AuctionTerms, step: int, weight_ppm: int) -> int:
+    moved, limit = terms.step * step, terms.lots[0].limit
+    if terms.direction == "forward":
+        return min(terms.cap, -(-max(limit, terms.start - moved) * MILLION // weight_ppm))
+    return max(1, min(limit, terms.start + moved) * weight_ppm // MILLION)
+
+
+def _meets(terms: AuctionTerms, price: int, limit: int) -> bool:
+    return price <= limit if terms.direction == "forward" else price >= limit
+
+
+def _find_first_step(terms: AuctionTerms, limit: int, weight_ppm: int) -> tuple[int, int] | None:
+    """The first step of a dutch clock whose price meets the limit, and that price."""
+    steps = range(-(-terms.bid_ms // terms.step_ms))
+    prices = ((step, _compute_step_price(terms, step, weight_ppm)) for step in steps)
+    return next((each for each in prices if _meets(terms, each[1], limit)), None)
+
+
+def _draw_tie(auction: bytes, bidder: bytes) -> bytes:
+    return hashlib.sha256(b"dutch" + auction + bidder).digest()
 
 
 def _pay(due: Flows, source: bytes, at: str, target: bytes, to: str, amount: int) -> None:

@@ -60,7 +60,7 @@ half of its interval is over. An honest party may miss a shorter period than thi
 PLACES = ("task", "auction", "variable")
 """Fields that identify what a deposit belongs to."""
 LOCKING = (BidCommitted, AuctionBegan, AuctionBidCommitted, BidPlaced, AuctionEnded, TermBegan)
-"""Facts that lock deposits; a dutch auction locks the winner's in the fact that ends it."""
+"""Facts that lock deposits; an old dutch auction locks the winner's in the fact that ends it."""
 PARTLY = (AuctionEnded, DeliveryEnded)
 """Facts that release parts of a seller's deposit, one for each award. `Sales` knows the amounts."""
 
