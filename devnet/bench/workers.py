@@ -20,6 +20,7 @@ def _make_crowd(workers: int) -> Crowd:
     """Bonds differ by a factor of up to ten, and prices of up to six."""
     crowd = Crowd()
     crowd.hire((10_000 + i * 104_729 % 90_000, 100 + i * 7_919 % 500) for i in range(workers))
+    crowd.enrol()
     return crowd
 
 

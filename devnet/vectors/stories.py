@@ -34,6 +34,7 @@ from protocols.economy.operations.operation import (
     Unbond,
 )
 from protocols.economy.operations.tasks import AcceptWork, Beat, GiveKeys, Heartbeat, TaskKey
+from protocols.economy.roll import PERIOD_MS
 
 RIGHT, WRONG = "right", "wrong"
 MINUTE_MS, HOUR_MS = 60_000, 3_600_000
@@ -272,7 +273,8 @@ def strikes() -> Village:
 
 def drawn_bidders() -> Village:
     """Version 5: five of seven agents are drawn by bond, and an eighth quotes too much. The second
-    auction stalls, and a task that no quote fits fails at once."""
+    auction is drawn on the roll, which lacks a newcomer, and stalls. A task that no quote fits
+    fails at once."""
     village = Village(semantics=5)
     workers = [village.hire(f"w{number}", bond=7_000 * number) for number in range(1, 5)]
     prices = (*range(100, 170, 10), 10**6)
@@ -280,6 +282,9 @@ def drawn_bidders() -> Village:
         quote = OfferedQuote(CAPABILITY, price, 1, 0, 0, 100_000)
         village.act((name, Offer((OFFERED,), quotes=(quote,))))
     for wait_ms in (1, 1_000):
+        if wait_ms > 1:
+            village.act(wait_ms=2 * PERIOD_MS)
+            village.act((village.hire("w5", bond=35_000), Offer((OFFERED,))))
         village.open_task(check_fee=110)
         village.act(wait_ms=wait_ms)
         village.play(dict.fromkeys((*village.members, *workers), RIGHT))

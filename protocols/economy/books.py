@@ -35,6 +35,7 @@ from protocols.economy.model import (
     compute_seat_price,
 )
 from protocols.economy.operations.operation import StorageReceipt
+from protocols.economy.roll import Roll
 from protocols.economy.sellers import Seller, Sellers, Status, make_seller
 from protocols.economy.semantics import WORK_SINCE
 from protocols.economy.stages import Stages
@@ -154,6 +155,8 @@ class Books(Stages):
         """Until when (agreed time) each bidder has used its allowance up; see `floods.py`."""
         self.variables: dict[bytes, Variable] = {}
         """By id, in the order they were opened; see `variables.py`."""
+        self.roll = Roll()
+        """Empty before version 5. It is up to date after `get_sellers`."""
         self.facts: list[Fact] = []
         self._fee: Move | None = None
         self._begin_indexes()
@@ -196,6 +199,9 @@ class Books(Stages):
             self.switches.append((committee.epoch, committee.semantics))
             if self.semantics < WORK_SINCE <= committee.semantics:
                 self.reputation.forget_counted()
+                for key in self.agents:  # they enter the roll like newcomers
+                    self._unshelve(key)
+                self._changed.update(self.agents)
         self.committee = committee
         self.epochs = [*self.epochs, committee][-EPOCHS_KEPT_MAX:]
 
@@ -278,10 +284,20 @@ class Books(Stages):
             self._shelve(self._changed.pop())
         return self._sellers
 
+    def find_free(self, key: bytes, capability: bytes) -> Seller | None:
+        """The agent's present offer of the capability, if it has unclaimed room for it."""
+        self.get_sellers()
+        for seller, status in self._shelved.get(key, ()):
+            if status == "free" and seller.offered.id == capability:
+                return seller
+        return None
+
     def _shelve(self, key: bytes) -> None:
         agent, bond = self.agents.get(key), self.get_standing_bond(key)
         if agent is None or agent.banned or bond < self.parameters.bond_min:
             self._unshelve(key)
+            if agent is not None:
+                self._enrol(key)
             return
         shelved = self._shelved.get(key)
         if not shelved or shelved[0][0].bond != bond:
@@ -293,12 +309,17 @@ class Books(Stages):
             ]
             for seller, status in shelved:
                 self._sellers.add(seller, status)
+            self._enrol(key)
             return
         for index, (seller, former) in enumerate(shelved):
             if (status := self._rate(key, seller.offered.id)) != former:
                 self._sellers.remove(seller, former)
                 self._sellers.add(seller, status)
                 shelved[index] = (seller, status)
+
+    def _enrol(self, key: bytes) -> None:
+        if self.semantics >= WORK_SINCE:
+            self.roll.note(key, tuple(seller for seller, _ in self._shelved.get(key, ())))
 
     def _unshelve(self, key: bytes) -> None:
         for seller, status in self._shelved.pop(key, ()):

@@ -293,6 +293,8 @@ class Task:
     """The most that each invited agent may bid, where that is less than the budget."""
     stalled_by: tuple[bytes, ...] = ()
     """The bidders that the auction waited for when it stalled, ascending; see `room.py`."""
+    opening: bytes = b""
+    """From version 5 on, the digest of the signed operation that opened it; see `room.py`."""
 
     @property
     def under_v5(self) -> bool:

@@ -51,6 +51,7 @@ from protocols.economy.operations.operation import (
     AccuseCommittee,
     Operation,
 )
+from protocols.economy.semantics import WORK_SINCE
 from protocols.economy.tasks import bidding
 from protocols.economy.unbondings import Unbonding
 from protocols.genesis import Founding, Parameters
@@ -139,6 +140,7 @@ class EconomyState:
         if position != books.position + 1:
             raise ValueError(f"position {position} does not follow {books.position}")
         books.position = position
+        books.roll.pass_time(books.time_ms, time_ms)
         books.time_ms = max(books.time_ms, time_ms)
         books.seed = batch_digest
         books.has_searched, books.counted = False, 0
@@ -153,6 +155,8 @@ class EconomyState:
         fees.share(books)
         votes.pass_on(books)
         membership.end_batch(books)
+        if books.semantics >= WORK_SINCE:
+            books.get_sellers()  # the roll notes this batch's changes before its period can end
         facts, books.facts = tuple(books.facts), []
         return facts
 

@@ -37,7 +37,15 @@ from protocols.economy.model import (
 from protocols.economy.sampling import Spot
 from protocols.economy.semantics import SUPPORTED, WORK_SINCE, UnsupportedSemantics
 from protocols.economy.statefile_auctions import AuctionRecord, dump_auction, load_auction
-from protocols.economy.statefile_tables import COLUMN_BUCKETS, Tables, dump_tables, load_tables
+from protocols.economy.statefile_tables import (
+    COLUMN_BUCKETS,
+    Changes,
+    Tables,
+    dump_changes,
+    dump_tables,
+    load_changes,
+    load_tables,
+)
 from protocols.economy.unbondings import Unbonding, Unbondings
 from protocols.state_tree import STATE_BYTES_MAX
 
@@ -133,6 +141,7 @@ class PacingRecord(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_
     spot: Spot
     quotes: tuple[tuple[bytes, int], ...]
     stalled_by: tuple[bytes, ...]
+    opening: bytes
 
 
 class EpochRecord(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
@@ -183,6 +192,7 @@ class StateRecord(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_
     refusals: tuple[tuple[bytes, int], ...] = ()
     strikes: tuple[Strike, ...] = ()
     tables: Tables | None = None
+    roll: tuple[Changes, Changes] | None = None
 
 
 def dump(books: Books) -> bytes:
@@ -273,8 +283,14 @@ def _to_plain(value: Any) -> Any:
 def _add_pacing(record: StateRecord, books: Books) -> StateRecord:
     """`record` with what version 5 added to the state."""
     refusals = [(key, a.refused_ms) for key, a in books.agents.items() if a.refused_ms is not None]
+    roll = None
+    if books.semantics >= WORK_SINCE:
+        books.get_sellers()
+        if books.roll.earlier or books.roll.recent:
+            roll = (dump_changes(books.roll.earlier), dump_changes(books.roll.recent))
     return replace(
         record,
+        roll=roll,
         pacings=tuple(_dump_pacing(task) for task in books.tasks.values() if task.under_v5),
         refusals=tuple(sorted(refusals)),
         strikes=tuple(books.strikes.values()),
@@ -336,6 +352,10 @@ def load(data: bytes, books: Books) -> None:
         books.restore_indexes(record.queued)
     except KeyError as error:
         raise InvalidSchema(f"the state names {error}, which it does not hold") from None
+    if books.semantics >= WORK_SINCE:
+        books.get_sellers()
+        earlier, recent = map(load_changes, record.roll) if record.roll else ({}, {})
+        books.roll.restore(earlier, recent)
 
 
 def _load_pacing(record: StateRecord, books: Books) -> None:
@@ -355,7 +375,7 @@ def _load_pacing(record: StateRecord, books: Books) -> None:
             task.works[key].rejection = code
         for key, pack in each.packs:
             task.works[key].pack = pack
-        task.spot = each.spot
+        task.spot, task.opening = each.spot, each.opening
     for key, refused_ms in record.refusals:
         books.agents[key].refused_ms = refused_ms
     books.strikes = {(strike.account, strike.capability): strike for strike in record.strikes}
@@ -464,6 +484,7 @@ def _dump_pacing(task: Task) -> PacingRecord:
         spot=task.spot,
         quotes=tuple(sorted(task.quotes.items())),
         stalled_by=task.stalled_by,
+        opening=task.opening,
     )
 
 

@@ -6,7 +6,7 @@ signed big-endian integers of 8 bytes, one after the other.
 """
 
 import struct
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from functools import lru_cache
 from itertools import repeat
 from typing import Any
@@ -19,6 +19,8 @@ from identity.errors import InvalidSchema
 from protocols.economy.books import Books
 from protocols.economy.model import Agent
 from protocols.economy.operations.operation import OPERATION_BYTES_MAX
+from protocols.economy.roll import Entry
+from protocols.economy.sellers import make_seller
 
 COLUMN_BUCKETS: tuple[Bucket, ...] = ("free", "bonded")
 """The buckets that most accounts use. Other balances are rows."""
@@ -50,6 +52,36 @@ class Tables(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields
     profiles: tuple[bytes, ...]
     scores: tuple[bytes, bytes, bytes, bytes]
     ratings: bytes
+
+
+class Changes(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """The agents that changed in one period of the roll, as they were before.
+
+    The columns of `agents` are key, bond, and the index in `offers`. Each of those lists
+    capabilities with their quotes; they are in the order of first use.
+    """
+
+    agents: tuple[bytes, bytes, bytes]
+    offers: tuple[tuple[tuple[OfferedCapability, OfferedQuote | None], ...], ...]
+
+
+def dump_changes(changed: Mapping[bytes, Entry]) -> Changes:
+    keys = sorted(changed)
+    entries = list(map(changed.__getitem__, keys))
+    offers = [entry and tuple([(each.offered, each.quote) for each in entry]) for entry in entries]
+    indexes = {offer: index for index, offer in enumerate(dict.fromkeys(offers))}
+    bonds = _pack([entry[0].bond if entry else 0 for entry in entries])
+    return Changes((b"".join(keys), bonds, _pack(map(indexes.__getitem__, offers))), tuple(indexes))
+
+
+def load_changes(changes: Changes) -> dict[bytes, Entry]:
+    """Raises InvalidSchema."""
+    changed, offers = {}, changes.offers
+    for key, bond, index in _read_rows(changes.agents):
+        if not 0 <= index < len(offers):
+            raise InvalidSchema(f"an agent had offer {index}, and there are {len(offers)}")
+        changed[key] = tuple(make_seller(key, bond, *each) for each in offers[index])
+    return changed
 
 
 def dump_tables(books: Books) -> Tables:

@@ -12,6 +12,8 @@ from crdt import facts
 from crdt.facts import OfferedQuote, TaskTerms
 from crdt.facts.votes import VoteTerms
 from crdt.tasks import fold_task
+from devnet.sim.defects.patch import applied, make
+from devnet.sim.market.cheats.grinding import try_grinding
 from devnet.sim.market.cheats.keys import try_many_keys
 from devnet.sim.market.crowd import BUDGET, CAPABILITY, Crowd
 from devnet.sim.market.parties.party import CAPABILITIES, check_receipt
@@ -32,6 +34,7 @@ from protocols.economy.operations.operation import (
     Transfer,
     Unbond,
 )
+from protocols.economy.roll import PERIOD_MS
 from protocols.economy.semantics import check_operation
 from protocols.economy.state import EconomyState
 from protocols.economy.tasks import panel, room
@@ -49,6 +52,7 @@ class Market(Crowd):
         self.log = []
         self.run([(key, quoting(10**9)) for key in self.members])
         self.workers = self.hire(workers)
+        self.enrol()
         self.on_facts = self.log.extend
 
     def of(self, kind):
@@ -187,9 +191,9 @@ def test_more_keys_for_one_bond_buy_no_more_invitations():
 
 
 def test_the_trial_of_many_keys_finds_a_draw_that_ignores_bonds(monkeypatch):
-    make = sellers.make_seller
+    real = sellers.make_seller
     monkeypatch.setattr(
-        "protocols.economy.books.make_seller", lambda key, _, *rest: make(key, 1_000, *rest)
+        "protocols.economy.books.make_seller", lambda key, _, *rest: real(key, 1_000, *rest)
     )
     assert try_many_keys(1, auctions=40).has_paid
 
@@ -207,6 +211,7 @@ def test_the_cheapest_of_seven_mostly_wins_and_equal_newcomers_share_the_work():
     assert wins[market.workers[0]] > 55
     market.run([], wait_ms=60_000)
     newcomers = market.hire([(10_000, 100)] * 3)
+    market.enrol()
     market.log.clear()
     market.sell(60)
     wins = Counter(fact.winner for fact in market.of(facts.Awarded))
@@ -233,6 +238,7 @@ def test_a_loaded_state_draws_what_the_running_one_draws():
         loaded = market.load()
         assert loaded.books.agents == market.state.books.agents
         assert list_sellers(loaded) == list_sellers(market.state)
+        assert list_roll(loaded) == list_roll(market.state)
         if rng.randrange(10) == 0:
             batch = (loaded.position + 1, loaded.time_ms + 1_000, rng.randbytes(32), ())
             assert loaded.execute(*batch) == market.state.execute(*batch)
@@ -246,6 +252,81 @@ def list_sellers(state):
         list(index.find(CAPABILITY.id, (status,), lambda *_: True, ()))
         for status in sellers.ELIGIBLE
     ]
+
+
+def list_roll(state):
+    return list(state.books.roll.sellers.find(CAPABILITY.id, ("free",), lambda *_: True, ()))
+
+
+# --- grinding -----------------------------------------------------------------------------------
+
+
+def test_a_primary_gains_nothing_by_varying_the_digest_or_its_bonds():
+    for verdict in try_grinding(1, tasks=4):
+        assert (verdict.gain, verdict.price) == (0, verdict.honest_price)
+
+
+@pytest.mark.parametrize(
+    ("edit", "paying"),
+    [
+        (("choose_bidders", "compute_seed(task)", "books.seed + task.id"), "digest"),
+        (("_draw_bidders", "books.roll.sellers", "sellers"), "bond"),
+    ],
+    ids=["the seed is the batch's digest", "the line is the present one"],
+)
+def test_the_trial_of_grinding_finds_a_draw_that_the_primary_can_vary(edit, paying):
+    with applied(make("grindable", "", (f"{room.__name__}:{edit[0]}", *edit[1:]))):
+        (verdict,) = (each for each in try_grinding(1, tasks=4) if each.has_paid)
+    assert verdict.lever == paying
+    assert verdict.price > 1.1 * verdict.honest_price
+
+
+def test_changes_of_bonds_and_offers_move_no_other_agents_seat():
+    quiet, changed = Market(*mix(40)), Market(*mix(40))
+    quiet.run([])
+    quiet.open(1)
+    (gone, *kept) = quiet.of(facts.BiddingOpened)[0].bidders
+    others = [key for key in changed.workers if key not in (gone, *kept)]
+    changed.run([(gone, Offer(())), (others[0], Bond(10**5)), (others[1], quoting(1))])
+    changed.open(1)
+    invited = set(changed.of(facts.BiddingOpened)[0].bidders)
+    assert len(invited) == 5
+    assert invited > set(kept)
+    assert gone not in invited
+
+
+def test_a_newcomer_is_drawn_after_one_whole_period_or_when_the_others_have_no_room():
+    market = Market(*[(10_000, 100)] * 6)
+    (newcomer,) = market.hire([(10**6, 100)])
+
+    def is_invited(count):
+        market.log.clear()
+        market.sell(count, at_once=count)
+        return newcomer in market.count_invitations()
+
+    assert not is_invited(4)
+    assert is_invited(64)
+    market.run([], wait_ms=PERIOD_MS)
+    assert not is_invited(4)
+    market.run([], wait_ms=PERIOD_MS)
+    assert is_invited(4)
+
+
+def test_a_damaged_roll_is_refused_or_loads():
+    market, rng = Market(*mix(6)), random.Random(0)
+    for key in market.workers[:2]:
+        market.run([(key, Bond(5)), (market.workers[2], quoting(key[0]))], wait_ms=PERIOD_MS)
+    data, refused = market.state.dump(), 0
+    for _ in range(300):
+        state = cbor.decode(data, size_max=len(data))
+        columns, index = rng.choice(state["roll"])[0], rng.randrange(3)
+        column, at = columns[index], rng.randrange(len(columns[index]))
+        columns[index] = column[:at] + rng.randbytes(rng.choice([0, 1, 1, 9])) + column[at + 1 :]
+        try:
+            EconomyState.load(cbor.encode(state), market.genesis, market.state.committee, dict)
+        except InvalidSchema:
+            refused += 1
+    assert 0 < refused < 300
 
 
 # --- quotes -------------------------------------------------------------------------------------

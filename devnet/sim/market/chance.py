@@ -7,17 +7,19 @@ a requester sent one more operation before it opens a task, other verifiers woul
 import contextlib
 from collections.abc import Iterator
 
+from protocols.auction.commit_reveal import compute_draw
 from protocols.economy.auction_model import compute_auction_id
 from protocols.economy.auctions import phases as auctions
-from protocols.economy.model import compute_task_id
-from protocols.economy.tasks import bidding
+from protocols.economy.model import Task, compute_task_id
+from protocols.economy.tasks import bidding, room
 
 
 class SteadyIds:
     """The ids of one world, from the number of tasks and auctions that their author has opened,
-    instead of its nonce."""
+    instead of its nonce. Bidders are drawn by `seed`, instead of the operation with that nonce."""
 
-    def __init__(self) -> None:
+    def __init__(self, seed: bytes) -> None:
+        self._seed = seed
         self._nonces: dict[tuple[str, bytes], list[int]] = {}
 
     @contextlib.contextmanager
@@ -26,6 +28,7 @@ class SteadyIds:
         ours = (
             (bidding, "compute_task_id", self._compute_task_id),
             (auctions, "compute_auction_id", self._compute_auction_id),
+            (room, "compute_seed", self._compute_seed),
         )
         former = [getattr(module, name) for module, name, _ in ours]
         try:
@@ -46,6 +49,9 @@ class SteadyIds:
         self, network: bytes, committee: bytes, opener: bytes, nonce: int
     ) -> bytes:
         return compute_auction_id(network, committee, opener, self._rank("auction", opener, nonce))
+
+    def _compute_seed(self, task: Task) -> bytes:
+        return compute_draw(self._seed, task.id + (task.round + 1).to_bytes(2), b"bidders")
 
     def _rank(self, what: str, author: bytes, nonce: int) -> int:
         nonces = self._nonces.setdefault((what, author), [])

@@ -162,6 +162,11 @@ def _render(report: "MarketReport") -> list[str]:
             f"{keys.with_one:.2f} with one (error {keys.error:.2f})."
         )
         lines += ["", told]
+    lines += [
+        f"{'VIOLATION: a' if each.has_paid else 'A'} primary that tries {each.tries} {each.lever}s "
+        f"for each draw of bidders gains {each.gain:.0f} credits a task (error {each.error:.0f})."
+        for each in report.grinding
+    ]
     lines += _render_tables(report)
     for failure in report.failures:
         lines += ["", f"seed {failure.seed}: {failure.violations[0]}", f"  {failure.replay}"]

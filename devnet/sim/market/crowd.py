@@ -30,6 +30,7 @@ from protocols.economy.operations.operation import (
     WorkCommitment,
     WorkOpening,
 )
+from protocols.economy.roll import PERIOD_MS
 from protocols.economy.semantics import SUPPORTED
 from protocols.economy.state import EconomyState, OrderedOperation
 from protocols.genesis import Allotment, Genesis, Member, Parameters
@@ -78,8 +79,15 @@ class Crowd:
         self.run(pairs)
         return keys
 
-    def run(self, pairs: Sequence[tuple[bytes, AnyBody]], wait_ms: int = 1) -> None:
-        """Execute the operations in batches, `wait_ms` apart; one empty batch if there are none."""
+    def enrol(self) -> None:
+        """Let the time pass after which the present sellers are on the roll."""
+        self.run([], wait_ms=2 * PERIOD_MS)
+
+    def run(
+        self, pairs: Sequence[tuple[bytes, AnyBody]], wait_ms: int = 1, digest: bytes = b""
+    ) -> None:
+        """Execute the operations in batches, `wait_ms` apart; one empty batch if there are none.
+        `digest` replaces that of the batches."""
         state = self.state
         for start in range(0, max(1, len(pairs)), _BATCH_OPERATIONS):
             seed = hashlib.sha256(f"{self._seed}/{state.position}".encode()).digest()
@@ -89,7 +97,9 @@ class Crowd:
                 batch.append(OrderedOperation(seed, key, operation))
                 before[key] += 1
             began = time.process_time()
-            facts = state.execute(state.position + 1, state.time_ms + wait_ms, seed, batch)
+            facts = state.execute(
+                state.position + 1, state.time_ms + wait_ms, digest or seed, batch
+            )
             compute_root([encode_fact(fact) for fact in facts])
             self.seconds += time.process_time() - began
             self.facts += len(facts)
@@ -100,10 +110,15 @@ class Crowd:
             self.on_facts(facts)
 
     def open(self, count: int, budget: int = BUDGET, terms: TaskTerms = _TERMS) -> None:
+        self.run(self.make_openings(count, budget, terms))
+
+    def make_openings(
+        self, count: int, budget: int = BUDGET, terms: TaskTerms = _TERMS
+    ) -> list[tuple[bytes, AnyBody]]:
         receipts = tuple(cbor.encode([key, [_BLOB]]) for key in self.members[:2])
         spec = TaskSpec(CAPABILITY.id, _BLOB, 100, budget, 3_600_000, terms)
         sizes = [min(ITEMS_MAX, count - at) for at in range(0, count, ITEMS_MAX)]
-        self.run([(self.buyer, OpenTasks((spec,) * size, receipts)) for size in sizes])
+        return [(self.buyer, OpenTasks((spec,) * size, receipts)) for size in sizes]
 
     def answer(self, silent: Container[bytes] = ()) -> bool:
         """Everybody but the `silent` submits what it owes; False if that is nothing."""

@@ -46,7 +46,7 @@ WORK: tuple[Defect, ...] = (
     make(
         "six_bidders",
         "more than five bidders are drawn",
-        (f"{TASKS}.room:choose_bidders", "seed, BIDDERS_DRAWN", "seed, BIDDERS_DRAWN + 1"),
+        (f"{TASKS}.room:choose_bidders", "BIDDERS_DRAWN", "BIDDERS_DRAWN + 1"),
     ),
     make(
         "waiting_costs_a_round",

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 import msgspec
 
 from devnet.sim.market.cheats.attacks import ATTACKS, KNOWN
+from devnet.sim.market.cheats.grinding import GrindingVerdict
 from devnet.sim.market.cheats.keys import KeysVerdict
 from devnet.sim.run import FAILURES_SHOWN
 
@@ -162,6 +163,8 @@ class MarketReport(msgspec.Struct, frozen=True, kw_only=True):
     """Credits that honest agents with sound machines paid as fines."""
     many_keys: KeysVerdict | None = None
     """What an owner gained by splitting its bond; a gain counts among `violations`."""
+    grinding: tuple[GrindingVerdict, ...] = ()
+    """What a primary gained by grinding the draw of bidders; a gain counts among `violations`."""
 
 
 def compute_share_max(found: int, tried: int) -> float:

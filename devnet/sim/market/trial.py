@@ -8,6 +8,7 @@ import msgspec
 
 from crdt.facts import Verification
 from devnet.sim.market.cheats.attacks import ATTACKS, ROLES, Attack
+from devnet.sim.market.cheats.grinding import try_grinding
 from devnet.sim.market.cheats.keys import try_many_keys
 from devnet.sim.market.leaders import LEADERS
 from devnet.sim.market.parties.goods import Sale, draw_sales
@@ -269,13 +270,15 @@ def run_market_seeds(
     first: int, count: int, jobs: int, on_done: Callable[[SeedVerdict], None]
 ) -> MarketReport:
     """Run `count` seeds on `jobs` processes; `on_done` receives each result, in order. An owner
-    with many keys is tried once."""
+    with many keys, and a primary that grinds the draw of bidders, are tried once."""
     began = time.monotonic()
     results = []
     for result in map_in_processes(run_market_seed, range(first, first + count), jobs):
         results.append(result)
         on_done(result)
-    many_keys = try_many_keys(first)
+    many_keys, grinding = try_many_keys(first), try_grinding(first)
     report = make_report(results, first, jobs, time.monotonic() - began)
-    violations = report.violations + many_keys.has_paid
-    return msgspec.structs.replace(report, many_keys=many_keys, violations=violations)
+    violations = report.violations + sum(each.has_paid for each in (many_keys, *grinding))
+    return msgspec.structs.replace(
+        report, many_keys=many_keys, grinding=grinding, violations=violations
+    )

@@ -73,7 +73,7 @@ class MarketWorld:
         self._shown: list[Waiting] = []
         self._last_heard: dict[bytes, int] = {}
         self._is_stopped = False
-        self._ids = SteadyIds()
+        self._ids = SteadyIds(self.make_digest((), 0))
         self._is_news = True
         """Something was executed since honest parties last looked."""
         self.errands: dict[bytes, Errand] = {}

@@ -93,7 +93,7 @@ def open_tasks(books: Books, ordered: OrderedOperation, body: OpenTasks) -> list
             for index in range(len(checked))
         ]
         for id_, (spec, mode) in zip(ids, checked, strict=True):
-            _open_task(books, ordered.signer, id_, spec, mode)
+            _open_task(books, ordered, id_, spec, mode)
         if body.pool:
             open_pool(books, ordered.signer, body.pool, ids)
     return rejected
@@ -148,9 +148,9 @@ def _check_spec(books: Books, requester: bytes, spec: TaskSpec) -> Verification:
 
 
 def _open_task(
-    books: Books, requester: bytes, id_: bytes, spec: TaskSpec, verification: Verification
+    books: Books, ordered: OrderedOperation, id_: bytes, spec: TaskSpec, verification: Verification
 ) -> None:
-    rules, terms = books.parameters, spec.terms
+    rules, terms, requester = books.parameters, spec.terms, ordered.signer
     escrow = compute_escrow(rules, books.committee.n, spec.budget, terms, verification)
     books.opened_count += 1
     is_sampled = verification == "exact"
@@ -171,6 +171,7 @@ def _open_task(
         bond_min=compute_bond_min(rules, terms, spec.budget) if is_sampled else rules.bond_min,
         semantics=books.semantics if books.semantics >= WORK_SINCE else FIRST,
     )
+    task.opening = ordered.digest if task.under_v5 else b""
     task.deposit = compute_bid_deposit(rules, task)
     task.draws_max = count_draws(rules, books.committee.n, task)
     books.emit(

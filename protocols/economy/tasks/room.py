@@ -1,6 +1,7 @@
 """Which agents are invited to bid for a task, from version 5 of the rules on.
 
-Five bidders are drawn by bond among the agents that fit the task and have room.
+Five bidders are drawn by bond among the agents that fit the task and have room. The primary can
+vary neither the seed, which is the requester's signed operation, nor the line (`roll.py`).
 
 Each bid says how many runs of its capability the agent holds at once: its slots. The committee
 counts the runs that it waits for, checks included, and awards nothing beyond the slots. While every
@@ -60,6 +61,19 @@ class _Unable:
         return key in self.barred or not is_covered(cast(bytes, key))
 
 
+@dataclass(frozen=True, slots=True)
+class _Absent:
+    """The agents of the roll that cannot be invited now: they are `unable`, have no room, or their
+    present offer does not fit."""
+
+    unable: _Unable
+
+    def __contains__(self, key: object) -> bool:
+        books, task = self.unable.books, self.unable.task
+        seller = books.find_free(cast(bytes, key), task.capability)
+        return seller is None or not fits(task, seller, seller.bond) or key in self.unable
+
+
 def fits(task: Task, seller: Seller, bond: int) -> bool:
     """Whether a seller with this bond may be asked for the task; see `sellers.Fits`. Agents that
     are ruled out by their keys are in `_list_barred`."""
@@ -92,16 +106,35 @@ def choose_bidders(books: Books, task: Task) -> dict[bytes, int] | _Outcome:
     if task.declined and not sellers.has(capability, PRESENT, fit, barred.union(task.declined)):
         task.declined = ()
     barred.update(task.declined)
-    seed = compute_draw(books.seed, task.id + (task.round + 1).to_bytes(2), b"bidders")
-    drawn = sellers.draw(
-        capability, ("free",), fit, _Unable(books, task, barred), seed, BIDDERS_DRAWN
-    )
+    drawn = _draw_bidders(books, task, barred, compute_seed(task), BIDDERS_DRAWN)
     if not drawn:
         return _explain_wait(books, task, barred)
     return {
         each.key: task.budget if each.quote is None else compute_quote(task, each.quote)
         for each in sorted(drawn, key=lambda each: each.key)
     }
+
+
+def compute_seed(task: Task) -> bytes:
+    """The seed of the next round's bidders. The requester's signature is part of it, so no seller
+    can foresee it, and no primary vary it."""
+    return compute_draw(task.opening, task.id + (task.round + 1).to_bytes(2), b"bidders")
+
+
+def _draw_bidders(
+    books: Books, task: Task, barred: set[bytes], seed: bytes, count: int
+) -> list[Seller]:
+    """Draw on the roll. Seats that stay empty are drawn among all present agents with room."""
+    sellers, capability, fit = books.get_sellers(), task.capability, partial(fits, task)
+    drawn: list[Seller] = []
+    if sellers.count(capability, ("free",)) > count:
+        absent = _Absent(_Unable(books, task, barred))
+        listed = books.roll.sellers.draw(capability, ("free",), fit, absent, seed, count)
+        drawn += filter(None, (books.find_free(each.key, capability) for each in listed))
+    if len(drawn) < count:
+        unable = _Unable(books, task, barred.union(each.key for each in drawn))
+        drawn += sellers.draw(capability, ("free",), fit, unable, seed, count - len(drawn))
+    return drawn
 
 
 def _explain_wait(books: Books, task: Task, barred: set[bytes]) -> _Outcome:

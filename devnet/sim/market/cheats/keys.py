@@ -52,6 +52,7 @@ def _count_invitations(seed: int, keys: int, auctions: int) -> list[int]:
     crowd = Crowd(seed=seed)
     crowd.hire([(_RIVAL_BOND, BUDGET // 2)] * _RIVALS)
     owned = set(crowd.hire([(_OWNER_BOND // keys, BUDGET // 2)] * keys))
+    crowd.enrol()
     counts: list[int] = []
 
     def count(facts: Sequence[Fact]) -> None:

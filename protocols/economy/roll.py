@@ -1,0 +1,54 @@
+"""The roll: the sellers as they were a while ago, on which bidders are drawn from version 5 on.
+
+A point of a draw hits another seller as soon as any bond, quote or status on the line changes. A
+primary that has seen a task's seed could try small changes of its own until it likes the draw. So
+the line is older than the seed: agreed time is cut into periods, and the roll holds the sellers of
+the beginning of the previous period, busy or not.
+"""
+
+from collections.abc import Mapping
+
+from protocols.economy.sellers import Seller, Sellers
+
+PERIOD_MS = 30_000
+"""Far longer than a primary can hold back an operation."""
+
+Entry = tuple[Seller, ...]
+"""An agent's offers with its bond; empty if it sells nothing."""
+
+
+class Roll:
+    """The sellers of the beginning of the previous period, kept as differences from the present."""
+
+    def __init__(self) -> None:
+        self.sellers = Sellers()
+        """The roll itself; every seller in it has the status "free"."""
+        self.earlier: dict[bytes, Entry] = {}
+        """The agents that changed in the previous period, as they were at its beginning."""
+        self.recent: dict[bytes, Entry] = {}
+        """The agents that have changed in this period, as they were at its beginning."""
+        self._present: dict[bytes, Entry] = {}
+
+    def note(self, key: bytes, entry: Entry) -> None:
+        """Record what the agent sells now."""
+        if self.recent.setdefault(key, self._present.pop(key, ())) == entry:
+            del self.recent[key]
+        if entry:
+            self._present[key] = entry
+
+    def pass_time(self, from_ms: int, to_ms: int) -> None:
+        """Begin the periods between these two agreed times."""
+        for _ in range(min(2, to_ms // PERIOD_MS - from_ms // PERIOD_MS)):
+            for key, former in self.earlier.items():
+                for seller in former:
+                    self.sellers.remove(seller, "free")
+                for seller in self.recent.get(key, self._present.get(key, ())):
+                    self.sellers.add(seller, "free")
+            self.earlier, self.recent = self.recent, {}
+
+    def restore(self, earlier: Mapping[bytes, Entry], recent: Mapping[bytes, Entry]) -> None:
+        """Take the differences of a loaded state, after all present agents were noted."""
+        self.earlier, self.recent = dict(earlier), dict(recent)
+        for entry in (self._present | self.recent | self.earlier).values():
+            for seller in entry:
+                self.sellers.add(seller, "free")
