@@ -168,7 +168,12 @@ def sum_prices(world, name):
 
 @pytest.mark.networks
 def test_a_shill_buys_no_cheaper_than_an_open_reserve():
-    """Its gain in one world is luck: a winner that is no member needs a second verifier."""
+    """A buyer that bids in its own auctions under a second key (a shill) pays sellers no less than
+    one that names that price as its budget.
+
+    The test compares prices, not total gains. Other agents win in the two worlds, and the buyer
+    pays one verifier more whenever the winner is not a member, so its total differs by chance.
+    """
     twin, world, _ = run_scenario("shill_bid")
     assert 0 < sum_prices(twin, "r0") <= sum_prices(world, "r0")
 

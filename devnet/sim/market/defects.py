@@ -87,7 +87,7 @@ DEFECTS: tuple[Defect, ...] = (
             "if signer not in task.bids:",
         ),
         (
-            "protocols.economy.books:_make_duty",
+            "protocols.economy.duties:make_duty",
             'if kind == "reveal_bid":',
             'if kind == "bid" and me in task.bids or kind == "reveal_bid":',
         ),

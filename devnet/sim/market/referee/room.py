@@ -74,7 +74,8 @@ class Room:
         self._held: dict[bytes, dict[bytes, Held]] = {}
         """By task and party."""
         self._delivering: set[bytes] = set()
-        """Tasks whose executor sends heartbeats while it delivers; that is no run."""
+        """Tasks whose executor has finished its run and is sending the result to the members. It
+        may still send heartbeats, but the task takes none of its slots, so it is not in `_held`."""
         self._slots: dict[tuple[bytes, bytes], int] = {}
         """By agent and capability."""
         self._refused: dict[bytes, Span] = {}

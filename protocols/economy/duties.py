@@ -1,0 +1,90 @@
+"""What a party that a task waits for must submit, and what it needs to know for that."""
+
+from crdt.facts import Verification
+from protocols.economy.model import Duty, DutyKind, Stage, Task, compute_seat_price
+from protocols.economy.task_terms import (
+    compute_beat_ms,
+    compute_check_fee,
+    compute_chosen_lease_ms,
+    extend_lease_ms,
+)
+from protocols.genesis import Parameters
+
+_DUTIES: dict[Stage, DutyKind] = {
+    "bid_commit": "bid",
+    "bid_reveal": "reveal_bid",
+    "lease": "work",
+    "work_commit": "work",
+    "work_reveal": "reveal_work",
+    "extra_commit": "work",
+    "extra_reveal": "reveal_work",
+    "delivery": "deliver",
+    "acceptance": "accept",
+    "asking": "ask",
+}
+_READING: tuple[DutyKind, ...] = ("work", "judge")
+"""What nobody can do who cannot read the input."""
+_DUTIES_BY_MODE: dict[Verification, dict[DutyKind, DutyKind]] = {
+    "judged": {"work": "judge", "reveal_work": "reveal_score"},
+    "votes": {"work": "answer", "reveal_work": "open_answer"},
+}
+_SPOT_DUTIES: dict[DutyKind, DutyKind] = {"work": "sample", "reveal_work": "open_sample"}
+
+
+def list_kinds(task: Task, me: bytes) -> list[DutyKind]:
+    """The duties of a party that the task waits for."""
+    kind = _DUTIES[task.stage]
+    if task.stage != "lease":
+        kind = _DUTIES_BY_MODE.get(task.verification, {}).get(kind, kind)
+        kind = _SPOT_DUTIES.get(kind, kind) if task.is_spot else kind
+    can_read = not task.terms.sealed or me in task.keys
+    kinds = [kind] if can_read or kind not in _READING else []
+    if task.under_v5:
+        is_beating = can_read and task.needs_beats
+    else:
+        is_beating = task.stage == "lease" and task.terms.heartbeat_ms > 0
+    return [*kinds, "beat"] if is_beating else kinds
+
+
+def make_duty(rules: Parameters, now_ms: int, task: Task, kind: DutyKind, me: bytes) -> Duty:
+    """The duty of `me` in the task's present stage, at the agreed time `now_ms`."""
+    terms = task.terms
+    commitment = None
+    if kind == "reveal_bid":
+        commitment = task.bids[me].commitment
+    elif kind in ("reveal_work", "deliver", "reveal_score", "open_sample"):
+        commitment = task.works[me].commitment
+    elif kind == "open_answer":
+        commitment = task.answers[me].seal
+    assert task.stage != "queued"
+    done = task.works.get(task.executor) if task.executor is not None else None
+    is_shown = (task.verification != "exact" or task.is_spot) and done is not None
+    chosen_ms = compute_chosen_lease_ms(rules, terms, task.deadline_ms - task.opened_ms)
+    may_refuse = task.under_v5 and task.verification == "exact"
+    return Duty(
+        kind=kind,
+        task=task.id,
+        round=task.round,
+        phase=task.stage,
+        deadline_ms=task.stage_deadline_ms,
+        capability=task.capability,
+        input=task.input,
+        input_bytes=task.input_bytes,
+        budget=compute_seat_price(task) or task.quotes.get(me, task.budget),
+        deposit=task.deposit,
+        commitment=commitment,
+        output=(done.output or b"") if is_shown and done else b"",
+        output_bytes=done.output_bytes if is_shown and done else 0,
+        holders=task.holders,
+        beat_ms=task.beats.get(me, task.beat_ms),
+        key=task.keys.get(me, b""),
+        requester=task.requester,
+        lease_ms=terms.lease_ms,
+        is_lease_chosen=not task.under_v5 and terms.lease_ms == chosen_ms,
+        run_ms=extend_lease_ms(task, terms.lease_ms or rules.work_phase_ms, now_ms),
+        beat_interval_ms=compute_beat_ms(rules, task),
+        check_fee=compute_check_fee(rules, terms, task.budget) if may_refuse else None,
+        is_check=me in task.verifiers,
+        under_v5=task.under_v5,
+        items=task.items,
+    )
