@@ -86,8 +86,14 @@ class Inputs:
             return [Piece(self._job.get_files(step.files)[number])]
         if step.file:
             return [Piece(self._job.get_files(step.file)[0])]
-        pieces = [piece for source in step.list_sources() for piece in self.list_results(source)]
-        return [pieces[number]] if step.each == "output" else pieces
+        if step.each != "output":
+            return [piece for source in step.list_sources() for piece in self.list_results(source)]
+        for source in step.list_sources():
+            outputs = self._get_outputs(source)
+            if number < len(outputs):
+                return [Piece(outputs[number], bool(self._job.graph.step[source].script))]
+            number -= len(outputs)
+        raise GraphError("the steps before it have fewer tasks", f"step.{name}")
 
     def list_results(self, name: str) -> list[Piece]:
         """What the tasks of a step gave."""

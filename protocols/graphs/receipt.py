@@ -6,13 +6,15 @@ receipt makes each input again, or finds its digest. So nothing in it has to be 
 """
 
 import hashlib
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Annotated, Literal
 
 import msgspec
 
-from crdt.facts import Fact, TaskEnded, TaskOpened
+from crdt.facts import Accepted, Fact, TaskEnded, TaskOpened
+from crdt.log import compute_root
+from econode.pack_format import LEFT_OUT, OUTPUT, share_price
 from identity.errors import InvalidSchema
 from protocols.graphs.graph import File, Graph, GraphError, read_graph
 from protocols.graphs.inputs import Inputs, Job, Piece, join, read_piece
@@ -20,21 +22,27 @@ from protocols.light import Anchor, decode_bundle, verify_bundle
 
 BLOB_BYTES_MAX = 32 * 1024 * 1024
 """Contents in one receipt, together."""
+_LEAF_BYTES = 65
 Hex = Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{64}$")]
 
 
 class Made(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A task whose result counts. `paid` went to whoever did and checked it."""
+    """A task whose result counts. `paid` went to whoever did and checked it.
+
+    If the task is a pack, `item` is a number in it, and the other fields are that item's.
+    """
 
     task: Hex
     input: Hex
     output: Hex
     paid: int
+    item: Annotated[int, msgspec.Meta(ge=0)] | msgspec.UnsetType = msgspec.UNSET
 
 
 class Receipt(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
     """`tasks` are by step. `blobs` are what must be known to follow the links between them, and the
-    last results. `proofs` are light proofs (`protocols/light.py`). Bytes are base64."""
+    last results. `proofs` are light proofs (`protocols/light.py`). `packs` has the leaves of each
+    pack's Merkle tree, one after the other. Bytes are base64."""
 
     about: Literal["graph"] = "graph"
     graph: Graph
@@ -42,6 +50,7 @@ class Receipt(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=T
     tasks: dict[str, tuple[Made, ...]]
     blobs: tuple[bytes, ...]
     proofs: tuple[bytes, ...]
+    packs: dict[str, bytes] | msgspec.UnsetType = msgspec.UNSET
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,6 +102,8 @@ class _Checker:
         self._inputs = Inputs(self._job, self._list_outputs)
         self._opened: dict[str, TaskOpened] = {}
         self._ended: dict[str, TaskEnded] = {}
+        self._accepted: dict[str, Accepted] = {}
+        self._items: dict[str, list[tuple[bytes, int]]] = {}
         self._signers: list[int] = []
         self._members = 0
         for proof in receipt.proofs:
@@ -104,6 +115,8 @@ class _Checker:
                     self._opened[fact.task.hex()] = fact
                 elif isinstance(fact, TaskEnded):
                     self._ended[fact.task.hex()] = fact
+                elif isinstance(fact, Accepted):
+                    self._accepted[fact.task.hex()] = fact
 
     def _list_outputs(self, name: str) -> list[bytes]:
         return [bytes.fromhex(made.output) for made in self._receipt.tasks[name]]
@@ -111,7 +124,8 @@ class _Checker:
     def check(self) -> Checked:
         tasks, graph = self._receipt.tasks, self._receipt.graph
         every = [made for found in tasks.values() for made in found]
-        if set(tasks) != set(graph.step) or len({made.task for made in every}) != len(every):
+        distinct = {(made.task, made.item) for made in every}
+        if set(tasks) != set(graph.step) or len(distinct) != len(every):
             raise InvalidSchema("its tasks are not those of its steps, each once")
         for name in graph.list_order():
             if len(tasks[name]) != self._count(name):
@@ -152,10 +166,29 @@ class _Checker:
         opened, ended = self._opened.get(made.task), self._ended.get(made.task)
         if opened is None or ended is None:
             raise InvalidSchema(f"nothing proves task {made.task[:16]}")
-        said = (made.input, made.output, made.paid)
         paid = sum_escrow(opened) - sum_escrow(ended)
-        if said != (opened.input.hex(), (ended.output or b"").hex(), paid):
+        if made.item is msgspec.UNSET:
+            proven = (opened.input.hex(), (ended.output or b"").hex(), paid)
+            is_right = not opened.terms.items and (made.input, made.output, made.paid) == proven
+        else:
+            leaf = OUTPUT.to_bytes() + bytes.fromhex(made.input + made.output)
+            items = self._list_items(made.task, ended, paid)
+            is_right = items[made.item : made.item + 1] == [(leaf, made.paid)]
+        if not is_right:
             raise InvalidSchema(f"the log says something else of task {made.task[:16]}")
+
+    def _list_items(self, task: str, ended: TaskEnded, paid: int) -> list[tuple[bytes, int]]:
+        """The leaf and the cost of each item of a pack, checked against its accepted root."""
+        if task not in self._items:
+            data, accepted = (self._receipt.packs or {}).get(task, b""), self._accepted.get(task)
+            leaves = [data[at : at + _LEAF_BYTES] for at in range(0, len(data), _LEAF_BYTES)]
+            if not (accepted and accepted.pack and accepted.output == ended.output):
+                raise InvalidSchema(f"nothing proves task {task[:16]} to be a pack with a result")
+            if len(leaves) != accepted.items or compute_root(leaves) != accepted.pack.root:
+                raise InvalidSchema(f"the log has other items in the pack {task[:16]}")
+            costs = share_cost(paid, [leaf[0] for leaf in leaves])
+            self._items[task] = list(zip(leaves, costs, strict=True))
+        return self._items[task]
 
     def _find_input(self, name: str, number: int) -> bytes:
         whole = self._inputs.find_whole((name, number))
@@ -180,3 +213,11 @@ def sum_escrow(fact: Fact) -> int:
         if move.source == move.target
         and {move.source_bucket, move.target_bucket} == {"free", "escrow"}
     )
+
+
+def share_cost(cost: int, statuses: Sequence[int]) -> list[int]:
+    """Each item's part of a pack's cost, by the items' statuses. Items that were left out cost
+    nothing, and the parts add up to the cost."""
+    run = [number for number, status in enumerate(statuses) if status != LEFT_OUT]
+    shares = {number: share_price(cost, len(run), rank) for rank, number in enumerate(run)}
+    return [shares.get(number, 0) for number in range(len(statuses))]

@@ -5,6 +5,7 @@ credits go than the budget: what is under way counts with the most that it can c
 """
 
 from collections.abc import Iterator, Mapping, Sequence
+from itertools import accumulate, pairwise
 from typing import Literal
 
 import msgspec
@@ -39,16 +40,38 @@ class Item(msgspec.Struct, array_like=True):
     output: bytes = b""
     reason: str = ""
     is_asked: bool = False
+    number: int | None = None
+    """Its number in `task`, if that is a pack. `input` and `output` are then the item's own."""
+    is_alone: bool = False
+    """A pack gave no result for it, so it gets a task of its own."""
+
+    @property
+    def speaks_for_task(self) -> bool:
+        """True for one item of each task: the only one, or the first of a pack."""
+        return not self.number
+
+
+class Pack(msgspec.Struct, array_like=True):
+    """A task with several items of one step. `output` is the digest of its whole result."""
+
+    places: tuple[Place, ...]
+    output: bytes = b""
 
 
 class Opening(msgspec.Struct, array_like=True, frozen=True):
     """A signed operation that opens tasks, and the position of the log by then. Its outcome is not
-    known yet."""
+    known yet. `counts` says how many of the `places` each task holds; empty: one each."""
 
     statement: bytes
     position: int
     fee: int
     places: tuple[Place, ...]
+    counts: tuple[int, ...] = ()
+
+    def list_tasks(self) -> list[tuple[Place, ...]]:
+        """The places of each task."""
+        ends = accumulate(self.counts or [1] * len(self.places), initial=0)
+        return [self.places[start:end] for start, end in pairwise(ends)]
 
 
 class Progress(msgspec.Struct):
@@ -62,6 +85,8 @@ class Progress(msgspec.Struct):
     failure: str = ""
     """Why nothing more is begun."""
     is_cancelled: bool = False
+    packs: dict[bytes, Pack] = {}
+    """By task."""
 
 
 class Walk:
@@ -108,6 +133,11 @@ class Walk:
 
     def get(self, place: Place) -> Item:
         return self.progress.items[place[0]][place[1]]
+
+    def list_fellows(self, place: Place) -> tuple[Place, ...]:
+        """The places of all items in the last task of this one."""
+        item = self.get(place)
+        return (place,) if item.number is None else self.progress.packs[item.task].places
 
     def has_ended(self, name: str) -> bool:
         """Whether all tasks of a step have given something."""
@@ -165,9 +195,16 @@ class Walk:
             needed = choose_budget(self.graph, self._counts, each)
             self.progress.budget = max(self.progress.budget, needed)
 
-    def take(self, costs: Mapping[str, int], fee: int, free: int = U63_MAX) -> list[Place]:
+    def take(
+        self,
+        costs: Mapping[str, int],
+        fee: int,
+        free: int = U63_MAX,
+        room: Mapping[str, int] | None = None,
+    ) -> list[Place]:
         """Tasks to open now, as many as the budget and the `free` credits of the account allow, if
-        each costs what `costs` says for its step at most, and FEES times the `fee`."""
+        each costs what `costs` says for its step at most, and FEES times the `fee`. A step in
+        `room` gets no more than that many, beside those that must run alone."""
         self.lacking = 0
         if self.state != "running":
             return []
@@ -175,7 +212,11 @@ class Walk:
         taken, short = [], ""
         for name in self._order:
             most = costs[name] + FEES * fee
+            allowed = (room or {}).get(name, U63_MAX)
             for number, item in self._list_ready(name):
+                allowed -= not item.is_alone
+                if allowed < 0 and not item.is_alone:
+                    continue
                 if most > min(left, free):
                     if most > left and not short:
                         why = f"{item.reason}; " if item.reason else ""
@@ -223,18 +264,30 @@ class Walk:
     def open(self, opening: Opening, tasks: Sequence[bytes], position: int = 0) -> None:
         """The operation opened these tasks, at this position of the log."""
         self.progress.openings.remove(opening)
-        for place, task in zip(opening.places, tasks, strict=True):
-            item = self.get(place)
-            item.state, item.task, item.is_asked = "open", task, False
-            item.opened = position
-            item.tries += 1
+        for places, task in zip(opening.list_tasks(), tasks, strict=True):
+            if len(places) > 1:
+                self.progress.packs[task] = Pack(places)
+            for number, item in enumerate(map(self.get, places)):
+                item.state, item.task, item.is_asked = "open", task, False
+                item.opened, item.number = position, number if len(places) > 1 else None
+                item.tries += 1
 
     def refuse(self, opening: Opening, reason: str) -> None:
-        """The committee refused the operation: only its fee is gone."""
+        """The committee refused the operation: only its fee is gone. The items of a pack are tried
+        alone, which may be accepted."""
         self.progress.openings.remove(opening)
-        for place in opening.places:
-            self.get(place).tries += 1
-            self._fail(place, reason, is_final=False)
+        for places in opening.list_tasks():
+            if len(places) > 1:
+                self.unpack(places)
+            else:
+                self.get(places[0]).tries += 1
+                self._fail(places[0], reason, is_final=False)
+
+    def unpack(self, places: Sequence[Place]) -> None:
+        """These items wait again, each for a task of its own."""
+        self.put_back(places)
+        for place in places:
+            self.get(place).is_alone = True
 
     def defer(self, opening: Opening) -> None:
         """The committee had no room for the operation's tasks, or the account no free credits: its
@@ -271,6 +324,12 @@ class Walk:
         """An open task gave none. `is_final`: another attempt would end the same way."""
         self._pay(place, paid)
         self._fail(place, reason, is_final=is_final)
+
+    def leave_out(self, place: Place, paid: int) -> None:
+        """An open pack gave no result for this item. That uses none of its attempts."""
+        self._pay(place, paid)
+        self.get(place).tries -= 1
+        self.unpack([place])
 
     def _pay(self, place: Place, paid: int) -> None:
         item = self.get(place)

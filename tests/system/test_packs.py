@@ -2,21 +2,30 @@
 
 import json
 
+import msgspec
 import pytest
 
 import econode
 from econode.pack_format import encode_items
+from identity.errors import InvalidBytes
 from node.home.config import Capability
+from node.home.folder import read_genesis
+from protocols.graphs.receipt import Receipt, check_receipt
+from protocols.light import make_anchor
 from tests.system.conftest import count_offers
 from tests.system.network import Network, wait_until
 from tests.system.network import econode as command
 
 WORK = """\
 import os
+seen = []
 def twice(data):
     if data.startswith(b"bad"):
         raise KeyError(f"no column {data.decode()}")
     if data.startswith(b"crash"):
+        os.abort()
+    seen.append(data)
+    if seen[-2:] == [b"before", b"flaky"]:
         os.abort()
     return data * 2
 """
@@ -180,3 +189,102 @@ def test_a_folder_of_small_files_is_packed(market, tmp_path):
     for name, code in (("150", 0), ("151", 1)):
         words = ("proof", "verify", tmp_path / "proof", "--result", tmp_path / "out" / name)
         assert node.econode(*words).code == code
+
+
+def write_graph(folder, inputs):
+    """Each line twice, each of those twice, and all of them twice."""
+    (folder / "lines").write_bytes(b"\n".join(inputs))
+    (folder / "graph.toml").write_text(f"""\
+[step.first]
+capability = "twice"
+file = "lines"
+each = "line"
+most = {len(inputs)}
+retries = 0
+[step.second]
+capability = "twice"
+from = "first"
+each = "output"
+[step.all]
+capability = "twice"
+from = "second"
+""")
+    return folder / "graph.toml"
+
+
+def list_items(shown):
+    return [task for step in shown["steps"] for task in step["tasks"]]
+
+
+def test_a_graph_packs_and_pays_each_item_once_over_a_kill(market, buyer, tmp_path):
+    inputs, node = make_inputs(450), market.nodes[0]
+    free, burned = read_free(market, buyer)
+    graph = buyer.submit_graph(write_graph(tmp_path, inputs))
+    wait_until(
+        lambda: any("." in (t["id"] or "") for t in list_items(buyer.graph(graph))), "a pack"
+    )
+    node.kill()
+    node.start()
+    ended = buyer.wait_graph(graph)
+    assert ended.results == {"all": 2 * b"".join(4 * each + b"\n" for each in inputs)}
+    items = list_items(buyer.graph(graph))
+    assert {each["tries"] for each in items} == {1}
+    tasks = len({each["id"][:64] for each in items})
+    assert tasks < len(items) // 2
+    receipt = buyer.get_receipt(graph)
+    checked = check_graph_receipt(market, json.loads(receipt))
+    assert (checked.tasks, checked.paid) == (901, sum(each["paid"] for each in items))
+    # Opening a task costs one fee at most. Node 0 is a member, and gets a share of all fees.
+    assert free - read_free(market, buyer)[0] <= ended.paid <= checked.paid + tasks
+    assert read_free(market, buyer)[1] == burned
+
+    number, item = next((n, each) for n, each in enumerate(items) if "." in each["id"])
+    assert buyer.wait(item["id"]) == 2 * inputs[number]
+    proof = econode.check_proof(buyer.prove("result", item["id"]), node.home.genesis_path)
+    assert (proof["item"]["input"], proof["item"]["output"]) == (item["input"], item["output"])
+    pack = item["id"][:64]
+    for forge, reason in (
+        (lambda made, _: made.update(paid=made["paid"] + 1), "says something else"),
+        (lambda made, _: made.update(output="0" * 64), "says something else"),
+        (lambda made, _: made.update(item=16_000), "says something else"),
+        (lambda made, _: made.pop("item"), "says something else"),
+        (lambda made, _: made.update(item=made["item"] + 1), "each once"),
+        (lambda _, it: it["packs"].update({pack: "B" + it["packs"][pack][1:]}), "other items"),
+        (lambda _, it: it.pop("packs"), "other items"),
+    ):
+        forged = json.loads(receipt)
+        forge(forged["tasks"]["first"][number], forged)
+        with pytest.raises(InvalidBytes, match=reason):
+            check_graph_receipt(market, forged)
+
+
+def check_graph_receipt(market, content):
+    anchor = make_anchor(read_genesis(market.nodes[0].home.genesis_path))
+    return check_receipt(msgspec.convert(content, Receipt), anchor, anchor.time_ms)
+
+
+def test_an_item_that_a_graphs_pack_left_out_runs_alone_and_is_in_the_receipt(
+    market, buyer, tmp_path
+):
+    """A worker ends on "flaky" only directly after "before", as in their pack. Two such pairs:
+    the end of a pack may part one."""
+    inputs = make_inputs(400)
+    inputs[380:382] = inputs[387:389] = [b"before", b"flaky"]
+    graph = buyer.submit_graph(write_graph(tmp_path, inputs))
+    assert buyer.wait_graph(graph).results["all"].split()[:400] == [4 * each for each in inputs]
+    items = list_items(buyer.graph(graph))
+    seen = {
+        ("." in items[n - 1]["id"], "." in items[n]["id"], items[n]["tries"]) for n in (381, 388)
+    }
+    assert (True, False, 1) in seen
+    assert check_graph_receipt(market, json.loads(buyer.get_receipt(graph))).tasks == 801
+
+
+def test_a_rejected_item_of_a_graphs_pack_has_its_own_error(buyer, tmp_path):
+    graph = buyer.submit_graph(write_graph(tmp_path, make_inputs(400, bad=390)))
+    wait_until(lambda: buyer.graph(graph)["state"] == "failed", "the graph's end")
+    shown = buyer.graph(graph)
+    before, bad = list_items(shown)[389:391]
+    assert (before["state"], bad["state"], "." in bad["id"]) == ("done", "failed", True)
+    assert "no column bad" in bad["reason"]
+    assert shown["reason"].startswith("step first: task 391 failed")

@@ -23,7 +23,7 @@ from node.problem import Problem
 from node.text.files import explain_json, read_text
 from protocols.economy.operations.operation import BLOB_BYTES_MAX
 from protocols.graphs.inputs import Job
-from protocols.graphs.receipt import Checked, Made, Receipt, check_receipt, sum_escrow
+from protocols.graphs.receipt import Checked, Made, Receipt, check_receipt, share_cost, sum_escrow
 from protocols.graphs.walk import Item
 from protocols.light import encode_bundle
 
@@ -35,39 +35,46 @@ def make_receipt(
     job: Job,
     items: Mapping[str, Sequence[Item]],
     blobs: Collection[bytes],
+    leaves: Mapping[bytes, Sequence[bytes]] | None = None,
 ) -> Receipt:
-    """The receipt of a graph whose tasks are all done, from the ledger at `path`. Raises Problem
-    where that does not prove all of them."""
-    tasks = [item.task for found in items.values() for item in found]
-    proofs, paid = _prove(path, network, committee, tasks)
+    """The receipt of a graph whose tasks are all done, from the ledger at `path`. `leaves` are
+    those of its packs, by task. Raises Problem where the ledger does not prove all tasks."""
+    tasks = list(dict.fromkeys(item.task for found in items.values() for item in found))
+    packs = leaves or {}
+    proofs, paid = _prove(path, network, committee, tasks, packs)
+    shares = {id_: share_cost(paid[id_], [leaf[0] for leaf in packs[id_]]) for id_ in packs}
+
+    def describe(item: Item) -> Made:
+        digests = (item.task.hex(), item.input.hex(), item.output.hex())
+        if item.number is None:
+            return Made(*digests, paid[item.task])
+        return Made(*digests, shares[item.task][item.number], item.number)
+
     return Receipt(
         graph=job.graph,
         files=job.files,
-        tasks={
-            name: tuple(
-                Made(item.task.hex(), item.input.hex(), item.output.hex(), paid[item.task])
-                for item in items[name]
-            )
-            for name in job.graph.list_order()
-        },
+        tasks={name: tuple(map(describe, items[name])) for name in job.graph.list_order()},
         blobs=tuple(blobs),
         proofs=proofs,
+        packs={id_.hex(): b"".join(found) for id_, found in packs.items()} or msgspec.UNSET,
     )
 
 
 def _prove(
-    path: Path, network: bytes, committee: bytes, tasks: Sequence[bytes]
+    path: Path, network: bytes, committee: bytes, tasks: Sequence[bytes], packs: Collection[bytes]
 ) -> tuple[tuple[bytes, ...], Mapping[bytes, int]]:
-    """Light proofs of how the tasks were opened and how they ended, and what each has cost."""
+    """Light proofs of how the tasks were opened and how they ended, and of the roots of `packs`;
+    and what each task has cost."""
     with open_readonly(path) as connection:
         connection.execute("BEGIN")  # one state of the file for all the questions
         rows = connection.execute(
-            "SELECT position, item, task, data FROM records INDEXED BY records_by_task "
+            "SELECT position, item, task, kind, data FROM records INDEXED BY records_by_task "
             f"WHERE committee = ? AND task IN ({make_marks(tasks)}) "
-            "AND kind IN ('task_opened', 'task_ended') ORDER BY position, item",
+            "AND kind IN ('task_opened', 'accepted', 'task_ended') ORDER BY position, item",
             (committee, *tasks),
         ).fetchall()
-        if len(rows) != 2 * len(tasks):
+        rows = [row for row in rows if row[3] != "accepted" or row[2] in packs]
+        if len(rows) != 2 * len(tasks) + len(packs):
             raise Problem(
                 "not-held",
                 "this node has pruned the part of the log that proves some of the graph's tasks",
@@ -77,10 +84,11 @@ def _prove(
             )
         places: dict[int, list[int]] = {}
         paid: Counter[bytes] = Counter()
-        for position, item, task, data in rows:
+        for position, item, task, kind, data in rows:
             places.setdefault(position, []).append(item)
-            fact = decode_fact(data)
-            paid[task] += sum_escrow(fact) * (1 if isinstance(fact, TaskOpened) else -1)
+            if kind != "accepted":
+                fact = decode_fact(data)
+                paid[task] += sum_escrow(fact) * (1 if isinstance(fact, TaskOpened) else -1)
         reader = ProofReader(connection, path, committee)
         proofs = (reader.prove_at(network, place, found) for place, found in places.items())
         return tuple(map(encode_bundle, proofs)), paid

@@ -7,9 +7,11 @@ from contextlib import suppress
 import trio
 
 from crdt.tasks import ENDED_STATES, REJECTED, TaskRow
+from econode.pack_format import LEFT_OUT, OUTPUT, InvalidPack, decode_results, share_price
 from identity.errors import EconodeError
 from node.consensus.account import Ordered
 from node.features.graphs.run import Run
+from node.features.tasks.items import Items
 from node.grants import purse
 from node.grants.book import GrantBook
 from node.ledger.file import open_readonly
@@ -22,6 +24,7 @@ from protocols.genesis import PPM
 from protocols.graphs.graph import GraphError
 from protocols.graphs.inputs import Place as At
 from protocols.graphs.inputs import read_printed
+from protocols.graphs.receipt import share_cost
 from protocols.graphs.walk import Item
 
 ATTEMPTS = 10
@@ -92,12 +95,15 @@ class ResultTaker:
             reason = (
                 "this node skipped the task's end by fetching a state: see the log of another node"
             )
-            run.walk.fail(at, max(item.held, 0), reason, is_final=True)
+            for each in run.walk.list_fellows(at):
+                run.walk.fail(each, max(run.walk.get(each).held, 0), reason, is_final=True)
         else:
             paid = await trio.to_thread.run_sync(self._read_paid, place.id, row)
             data = await self._fetch(run, row)
             fault = _find_fault(run, at, row, data)
-            if fault is None and row.output is not None:
+            if item.number is not None:
+                await _take_pack(run, place, row, paid, data, fault)
+            elif fault is None and row.output is not None:
                 run.walk.end(at, paid, row.output)
             else:
                 # A script, or a rejection, is the same wherever it runs, and who cancelled a task
@@ -121,6 +127,40 @@ class ResultTaker:
                 return data
             await trio.sleep(PAUSE_SECONDS)
         return None
+
+
+async def _take_pack(
+    run: Run, place: Place, row: TaskRow, paid: int, data: bytes | None, fault: str | None
+) -> None:
+    """Give each item of a pack that has ended its own result or error, and its part of the cost."""
+    walk, pack = run.walk, run.state.progress.packs[row.task]
+    count = len(pack.places)
+    try:
+        results = [] if data is None else decode_results(data, count)
+    except InvalidPack as error:
+        results, fault = [], f"the result of its pack is invalid: {error}"
+    if not results:
+        for number, at in enumerate(pack.places):
+            part = share_price(paid, count, number)
+            if row.state == "failed":
+                walk.leave_out(at, part)
+            else:
+                walk.fail(at, part, fault or "it has no result", is_final=True)
+        return
+
+    async def get_output(_: TaskRow) -> bytes:
+        return data or b""
+
+    reasons = await Items(place, get_output).list_rejections(row)
+    pack.output = row.output or b""
+    parts = share_cost(paid, [status for status, _ in results])
+    for number, (at, (status, payload)) in enumerate(zip(pack.places, results, strict=True)):
+        if status == OUTPUT:
+            walk.end(at, parts[number], run.note_packed(row.task, number, payload))
+        elif status == LEFT_OUT:
+            walk.leave_out(at, parts[number])
+        else:
+            walk.fail(at, parts[number], reasons[number], is_final=True)
 
 
 def _find_fault(run: Run, at: At, row: TaskRow, data: bytes | None) -> str | None:

@@ -2,11 +2,13 @@
 stored inputs and results that it needs."""
 
 import contextlib
+import hashlib
 from collections.abc import Iterable
 
 import trio
 
 from crdt.tasks import TaskRow
+from econode.pack_format import ItemResult, decode_results
 from node.ledger.graph_notes import GraphStore, Order, State
 from node.place import NodeContext
 from node.replication.blob_store import BlobAbsent, BlobError, StoreFull
@@ -37,7 +39,17 @@ class Run:
         """By step, the bytes of the largest input so far: prices depend on them."""
         self.supplies: dict[str, Supply] = {}
         """By step, who sold its work when its tasks were last opened."""
+        self.began: dict[str, float] = {}
+        """By step, when this node first saw one of its tasks opened, by trio's clock."""
         self._node, self._store = node, store
+        self._packed = {
+            item.output: (item.task, item.number)
+            for _, item in self.walk.list_items()
+            if item.output and item.number is not None
+        }
+        """The pack and the number of each item's result. Only whole packs are in the store."""
+        self._decoded: tuple[bytes, list[ItemResult]] = (b"", [])
+        """The pack that was read last, and its results."""
         self._pinned: list[bytes] = []
 
     def keep(self) -> None:
@@ -60,7 +72,14 @@ class Run:
         """Keep the files and the results that are here until the graph has ended."""
         files = (file.digest for found in self.order.job.files.values() for file in found)
         self.pin({bytes.fromhex(digest) for digest in files})
-        self.pin({item.output for _, item in self.walk.list_items() if item.output})
+        self.pin(self._list_results())
+
+    def _list_results(self) -> dict[bytes, bytes]:
+        """The tasks that gave results, by the digests of their whole outputs."""
+        items = (item for _, item in self.walk.list_items() if item.number is None)
+        packs = self.state.progress.packs.items()
+        found = {item.output: item.task for item in items} | {p.output: id_ for id_, p in packs}
+        return {output: task for output, task in found.items() if output}
 
     def pin(self, digests: Iterable[bytes]) -> None:
         for digest in digests:
@@ -73,28 +92,53 @@ class Run:
         for digest in self._pinned:
             with contextlib.suppress(BlobError):
                 self._node.blobs.store.store.unpin(digest)
-        for _, item in self.walk.list_items():
-            self._node.blobs.store.store.keep(item.output)
+        for output in self._list_results():
+            self._node.blobs.store.store.keep(output)
         self._pinned.clear()
 
     async def read(self, digests: Iterable[bytes]) -> dict[bytes, bytes]:
         """Blobs of this graph. Raises GraphError for one that is nowhere to be had."""
         found = {}
-        for digest in digests:
-            try:
-                found[digest] = await self._node.blobs.store.get(digest)
-            except BlobAbsent:
-                found[digest] = await self._fetch_again(digest)
+        for digest in sorted(digests, key=lambda each: self._packed.get(each, (b"", 0))):
+            if digest in self._packed:
+                task, number = self._packed[digest]
+                found[digest] = (await self._read_pack(task))[number][1]
+            else:
+                found[digest] = await self._read_blob(digest)
         return found
 
-    async def _fetch_again(self, digest: bytes) -> bytes:
-        for _, item in self.walk.list_items():
-            if item.output == digest:
-                row = await self._node.ledger.get_task(self.order.committee, item.task)
-                if row is not None:
-                    data = await self.fetch(row)
-                    if data is not None:
-                        return data
+    def note_packed(self, task: bytes, number: int, payload: bytes) -> bytes:
+        """Remember where an item's result is. Returns its digest."""
+        digest = hashlib.sha256(payload).digest()
+        self._packed[digest] = (task, number)
+        return digest
+
+    async def list_leaves(self) -> dict[bytes, list[bytes]]:
+        """By task, the leaves of the packs whose results count. Raises GraphError."""
+        items = (item for _, item in self.walk.list_items() if item.number is not None)
+        leaves = {}
+        for task in dict.fromkeys(item.task for item in items):
+            places, results = self.state.progress.packs[task].places, await self._read_pack(task)
+            leaves[task] = [
+                status.to_bytes() + self.walk.get(at).input + hashlib.sha256(payload).digest()
+                for at, (status, payload) in zip(places, results, strict=True)
+            ]
+        return leaves
+
+    async def _read_pack(self, task: bytes) -> list[ItemResult]:
+        if self._decoded[0] != task:
+            pack = self.state.progress.packs[task]
+            data = await self._read_blob(pack.output)
+            self._decoded = (task, decode_results(data, len(pack.places)))
+        return self._decoded[1]
+
+    async def _read_blob(self, digest: bytes) -> bytes:
+        with contextlib.suppress(BlobAbsent):
+            return await self._node.blobs.store.get(digest)
+        if task := self._list_results().get(digest):
+            row = await self._node.ledger.get_task(self.order.committee, task)
+            if row is not None and (data := await self.fetch(row)) is not None:
+                return data
         raise GraphError(
             f"an input or result that the graph of tasks needs (blob {digest.hex()[:16]}) is not"
             " in this node's store any more"

@@ -34,7 +34,8 @@ class GraphTask(Answer, frozen=True):
     """The progress of one task in a graph (a job of dependent tasks).
 
     `id` identifies its latest attempt, `tries` counts the attempts, and `paid` is their total cost.
-    The state `taken` means that the node is submitting the task.
+    For an item of a pack, `id` is `TASK.NUMBER`. The state `taken` means that the node is
+    submitting the task.
     """
 
     state: ItemState

@@ -211,6 +211,7 @@ class GraphService:
         counts = {name: len(found) for name, found in items.items()}
         try:
             contents = await run.read(list_blobs(order.job, run.inputs, counts))
+            leaves = await run.list_leaves()
         except GraphError as error:
             raise Problem("result-unavailable", error.detail, status=503) from None
         finally:
@@ -223,7 +224,7 @@ class GraphService:
             remedy = "prove each task: econode proof get result TASK"
             raise Problem("too-large", detail, remedy=remedy, status=409)
         where = (place.node.home.ledger_path, place.node.network, place.id)
-        make = partial(make_receipt, *where, order.job, items, contents.values())
+        make = partial(make_receipt, *where, order.job, items, contents.values(), leaves)
         return msgspec.json.encode(await self._make_certified(make))
 
     async def _make_certified(self, make: Callable[[], Receipt]) -> Receipt:
@@ -291,7 +292,7 @@ def _describe_items(walk: Walk, name: str) -> tuple[GraphTask, ...]:
             state=item.state,
             tries=item.tries,
             paid=item.paid,
-            id=item.task.hex() or None,
+            id=item.task.hex() + ("" if item.number is None else f".{item.number}") or None,
             input=item.input.hex() or None,
             output=item.output.hex() or None,
             reason=item.reason,

@@ -7,6 +7,7 @@ opened, and what follows when one fails.
 """
 
 import logging
+from functools import partial
 
 import trio
 
@@ -23,7 +24,6 @@ from node.place import NodeContext, Place
 from node.problem import Problem
 from node.services.once import Begun
 from node.text.causes import name_cause
-from protocols.economy.operations.operation import ITEMS_MAX
 from protocols.graphs.graph import GraphError
 from protocols.graphs.walk import Progress
 from protocols.requests import parse_request
@@ -164,7 +164,7 @@ class Walker:
     async def _look(self, run: Run, place: Place, nursery: trio.Nursery) -> None:
         """Begin whatever can be done now."""
         for at, item in list(run.walk.list_items()):
-            if item.state == "open" and at not in run.ending:
+            if item.state == "open" and item.speaks_for_task and at not in run.ending:
                 if self._results.has_ended(place, item):
                     run.ending.add(at)
                     nursery.start_soon(self._results.take, run, place, at)
@@ -175,10 +175,9 @@ class Walker:
             await self._count(run)
         except GraphError as error:
             run.walk.stop(f"{error.where}: {error.detail}".removeprefix(": "))
-        taken = self._opener.take(run, place)
-        for start in range(0, len(taken), ITEMS_MAX):
-            pack = taken[start : start + ITEMS_MAX]
-            nursery.start_soon(self._opener.open, run, place, pack)
+        for taken, is_pack in self._opener.take_operations(run, place):
+            opening = partial(self._opener.open, is_pack=is_pack)
+            nursery.start_soon(opening, run, place, taken)
         is_held = run.walk.lacking and any(
             task.requester == self._node.key.public
             for task in place.chain.state.books.tasks.values()

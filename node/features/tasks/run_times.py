@@ -1,13 +1,14 @@
 """Remembers how long this node's latest tasks ran, so that their jobs can size packs."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from crdt.facts import Accepted, Awarded, TaskOpened, WorkCommitted
 from node.consensus.listeners import Woken
 from node.features.tasks.schemas import PackSize
 from node.grants.purse import ASKER
 from node.place import Place
-from protocols.agents.pack_sizes import Measured, choose_pack_size
+from protocols.agents import pack_sizes
+from protocols.agents.pack_sizes import Measured
 from protocols.bounded import put_newest
 from protocols.step import Executed
 
@@ -38,16 +39,23 @@ class RunTimes(Woken):
                 case Accepted() if fact.task in self._tasks:
                     self._tasks[fact.task].output_bytes = fact.output_bytes
 
-    def choose_size(self, like: Sequence[bytes], left: int | None) -> PackSize:
-        """The size of the next pack of a job whose earlier tasks are `like`."""
+    def measure(self, like: Iterable[bytes], left: int | None) -> pack_sizes.PackSize | None:
+        """The size of the next pack of a job whose earlier tasks are `like`; None if this node
+        remembers none of them."""
         earlier = [self._tasks[task] for task in like if task in self._tasks]
         if not earlier:
-            return PackSize(items=1, slots=0, why="this node remembers none of the job's tasks")
+            return None
         state, asker = self._place.chain.state, ASKER.get()
         credits = state.stake.get(self._me, "free") + state.stake.get(self._me, "escrow")
         if asker is not None and asker.grant is not None and asker.grant.limit is not None:
             credits = min(credits, max(0, asker.grant.limit - asker.grant.spent))
-        size = choose_pack_size(state, earlier, left, credits)
+        return pack_sizes.choose_pack_size(state, earlier, left, credits)
+
+    def choose_size(self, like: Sequence[bytes], left: int | None) -> PackSize:
+        """`measure` as a response of the API."""
+        size = self.measure(like, left)
+        if size is None:
+            return PackSize(items=1, slots=0, why="this node remembers none of the job's tasks")
         return PackSize(
             items=size.items, slots=size.slots, why=size.why, measuring=size.is_measuring
         )
