@@ -14,7 +14,9 @@ export function resultPanel(store, found) {
   }
   if (!found.output) return null;
   const load = () => getBytes(`/v1/tasks/${found.id}/result`, { committee: store.committee });
-  return wide("Result", found.output_bytes > SHOWN_BYTES_MAX ? h("p", {}, "The result is too long to show here.")
+  const unshown = found.items ? ["Each item has its own result, from ", h("code", {}, `econode task result ${found.id.slice(0, 8)}.0`),
+    ` to item ${found.items - 1}.`] : found.output_bytes > SHOWN_BYTES_MAX && "The result is too long to show here.";
+  return wide("Result", unshown ? h("p", {}, unshown)
     : h("div", { class: "command", tabindex: 0, role: "region", "aria-label": "Result" },
       read(store, found.output, load).map((line) => h("div", {}, line || h("br")))),
   h("p", {}, saver(`${found.id.slice(0, 8)}.result`, load)),

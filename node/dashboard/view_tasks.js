@@ -15,6 +15,15 @@ const CHIPS = 5;
 const PAGE = 50;
 const STORY = 200;
 const GRAPHS = 10;
+const CHECKS = {
+  all: "members run every input again",
+  spot: "members run a sample of the inputs again",
+  spot_by_workers: "workers run a sample of the inputs again",
+  none: "the audit spared it",
+  judged: "a panel scores the result",
+  accepted: "only the requester looks at the result",
+  votes: "agents vote on the result",
+};
 
 /** Tasks by state, with the newest of each; one that has just come to a state is marked. */
 export function taskFlow(store) {
@@ -39,7 +48,7 @@ export async function tasks(store, stage = "", cursor = "") {
   return [h("h1", {}, "Tasks"), orderPanel(store), panel("By state", taskFlow(store)), ...jobs, panel("Tasks",
     known ? h("p", {}, link("tasks", "show all")) : null, table(caption, [
       ["task", (row) => task(row.id)], ["state", (row) => [state(row.state), " ", waiting(row)]],
-      ["capability", (row) => row.capability], ["requester", (row) => account(row.requester)],
+      ["capability", (row) => [row.capability, " ", packing(row)]], ["requester", (row) => account(row.requester)],
       ["executor", (row) => account(row.executor)], ["budget", (row) => credits(row.budget), true],
       ["price", (row) => credits(row.price), true], ["grade", (row) => state(row.grade)],
       ["opened", (row) => time(row.opened_ms)],
@@ -62,6 +71,12 @@ async function graphs(store) {
   ], page.graphs, "none", (row) => row.id))];
 }
 
+/** How many items a pack has, and whether only a sample of a task is checked. */
+function packing(item) {
+  const notes = [item.items && `${credits(item.items)} items`, item.checks.startsWith("spot") && "spot checks"];
+  return notes.some(Boolean) ? h("span", { class: "soft why" }, notes.filter(Boolean).join(", ")) : null;
+}
+
 /** Why nobody works on a task yet, and until when; of one that failed, why that is. */
 function waiting(item) {
   if (item.state === "failed") return h("span", { class: "soft why" }, item.reason);
@@ -80,7 +95,9 @@ export async function taskDetail(store, id) {
       ["state", state(found.state)], ["capability", found.capability],
       ["requester", account(found.requester)], ["executor", account(found.executor)],
       ["verifiers", found.verifiers.length ? found.verifiers.flatMap((peer) => [account(peer), " "]) : null],
-      ["verification", found.verification], ["progress", `${Math.round(found.progress_ppm / 10000)} %`],
+      ...(found.items ? [["items", credits(found.items)]] : []),
+      ["verification", found.verification], ["checks", `${found.checks}: ${CHECKS[found.checks]}`],
+      ["progress", `${Math.round(found.progress_ppm / 10000)} %`],
       ["budget", credits(found.budget)], ["price", credits(found.price)],
       ["grade", state(found.grade)], ["round", found.round],
       ["input", `${credits(found.input_bytes)} bytes`],

@@ -12,7 +12,7 @@ import trio
 from prometheus_client import CollectorRegistry, Histogram, ProcessCollector, generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 
-from crdt.facts import Settled
+from crdt.facts import Accepted, Settled, SpotChecked, TaskOpened
 from crdt.reputation import PPM
 from identity.keys import compute_peer_id
 from node.feature import Metric, load_features
@@ -88,6 +88,30 @@ METRICS = (
         ("committee", "grade"),
         "Agreements graded since the start.",
     ),
+    Metric(
+        "econode_items_opened_total",
+        "counter",
+        _PLACE,
+        "Inputs of the tasks opened since the start; a pack counts each of its items.",
+    ),
+    Metric(
+        "econode_items_accepted_total",
+        "counter",
+        _PLACE,
+        "Inputs of the results that verifiers accepted since the start, without left-out items.",
+    ),
+    Metric(
+        "econode_items_left_out_total",
+        "counter",
+        _PLACE,
+        "Items that accepted packs left out since the start, because the machine gave no result.",
+    ),
+    Metric(
+        "econode_items_sampled_total",
+        "counter",
+        _PLACE,
+        "Runs of items that verifiers made for spot checks since the start.",
+    ),
     Metric("econode_tasks_open", "gauge", ("committee", "stage"), "Open tasks, by stage."),
     Metric(
         "econode_account_credits",
@@ -154,6 +178,7 @@ class PlaceMeter:
         self.operations = 0
         self.facts: dict[str, int] = {}
         self.grades: dict[str, int] = {}
+        self.items_opened = self.items_accepted = self.items_left_out = self.items_sampled = 0
 
     def on_executed(self, executed: Executed) -> None:
         self.batches += 1
@@ -163,6 +188,14 @@ class PlaceMeter:
             self.facts[kind] = self.facts.get(kind, 0) + 1
             if type(fact) is Settled:
                 self.grades[fact.grade] = self.grades.get(fact.grade, 0) + 1
+            elif type(fact) is TaskOpened:
+                self.items_opened += fact.terms.items or 1
+            elif type(fact) is Accepted:
+                left_out = fact.pack.left_out if fact.pack else 0
+                self.items_accepted += max(0, (fact.items or 1) - left_out)
+                self.items_left_out += left_out
+            elif type(fact) is SpotChecked:
+                self.items_sampled += fact.runs
 
     def on_certified(self, certified: Certified) -> None:
         """`econode_consensus_certified_position` is read when asked for."""
@@ -270,6 +303,10 @@ def _read_meter(name: str, meter: PlaceMeter | None) -> Iterator[Sample]:
         return
     yield "econode_batches_executed_total", (name,), meter.batches
     yield "econode_operations_executed_total", (name,), meter.operations
+    yield "econode_items_opened_total", (name,), meter.items_opened
+    yield "econode_items_accepted_total", (name,), meter.items_accepted
+    yield "econode_items_left_out_total", (name,), meter.items_left_out
+    yield "econode_items_sampled_total", (name,), meter.items_sampled
     for kind, count in sorted(meter.facts.items()):
         yield "econode_facts_total", (name, kind), count
     for grade, count in sorted(meter.grades.items()):

@@ -5,6 +5,8 @@ import json
 
 import pytest
 
+from econode import connect
+from econode.pack_format import encode_items
 from tests.browser.pages import go, read_figure, shoot, show
 from tests.browser.scene import do
 from tests.system.network import ROOT, econode, wait_until
@@ -49,6 +51,25 @@ def test_a_task(network, scene, open_page, tmp_path):
     assert sum("won" in row for row in bids.all_inner_texts()) == 1
     shoot(page, "task")
     assert check_elsewhere(page, network, tmp_path)["facts"][-1]["kind"] == "task_ended"
+
+
+def test_a_pack(network, scene, open_page):
+    node = network.nodes[0]
+    (digest,) = node.client.put_blobs([encode_items([b"a", b"bb", b"ccc"])], False)
+    body = {"tasks": [{"capability": "count", "input": digest, "items": 3}]}
+    with connect(node.home.path) as buyer:
+        (task,) = buyer.ask("POST", "/v1/tasks", body=body | {"options": {"checks": "spot"}})[
+            "tasks"
+        ]
+        buyer.wait(f"{task}.0")
+    page = open_page()
+    show(page, "Tasks")
+    link = f"a[href='#/task/{task}']"
+    assert "3 items, spot checks" in page.locator(f"main tr:has({link})").inner_text()
+    page.locator(f"main table {link}").click()
+    assert read_figure(page, "items") == "3"
+    assert read_figure(page, "checks").startswith("spot: members run a sample")
+    assert f"econode task result {task[:8]}.0" in page.locator("main").inner_text()
 
 
 def test_auctions_and_their_bids(network, scene, open_page, tmp_path):

@@ -15,6 +15,7 @@ from protocols.light import make_anchor
 from tests.system.conftest import count_offers
 from tests.system.network import Network, wait_until
 from tests.system.network import econode as command
+from tests.system.test_telemetry import find, read_metrics
 
 WORK = """\
 import os
@@ -163,6 +164,26 @@ def test_a_pack_by_hand_is_checked_before_anything_is_paid(market, buyer):
     body = {"tasks": [{"capability": "twice", "input": digest, "items": 2}]}
     (task,) = buyer.ask("POST", "/v1/tasks", body=body)["tasks"]
     assert buyer.wait(f"{task}.1") == b"bb"
+
+
+def test_the_metrics_count_items(market, buyer):
+    def count():
+        metrics = read_metrics(market.nodes[0])
+        names = ("opened", "accepted", "left_out", "sampled")
+        return [find(metrics, f"econode_items_{name}_total", committee="main") for name in names]
+
+    def run(inputs, **options):
+        before = count()
+        (digest,) = market.nodes[0].client.put_blobs([encode_items(inputs)], False)
+        tasks = [{"capability": "twice", "input": digest, "items": len(inputs)}]
+        (task,) = buyer.ask("POST", "/v1/tasks", body={"tasks": tasks, "options": options})["tasks"]
+        buyer.wait(f"{task}.0")
+        return [now - then for now, then in zip(count(), before, strict=True)]
+
+    assert run(make_inputs(5, crash=3)) == [5, 4, 1, 0]
+    *whole, sampled = run(make_inputs(800), checks="spot")
+    assert whole == [800, 800, 0]
+    assert 0 < sampled < 200
 
 
 def test_a_folder_of_small_files_is_packed(market, tmp_path):
