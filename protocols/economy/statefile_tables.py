@@ -77,6 +77,8 @@ def dump_changes(changed: Mapping[bytes, Entry]) -> Changes:
 def load_changes(changes: Changes) -> dict[bytes, Entry]:
     """Raises InvalidSchema."""
     changed, offers = {}, changes.offers
+    for offer in offers:
+        _check_distinct([offered for offered, _ in offer])
     for key, bond, index in _read_rows(changes.agents):
         if not 0 <= index < len(offers):
             raise InvalidSchema(f"an agent had offer {index}, and there are {len(offers)}")
@@ -112,6 +114,8 @@ def load_tables(tables: Tables, books: Books) -> None:
     profiles = [
         schema.decode(data, _Profile, size_max=2 * OPERATION_BYTES_MAX) for data in tables.profiles
     ]
+    for profile in profiles:
+        _check_distinct(profile.capabilities)
     for key, index in _read_rows(tables.agents):
         if not 0 <= index < len(profiles):
             raise InvalidSchema(f"an agent has profile {index}, and there are {len(profiles)}")
@@ -120,6 +124,12 @@ def load_tables(tables: Tables, books: Books) -> None:
             each.capabilities, each.paused, each.banned, slots=dict(each.slots), quotes=each.quotes
         )
     books.reputation.restore([Score(*row) for row in _read_rows(tables.scores)], tables.ratings)
+
+
+def _check_distinct(offered: Sequence[OfferedCapability]) -> None:
+    """Raises InvalidSchema: the index of sellers holds one offer of an agent for a capability."""
+    if (count := len({each.id for each in offered})) < len(offered):
+        raise InvalidSchema(f"an agent has {len(offered)} offers for {count} capabilities")
 
 
 def _list_profiles(books: Books, keys: list[bytes]) -> list[bytes]:

@@ -327,6 +327,10 @@ def test_a_damaged_roll_is_refused_or_loads():
         except InvalidSchema:
             refused += 1
     assert 0 < refused < 300
+    state = cbor.decode(data, size_max=len(data))
+    state["roll"][0][1][0] *= 2
+    with pytest.raises(InvalidSchema, match="2 offers for 1 capabilities"):
+        EconomyState.load(cbor.encode(state), market.genesis, market.state.committee, dict)
 
 
 # --- quotes -------------------------------------------------------------------------------------

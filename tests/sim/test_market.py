@@ -73,9 +73,10 @@ QUICK = {
     "panel_in_a_line": (22, "whatever is ordered"),
     "overbooking": (3, "W1"),
     "slots_without_workers": (0, "W1"),
-    "unpaid_check": (0, "A2 recomputed: a verifier is paid otherwise"),
-    "checks_at_any_fee": (0, "W4"),
-    "silence_until_the_deadline": (232, "W2"),
+    "unpaid_check": (1, "A2 recomputed: a verifier is paid otherwise"),
+    "checks_at_any_fee": (114, "W4"),
+    "silence_until_the_deadline": (27, "W2"),
+    "dutch_ends_at_once": (1, "A1"),
     "failure_burns_the_deposit": (3, "W5"),
     "first_difference_bans": (272, "W6"),
 }
