@@ -271,7 +271,8 @@ class GraphTask(TypedDict):
     """The progress of one task in a graph (a job of dependent tasks).
 
     `id` identifies its latest attempt, `tries` counts the attempts, and `paid` is their total cost.
-    The state `taken` means that the node is submitting the task."""
+    For an item of a pack, `id` is `TASK.NUMBER`. The state `taken` means that the node is
+    submitting the task."""
 
     state: Literal["done", "failed", "open", "taken", "waiting"]
     tries: int
