@@ -9,6 +9,7 @@ import struct
 from collections.abc import Iterable, Mapping, Sequence
 from functools import lru_cache
 from itertools import repeat
+from operator import attrgetter
 from typing import Any
 
 import msgspec
@@ -26,6 +27,7 @@ COLUMN_BUCKETS: tuple[Bucket, ...] = ("free", "bonded")
 """The buckets that most accounts use. Other balances are rows."""
 PROFILES_CACHED_MAX = 1_024
 _KEY_BYTES, _INT_BYTES = 32, 8
+_get_offer = attrgetter("offered", "quote")
 
 
 class _Profile(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
@@ -68,7 +70,7 @@ class Changes(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
 def dump_changes(changed: Mapping[bytes, Entry]) -> Changes:
     keys = sorted(changed)
     entries = list(map(changed.__getitem__, keys))
-    offers = [entry and tuple([(each.offered, each.quote) for each in entry]) for entry in entries]
+    offers = [tuple(map(_get_offer, entry)) for entry in entries]
     indexes = {offer: index for index, offer in enumerate(dict.fromkeys(offers))}
     bonds = _pack([entry[0].bond if entry else 0 for entry in entries])
     return Changes((b"".join(keys), bonds, _pack(map(indexes.__getitem__, offers))), tuple(indexes))
