@@ -1,7 +1,7 @@
 // What came of a task: its result to read, to save and to pay, or why there is none.
 
 import { getBytes, post } from "./api.js";
-import { credits, h, saver, wide } from "./dom.js";
+import { credits, h, inCommittee, saver, wide } from "./dom.js";
 import { attempt } from "./order.js";
 
 const SHOWN_BYTES_MAX = 16 * 1024;
@@ -14,8 +14,10 @@ export function resultPanel(store, found) {
   }
   if (!found.output) return null;
   const load = () => getBytes(`/v1/tasks/${found.id}/result`, { committee: store.committee });
-  const unshown = found.items ? ["Each item has its own result, from ", h("code", {}, `econode task result ${found.id.slice(0, 8)}.0`),
-    ` to item ${found.items - 1}.`] : found.output_bytes > SHOWN_BYTES_MAX && "The result is too long to show here.";
+  const unshown = found.items
+    ? [`Each of its ${credits(found.items)} items has its own result. For the first: `,
+      h("code", {}, `econode task result ${found.id.slice(0, 8)}.0${inCommittee(store)}`)]
+    : found.output_bytes > SHOWN_BYTES_MAX && "The result is too long to show here.";
   return wide("Result", unshown ? h("p", {}, unshown)
     : h("div", { class: "command", tabindex: 0, role: "region", "aria-label": "Result" },
       read(store, found.output, load).map((line) => h("div", {}, line || h("br")))),

@@ -127,8 +127,6 @@ class Books(Stages):
         """Until when (agreed time) each bidder has used its allowance up; see `floods.py`."""
         self.variables: dict[bytes, Variable] = {}
         """By id, in the order they were opened; see `variables.py`."""
-        self.roll = Roll()
-        """Empty before version 5. It is up to date after `get_sellers`."""
         self.facts: list[Fact] = []
         self._fee: Move | None = None
         self._begin_indexes()
@@ -143,6 +141,9 @@ class Books(Stages):
         self._sellers, self._ascending = Sellers(), Ascending()
         self._shelved: dict[bytes, list[tuple[Seller, Status]]] = {}
         """What `_sellers` holds of each agent."""
+        self.roll = Roll()
+        """Empty before version 5, and up to date after `get_sellers`. Unlike the other indexes it
+        has a past: its differences from the present are encoded."""
         self._invited: dict[bytes, dict[int, Task]] = {}
         """By agent, the open auctions that invited it."""
         self._auctioned: dict[int, tuple[tuple[bytes, ...], tuple[bytes, ...]]] = {}
