@@ -37,7 +37,15 @@ from protocols.economy.model import (
 from protocols.economy.sampling import Spot
 from protocols.economy.semantics import SUPPORTED, WORK_SINCE, UnsupportedSemantics
 from protocols.economy.statefile_auctions import AuctionRecord, dump_auction, load_auction
-from protocols.economy.statefile_tables import COLUMN_BUCKETS, Tables, dump_tables, load_tables
+from protocols.economy.statefile_tables import (
+    COLUMN_BUCKETS,
+    Changes,
+    Tables,
+    dump_changes,
+    dump_tables,
+    load_changes,
+    load_tables,
+)
 from protocols.economy.unbondings import Unbonding, Unbondings
 from protocols.state_tree import STATE_BYTES_MAX
 
@@ -133,6 +141,7 @@ class PacingRecord(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_
     spot: Spot
     quotes: tuple[tuple[bytes, int], ...]
     stalled_by: tuple[bytes, ...]
+    opening: bytes
 
 
 class _LoneTask(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
@@ -193,6 +202,7 @@ class StateRecord(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_
     refusals: tuple[tuple[bytes, int], ...] = ()
     strikes: tuple[Strike, ...] = ()
     tables: Tables | None = None
+    roll: tuple[Changes, Changes] | None = None
 
 
 def dump(books: Books) -> bytes:
@@ -283,8 +293,14 @@ def _to_plain(value: Any) -> Any:
 def _add_pacing(record: StateRecord, books: Books) -> StateRecord:
     """`record` with what version 5 added to the state."""
     refusals = [(key, a.refused_ms) for key, a in books.agents.items() if a.refused_ms is not None]
+    roll = None
+    if books.semantics >= WORK_SINCE:
+        books.get_sellers()
+        if books.roll.earlier or books.roll.recent:
+            roll = (dump_changes(books.roll.earlier), dump_changes(books.roll.recent))
     return replace(
         record,
+        roll=roll,
         pacings=tuple(_dump_pacing(task) for task in books.tasks.values() if task.under_v5),
         refusals=tuple(sorted(refusals)),
         strikes=tuple(books.strikes.values()),
@@ -344,6 +360,10 @@ def load(data: bytes, books: Books) -> None:
         books.restore_indexes(record.queued)
     except KeyError as error:
         raise InvalidSchema(f"the state names {error}, which it does not hold") from None
+    if books.semantics >= WORK_SINCE:
+        books.get_sellers()
+        earlier, recent = map(load_changes, record.roll) if record.roll else ({}, {})
+        books.roll.restore(earlier, recent)
 
 
 def _load_pacing(record: StateRecord, books: Books) -> None:
@@ -358,7 +378,7 @@ def _load_pacing(record: StateRecord, books: Books) -> None:
 def _pace_task(task: Task, record: PacingRecord) -> None:
     """Raises KeyError."""
     task.semantics, task.checks_ms = record.semantics, record.checks_ms
-    task.beats, task.spot = dict(record.beats), record.spot
+    task.beats, task.spot, task.opening = dict(record.beats), record.spot, record.opening
     task.declined, task.is_deserted = record.declined, record.is_deserted
     task.quotes, task.stalled_by = dict(record.quotes), record.stalled_by
     for key in record.busy:
@@ -491,6 +511,7 @@ def _dump_pacing(task: Task) -> PacingRecord:
         spot=task.spot,
         quotes=tuple(sorted(task.quotes.items())),
         stalled_by=task.stalled_by,
+        opening=task.opening,
     )
 
 

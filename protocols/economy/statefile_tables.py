@@ -6,9 +6,10 @@ signed big-endian integers of 8 bytes, one after the other.
 """
 
 import struct
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from functools import lru_cache
 from itertools import repeat
+from operator import attrgetter
 from typing import Any
 
 import msgspec
@@ -19,11 +20,14 @@ from identity.errors import InvalidSchema
 from protocols.economy.books import Books
 from protocols.economy.model import Agent
 from protocols.economy.operations.operation import OPERATION_BYTES_MAX
+from protocols.economy.roll import Entry
+from protocols.economy.sellers import make_seller
 
 COLUMN_BUCKETS: tuple[Bucket, ...] = ("free", "bonded")
 """The buckets that most accounts use. Other balances are rows."""
 PROFILES_CACHED_MAX = 1_024
 _KEY_BYTES, _INT_BYTES = 32, 8
+_get_offer = attrgetter("offered", "quote")
 
 
 class _Profile(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
@@ -50,6 +54,38 @@ class Tables(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields
     profiles: tuple[bytes, ...]
     scores: tuple[bytes, bytes, bytes, bytes]
     ratings: bytes
+
+
+class Changes(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """The agents that changed in one period of the roll, as they were before.
+
+    The columns of `agents` are key, bond, and the index in `offers`. Each of those lists
+    capabilities with their quotes; they are in the order of first use.
+    """
+
+    agents: tuple[bytes, bytes, bytes]
+    offers: tuple[tuple[tuple[OfferedCapability, OfferedQuote | None], ...], ...]
+
+
+def dump_changes(changed: Mapping[bytes, Entry]) -> Changes:
+    keys = sorted(changed)
+    entries = list(map(changed.__getitem__, keys))
+    offers = [tuple(map(_get_offer, entry)) for entry in entries]
+    indexes = {offer: index for index, offer in enumerate(dict.fromkeys(offers))}
+    bonds = _pack([entry[0].bond if entry else 0 for entry in entries])
+    return Changes((b"".join(keys), bonds, _pack(map(indexes.__getitem__, offers))), tuple(indexes))
+
+
+def load_changes(changes: Changes) -> dict[bytes, Entry]:
+    """Raises InvalidSchema."""
+    changed, offers = {}, changes.offers
+    for offer in offers:
+        _check_distinct([offered for offered, _ in offer])
+    for key, bond, index in _read_rows(changes.agents):
+        if not 0 <= index < len(offers):
+            raise InvalidSchema(f"an agent had offer {index}, and there are {len(offers)}")
+        changed[key] = tuple(make_seller(key, bond, *each) for each in offers[index])
+    return changed
 
 
 def dump_tables(books: Books) -> Tables:
@@ -80,6 +116,8 @@ def load_tables(tables: Tables, books: Books) -> None:
     profiles = [
         schema.decode(data, _Profile, size_max=2 * OPERATION_BYTES_MAX) for data in tables.profiles
     ]
+    for profile in profiles:
+        _check_distinct(profile.capabilities)
     for key, index in _read_rows(tables.agents):
         if not 0 <= index < len(profiles):
             raise InvalidSchema(f"an agent has profile {index}, and there are {len(profiles)}")
@@ -88,6 +126,12 @@ def load_tables(tables: Tables, books: Books) -> None:
             each.capabilities, each.paused, each.banned, slots=dict(each.slots), quotes=each.quotes
         )
     books.reputation.restore([Score(*row) for row in _read_rows(tables.scores)], tables.ratings)
+
+
+def _check_distinct(offered: Sequence[OfferedCapability]) -> None:
+    """Raises InvalidSchema: the index of sellers holds one offer of an agent for a capability."""
+    if (count := len({each.id for each in offered})) < len(offered):
+        raise InvalidSchema(f"an agent has {len(offered)} offers for {count} capabilities")
 
 
 def _list_profiles(books: Books, keys: list[bytes]) -> list[bytes]:

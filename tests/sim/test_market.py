@@ -60,6 +60,7 @@ SCENARIO_SEED = 5
 OTHER_SEEDS = {"idle_holder": 1, "withheld_delivery": 6, "repeating_liar": 6}
 """Where the attack comes to nothing in that one: nobody lets it, or the liar has won every task
 before its first strike, and cannot repeat its lie."""
+DUTCH_SEED = 2
 LASTING = ("staller", "slow_executor", "copying_verifier")
 QUICK = {
     "deposit_returned_twice": (22, "A5"),
@@ -72,9 +73,10 @@ QUICK = {
     "panel_in_a_line": (22, "whatever is ordered"),
     "overbooking": (3, "W1"),
     "slots_without_workers": (0, "W1"),
-    "unpaid_check": (0, "A2 recomputed: a verifier is paid otherwise"),
-    "checks_at_any_fee": (0, "W4"),
-    "silence_until_the_deadline": (232, "W2"),
+    "unpaid_check": (1, "A2 recomputed: a verifier is paid otherwise"),
+    "checks_at_any_fee": (114, "W4"),
+    "silence_until_the_deadline": (27, "W2"),
+    "dutch_ends_at_once": (1, "A1"),
     "failure_burns_the_deposit": (3, "W5"),
     "first_difference_bans": (272, "W6"),
 }
@@ -147,6 +149,18 @@ def test_an_attack_does_not_pay(name):
         assert len(list_facts(each, TaskEnded)) >= 10
 
 
+@pytest.mark.networks
+def test_holding_back_dutch_acceptances_pays_only_before_version_5():
+    gains = {}
+    for version in (4, 5):
+        plan = make_former(DUTCH_SEED, "late_dutch_leader", version=version)
+        twin, world, gain = run_pair(plan)
+        assert twin.referee.violations == world.referee.violations == []
+        assert world.view_changes
+        gains[version] = gain - compute_luck(twin, world)
+    assert gains[4] > 0 >= gains[5]
+
+
 def sum_prices(world, name):
     key = world.parties[name].key
     own = {fact.task for fact in list_facts(world, TaskOpened) if fact.requester == key}
@@ -155,7 +169,12 @@ def sum_prices(world, name):
 
 @pytest.mark.networks
 def test_a_shill_buys_no_cheaper_than_an_open_reserve():
-    """Its gain in one world is luck: a winner that is no member needs a second verifier."""
+    """A buyer that bids in its own auctions under a second key (a shill) pays sellers no less than
+    one that names that price as its budget.
+
+    The test compares prices, not total gains. Other agents win in the two worlds, and the buyer
+    pays one verifier more whenever the winner is not a member, so its total differs by chance.
+    """
     twin, world, _ = run_scenario("shill_bid")
     assert 0 < sum_prices(twin, "r0") <= sum_prices(world, "r0")
 

@@ -87,7 +87,7 @@ DEFECTS: tuple[Defect, ...] = (
             "if signer not in task.bids:",
         ),
         (
-            "protocols.economy.books:_make_duty",
+            "protocols.economy.duties:make_duty",
             'if kind == "reveal_bid":',
             'if kind == "bid" and me in task.bids or kind == "reveal_bid":',
         ),
@@ -321,6 +321,15 @@ DEFECTS: tuple[Defect, ...] = (
             "protocols.auction.open_prices:compute_dutch_price",
             "return min(terms.cap, -(-clock * PPM // weight_ppm))",
             "return clock",
+        ),
+    ),
+    make(
+        "dutch_ends_at_once",
+        "the first acceptance that the primary orders ends a dutch auction",
+        (
+            "protocols.economy.auctions.bids:accept_price",
+            "if books.semantics >= WORK_SINCE:",
+            "if False:",
         ),
     ),
     make(
