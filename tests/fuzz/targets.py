@@ -41,6 +41,7 @@ from protocols.genesis import (
     dump_genesis,
     parse_genesis,
 )
+from protocols.growth.load import Report, decode_load_report, encode_load_report
 from protocols.invitation import PREFIX, InvalidInvitation, _write, read_line
 from protocols.light import StaleAnchor
 from protocols.light_state import decode_state, verify_state
@@ -237,6 +238,11 @@ TARGETS: dict[str, Target] = {
     "fact": judge("fact-accepted", "fact-*"),
     "price_list": Target(
         decode_prices, (InvalidBytes,), lambda: [encode_prices({NETWORK: Cost(9)})]
+    ),
+    "load_report": Target(
+        decode_load_report,
+        (InvalidBytes,),
+        lambda: [encode_load_report(Report(NETWORK[:16], 9, True)), b"0"],
     ),
     "samples": Target(
         decode_samples, (InvalidBytes,), lambda: [encode_samples({NETWORK: Sample(*[NETWORK] * 3)})]

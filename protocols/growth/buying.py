@@ -1,0 +1,109 @@
+"""Which committee gets a buyer's next tasks, and the sums of credits that go there and back."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from crdt.facts import Verification
+from protocols.economy.state import EconomyState
+from protocols.growth.consent import Consent, compute_reserve, count_held, has_settled
+from protocols.growth.load import count_waiting
+
+SUM_TASKS = 128
+"""A sum pays for so many tasks, or for twice those that the sellers hold at once."""
+LOW_PARTS = 4
+"""The next sum leaves when less than this part of one is free."""
+IDLE_MS = 10_000
+"""What is left of the sums returns after so long without a task in their committee."""
+
+
+@dataclass(frozen=True, slots=True)
+class Queue:
+    """A committee as a buyer sees it: its open `tasks`, those of them that are `waiting`, and how
+    many tasks its sellers hold at once."""
+
+    committee: bytes
+    tasks: int
+    waiting: int
+    slots: int
+
+
+def read_queue(
+    state: EconomyState, buyer: bytes, capability: bytes, verification: Verification
+) -> Queue:
+    """A committee's queue for one capability; it has no slots where nobody offers that."""
+    books, usual = state.books, state.parameters.awards_active_max
+    slots = sum(
+        min(books.agents[key].slots.get(capability, usual), books.count_awards_max(key))
+        for key in books.list_eligible(capability, buyer, verification)
+        if not books.agents[key].paused
+    )
+    return Queue(state.committee.id, len(books.tasks), count_waiting(state), slots)
+
+
+def has_verifiers(state: EconomyState, buyer: bytes, capability: bytes) -> bool:
+    """Whether enough members offer a capability to verify its results by running it again."""
+    return len(state.books.list_eligible_members(capability, buyer)) >= state.books.agreeing_min
+
+
+def choose_queue(
+    consent: Consent, main: Queue, grown: Sequence[Queue], count: int
+) -> tuple[Queue, int]:
+    """The committee for the first of `count` tasks, and how many of them it gets.
+
+    The founding committee gets them while it has a free slot and its queue is not long, so a small
+    job moves no credits. Then the shortest queue does, or of equal ones that with most free slots.
+    """
+    if not grown:
+        return main, count
+    best = main
+    if main.tasks >= main.slots or main.waiting >= consent.queue_tasks:
+        queues = (main, *grown)
+        best = min(queues, key=lambda each: (not each.slots, each.waiting, each.tasks - each.slots))
+    return best, min(count, max(best.slots - best.tasks, best.slots // 2, 1))
+
+
+def count_spendable(consent: Consent, there: EconomyState) -> int:
+    """A buyer's free credits in a grown committee, without a fee and what its own agent needs."""
+    kept = consent.compute_share(there.parameters)[1] if has_settled(consent.me, there) else 0
+    return max(0, there.stake.get(consent.me, "free") - kept - there.parameters.operation_fee)
+
+
+def is_low(consent: Consent, there: EconomyState, queue: Queue, most: int) -> bool:
+    """Whether a buyer of tasks that cost up to `most` each should send a further sum."""
+    return count_spendable(consent, there) < _count_sum_tasks(queue) * most // LOW_PARTS
+
+
+def compute_sum(
+    consent: Consent,
+    main: EconomyState,
+    there: EconomyState,
+    queue: Queue,
+    most: int,
+    committees: int,
+    allowance: int,
+) -> int:
+    """The credits to send to one of so many grown `committees` for tasks that cost up to `most`.
+
+    Each committee gets at most an equal part of what the owner allows, and of the free credits. The
+    result is 0 where that would add little to what is there: credits move in sums, or not at all.
+    """
+    me, rules = consent.me, main.parameters
+    amount = min(
+        _count_sum_tasks(queue) * most,
+        consent.credits_max // committees - count_held(me, there),
+        (main.stake.get(me, "free") - compute_reserve(rules)) // (committees + 1),
+        allowance,
+    )
+    in_use = count_spendable(consent, there) + there.stake.get(me, "escrow")
+    least = max(most + 2 * rules.operation_fee, in_use // 2, compute_reserve(rules))
+    return amount if amount >= least else 0
+
+
+def compute_return(consent: Consent, there: EconomyState) -> int:
+    """The credits that an idle buyer sends back from a grown committee; 0 if too few to pay."""
+    amount = count_spendable(consent, there)
+    return amount if amount >= compute_reserve(there.parameters) else 0
+
+
+def _count_sum_tasks(queue: Queue) -> int:
+    return max(SUM_TASKS, 2 * queue.slots)

@@ -1,0 +1,90 @@
+"""What an owner has agreed to in advance, and the committees that the agreement covers.
+
+A grown committee is one that the founding committee formed under the name `grown-N`.
+"""
+
+import re
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from protocols.committee import Committee
+from protocols.economy.model import Formed
+from protocols.economy.state import EconomyState
+from protocols.genesis import Parameters
+
+GROWN_MAX = 15
+"""Grown committees of one group of peers: a buyer follows them all, and the founding one."""
+FEES_KEPT = 20
+"""An account keeps credits for so many operations, and moves no smaller sum."""
+_NAME = re.compile(r"grown-[0-9]+")
+
+
+@dataclass(frozen=True, slots=True)
+class Consent:
+    """An owner's settings. `peers` are the named peers and `me`.
+
+    At most `credits_max` credits are in grown committees at a time. A member or a worker takes
+    `bond` and `free` with it. A queue is long from `queue_tasks` on, and leads to a proposal after
+    `queue_ms`.
+    """
+
+    me: bytes
+    peers: frozenset[bytes]
+    credits_max: int
+    bond: int
+    free: int
+    queue_tasks: int
+    queue_ms: int
+
+    def compute_share(self, rules: Parameters) -> tuple[int, int]:
+        """The bond and the free credits of a member or a worker, raised to what the rules need."""
+        return max(self.bond, rules.bond_min, 1), max(self.free, compute_reserve(rules))
+
+
+def compute_reserve(rules: Parameters) -> int:
+    """The free credits that an account keeps for fees."""
+    return max(1, FEES_KEPT * rules.operation_fee)
+
+
+def can_spare(consent: Consent, main: EconomyState, allowance: int, amount: int) -> bool:
+    """Whether so many credits may leave the founding committee now."""
+    free = main.stake.get(consent.me, "free") - compute_reserve(main.parameters)
+    return amount <= min(allowance, free)
+
+
+def is_grown(name: str) -> bool:
+    """Whether a committee's name is that of a grown one."""
+    return _NAME.fullmatch(name) is not None
+
+
+def list_grown(consent: Consent, main: EconomyState) -> list[Formed]:
+    """The grown committees that named peers founded, the oldest first."""
+    return [
+        formed
+        for formed in main.formed()
+        if is_grown(formed.name) and consent.peers.issuperset(formed.members)
+    ][:GROWN_MAX]
+
+
+def is_trusted(consent: Consent, committee: Committee) -> bool:
+    """Whether a committee survives the members that have joined it and are no named peers."""
+    return sum(key not in consent.peers for key in committee.members) <= committee.f
+
+
+def count_held(me: bytes, state: EconomyState) -> int:
+    """All credits of an account in one committee."""
+    return sum(state.stake.get(me, bucket) for bucket in ("free", "bonded", "locked", "escrow"))
+
+
+def compute_allowance(
+    consent: Consent, main: EconomyState, grown: Iterable[EconomyState], on_the_way: int
+) -> int:
+    """The credits that may still go to grown committees. `on_the_way` have left for them."""
+    promised = main.stake.get(consent.me, "transit")
+    held = sum(count_held(consent.me, state) for state in grown)
+    return max(0, consent.credits_max - held - promised - on_the_way)
+
+
+def has_settled(me: bytes, state: EconomyState) -> bool:
+    """Whether the account has a bond in a committee, or has been an agent there."""
+    return state.stake.get(me, "bonded") > 0 or state.get_agent(me) is not None

@@ -1,0 +1,134 @@
+"""When a node proposes a further committee, with whom, and to which proposals it consents.
+
+A peer serves in one grown committee: a second seat on the same machine would add no capacity.
+Whatever must not happen twice follows from the state, so a restart only makes a node wait anew.
+"""
+
+from collections import Counter
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from itertools import count
+
+from protocols.economy.members.committees import FORMED_MEMBERS_MIN
+from protocols.economy.model import Proposal
+from protocols.economy.operations.operation import ConsentCommittee, FormCommittee
+from protocols.economy.state import EconomyState
+from protocols.growth.consent import (
+    GROWN_MAX,
+    Consent,
+    can_spare,
+    compute_reserve,
+    is_grown,
+    list_grown,
+)
+from protocols.growth.load import Report, count_waiting
+
+FORMATION_MS = 60_000
+"""The time for the consents. No share is put aside for longer."""
+TURN_MS = 3_000
+"""Each candidate waits so much longer than the one before it."""
+DOUBLINGS_MAX = 10
+"""The wait doubles with each proposal that formed nothing, so many times."""
+
+
+@dataclass(slots=True)
+class Founder:
+    """Plans the operations of a node that serves in a further committee.
+
+    `pressure_ms` grows while all queues are long, and falls as fast while one is not.
+    """
+
+    consent: Consent
+    pressure_ms: int = 0
+    _failures: int = 0
+    _standing: int = 0
+    _watched: Proposal | None = None
+    _misses: Counter[bytes] = field(default_factory=Counter)
+    """By peer, the lapsed proposals to which it did not consent."""
+
+    def plan(
+        self, main: EconomyState, reports: Mapping[bytes, Report], allowance: int, elapsed_ms: int
+    ) -> FormCommittee | ConsentCommittee | None:
+        """The operation to submit now, `elapsed_ms` after the last call. `reports` are those of
+        the grown committees, by id."""
+        consent, pending = self.consent, self._list_pending(main)
+        self._note_ends(main, pending)
+        seated = _list_seated(main)
+        if consent.me in seated or main.is_banned(consent.me):
+            return None
+        if pending:
+            self.pressure_ms = 0
+            fitting = (each for each in pending if self._is_acceptable(main, each, allowance))
+            return next((ConsentCommittee(each.committee) for each in fitting), None)
+        grown = [reports.get(formed.committee) for formed in list_grown(consent, main)]
+        is_long = all(report is not None and report.is_long for report in grown)
+        is_long = is_long and count_waiting(main) >= consent.queue_tasks
+        candidates = self._list_candidates(main, seated)
+        turn = candidates.index(consent.me) if consent.me in candidates else 0
+        wait_ms = (consent.queue_ms << min(self._failures, DOUBLINGS_MAX)) + turn * TURN_MS
+        change_ms = elapsed_ms if is_long else -elapsed_ms
+        self.pressure_ms = max(0, min(self.pressure_ms + change_ms, wait_ms))
+        if self.pressure_ms < wait_ms or not is_long or len(grown) >= GROWN_MAX:
+            return None
+        return self._propose(main, candidates, allowance)
+
+    def _propose(
+        self, main: EconomyState, candidates: list[bytes], allowance: int
+    ) -> FormCommittee | None:
+        me, (bond, free) = self.consent.me, self.consent.compute_share(main.parameters)
+        members = [me, *(key for key in candidates if key != me)][:FORMED_MEMBERS_MIN]
+        is_whole = len(members) == FORMED_MEMBERS_MIN
+        if not is_whole or not can_spare(self.consent, main, allowance, bond + free):
+            return None
+        self.pressure_ms, self._failures = 0, self._failures + 1
+        return FormCommittee(_choose_name(main), tuple(members), bond, free, FORMATION_MS)
+
+    def _list_pending(self, main: EconomyState) -> list[Proposal]:
+        """The proposals of grown committees that named peers made, of named peers alone."""
+        peers = self.consent.peers
+        return [
+            each
+            for each in main.proposals()
+            if is_grown(each.name) and each.proposer in peers and peers.issuperset(each.members)
+        ]
+
+    def _note_ends(self, main: EconomyState, pending: list[Proposal]) -> None:
+        watched, books = self._watched, main.books
+        if watched and not (
+            watched.committee in books.proposals or watched.committee in books.formed
+        ):
+            self._failures += watched.proposer != self.consent.me
+            self._misses.update(set(watched.members).difference(watched.consented))
+        self._watched = pending[0] if pending else None
+        if (standing := len(list_grown(self.consent, main))) != self._standing:
+            self._standing, self._failures, self.pressure_ms = standing, 0, 0
+
+    def _is_acceptable(self, main: EconomyState, proposal: Proposal, allowance: int) -> bool:
+        return (
+            self.consent.me in proposal.members
+            and proposal.deadline_ms - main.time_ms <= FORMATION_MS
+            and can_spare(self.consent, main, allowance, proposal.bond + proposal.free)
+        )
+
+    def _list_candidates(self, main: EconomyState, seated: set[bytes]) -> list[bytes]:
+        """The peers that could serve, the best first: those that have missed no proposal, then
+        those that are not busy as members of the founding committee."""
+        needed = sum(self.consent.compute_share(main.parameters)) + compute_reserve(main.parameters)
+        able = (
+            key
+            for key in self.consent.peers - seated
+            if main.stake.get(key, "free") >= needed and not main.is_banned(key)
+        )
+        return sorted(able, key=lambda k: (self._misses[k], main.committee.is_member(k), k))
+
+
+def _list_seated(main: EconomyState) -> set[bytes]:
+    """The accounts that have founded a grown committee, or have consented to one."""
+    seated = {key for each in main.formed() if is_grown(each.name) for key in each.members}
+    return seated.union(*(each.consented for each in main.proposals() if is_grown(each.name)))
+
+
+def _choose_name(main: EconomyState) -> str:
+    """The first free name. Of two proposals that are made at once, the rules refuse the second."""
+    taken = {each.name for each in main.formed()} | {each.name for each in main.proposals()}
+    return next(name for number in count(1) if (name := f"grown-{number}") not in taken)

@@ -1,0 +1,80 @@
+"""How loaded a committee is, and the report of it that the members of a grown committee publish.
+
+A node cannot stop following a committee. The reports let it know of one before it begins.
+"""
+
+from collections.abc import Container, Iterable
+from dataclasses import dataclass
+
+import msgspec
+
+from crdt.directory import Place
+from identity import schema
+from identity.schema import U63, CommitteeId
+from protocols.economy.state import EconomyState
+from protocols.growth.consent import Consent
+
+REPORT = Place("econode", "load")
+"""The namespace and the key of a member's report in its application data."""
+REPORT_BYTES_MAX = 256
+_WAITING = frozenset(
+    ("bid_commit", "bid_reveal", "work_commit", "work_reveal", "extra_commit", "extra_reveal")
+)
+
+
+class Report(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A committee's number of workers, and whether its queue has stayed long."""
+
+    committee: CommitteeId
+    workers: U63
+    is_long: bool
+
+
+def encode_load_report(report: Report) -> bytes:
+    return schema.encode(report)
+
+
+def decode_load_report(data: bytes) -> Report:
+    """Raises InvalidBytes."""
+    return schema.decode(data, Report, size_max=REPORT_BYTES_MAX)
+
+
+def merge_reports(committee: bytes, reports: Iterable[Report]) -> Report | None:
+    """The median of the members' reports about a committee; None without any."""
+    own = [report for report in reports if report.committee == committee]
+    if not own:
+        return None
+    workers = sorted(report.workers for report in own)[len(own) // 2]
+    return Report(committee, workers, 2 * sum(report.is_long for report in own) >= len(own))
+
+
+def count_waiting(state: EconomyState) -> int:
+    """The queue: tasks that wait for an executor or for their checks. Those that no agent offers
+    are left out, since another committee would not help them."""
+    books = state.books
+    queued = (len(q) for id_, q in books.queue.items() if books.list_eligible(id_, b"", None))
+    return sum(queued) + sum(task.stage in _WAITING for task in books.tasks.values())
+
+
+def count_workers(state: EconomyState, others: Container[bytes] = ()) -> int:
+    """Agents that offer something, and are neither members nor among `others`."""
+    is_member = state.committee.is_member
+    return sum(not is_member(key) and key not in others for key, _ in state.offers())
+
+
+@dataclass(slots=True)
+class Gauge:
+    """Watches one committee's queue for its report. A short dip or peak changes nothing."""
+
+    consent: Consent
+    _pressure_ms: int = 0
+    _is_long: bool = False
+
+    def read(self, state: EconomyState, elapsed_ms: int) -> Report:
+        """The report, `elapsed_ms` after the last one."""
+        most_ms = self.consent.queue_ms
+        is_long = count_waiting(state) >= self.consent.queue_tasks
+        pressure_ms = self._pressure_ms + (elapsed_ms if is_long else -elapsed_ms)
+        self._pressure_ms = max(0, min(pressure_ms, most_ms))
+        self._is_long = 2 * pressure_ms >= most_ms or (self._is_long and pressure_ms > 0)
+        return Report(state.committee.id, count_workers(state), self._is_long)

@@ -1,0 +1,86 @@
+"""Which grown committee a worker joins, and the operations that take a bond there.
+
+A committee has room while it has fewer than its equal part of the founding committee's workers.
+Workers that see the room take turns, so that its report can catch up before too many have come.
+"""
+
+import hashlib
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field
+
+from protocols.economy.model import Formed
+from protocols.economy.operations.operation import Bond, Export
+from protocols.economy.state import EconomyState
+from protocols.growth.consent import Consent, can_spare, has_settled, list_grown
+from protocols.growth.load import Report, count_workers
+
+WORKER_MS, FILL_MS_MAX = 4_000, 120_000
+"""One worker's turn comes so often, or more often if a committee would else take longer to fill."""
+DISTANCE_FACTOR = 20
+"""A worker's turn comes later by so many round trips, so that near workers take the room."""
+NEAR_MS = 20
+"""Round trips that differ by much less count as equal."""
+
+
+@dataclass(slots=True)
+class Mover:
+    """Chooses the grown committees of one worker."""
+
+    consent: Consent
+    _waited_ms: dict[bytes, int] = field(default_factory=dict)
+    """By committee, for how long it has had room."""
+    _due: dict[bytes, tuple[int, int]] = field(default_factory=dict)
+    """By committee whose turn has come: its workers, and the time since the turn."""
+
+    def look(
+        self,
+        main: EconomyState,
+        reports: Mapping[bytes, Report],
+        joined: Collection[bytes],
+        allowance: int,
+        elapsed_ms: int,
+    ) -> list[Formed]:
+        """The committees with room in which it is this worker's turn; `choose` needs their round
+        trips. It works in those of `joined` already, and lets workers with fewer go first."""
+        consent, grown = self.consent, list_grown(self.consent, main)
+        former, self._waited_ms, self._due = self._waited_ms, {}, {}
+        others = [x for x in grown if x.committee in reports and x.committee not in joined]
+        share = sum(consent.compute_share(main.parameters))
+        is_able = main.get_offer(consent.me) and can_spare(consent, main, allowance, share)
+        if not others or not is_able:
+            return []
+        members = {key for formed in grown for key in formed.members}
+        part = -(-count_workers(main, members) // (len(grown) + 1))
+        round_ms = max(1, (len(grown) + 1) * min(part * WORKER_MS, FILL_MS_MAX))
+        for id_ in (formed.committee for formed in others):
+            if reports[id_].workers < part:
+                waited_ms = self._waited_ms[id_] = former.get(id_, 0) + elapsed_ms
+                draw = int.from_bytes(hashlib.sha256(id_ + consent.me).digest())
+                if waited_ms >= (turn_ms := len(joined) * round_ms + draw % round_ms):
+                    self._due[id_] = (reports[id_].workers, waited_ms - turn_ms)
+        return [formed for formed in others if formed.committee in self._due]
+
+    def choose(self, round_trips_ms: Mapping[bytes, int]) -> bytes | None:
+        """Of the committees that `look` gave, the emptiest and nearest one. A committee without a
+        round trip cannot be reached, and is not chosen."""
+        ranked = [
+            ((workers + 1) * (round_trips_ms[id_] + NEAR_MS), id_)
+            for id_, (workers, late_ms) in self._due.items()
+            if id_ in round_trips_ms and late_ms >= DISTANCE_FACTOR * round_trips_ms[id_]
+        ]
+        return min(ranked)[1] if ranked else None
+
+
+def plan_move(
+    consent: Consent, main: EconomyState, there: EconomyState, allowance: int, on_the_way: int
+) -> Export | Bond | None:
+    """The next step towards a bond in a chosen committee: an `Export` for the founding committee,
+    or a `Bond` for the chosen one. A bond that was fined or taken back is never filled up."""
+    if on_the_way or has_settled(consent.me, there):
+        return None
+    bond, free = consent.compute_share(there.parameters)
+    missing = bond + free - there.stake.get(consent.me, "free")
+    if missing <= there.parameters.operation_fee:
+        return Bond(bond)
+    is_allowed = can_spare(consent, main, allowance, missing)
+    return Export(there.committee.id, consent.me, missing) if is_allowed else None
