@@ -6,6 +6,7 @@ import { credits, entry, figures, foreign, h, link, panel, time, wide, words } f
 import { about, factTable } from "./facts.js";
 import { networkGraph } from "./network.js";
 import { entryProof } from "./proof.js";
+import { shapeGraph } from "./shape.js";
 import { taskFlow } from "./view_tasks.js";
 
 const FACTS_SHOWN = 15;
@@ -24,6 +25,7 @@ export function overview(store) {
       h("b", {}, item.name), ` ${item.state}, ${item.members.length} members, this node: ${item.role}`,
       item.state === "proposed" ? `, ${item.consented.length} consented` : ""))))),
     panel("Peers and connections", networkGraph(store)),
+    wide("Shape", shapeGraph(store)),
     wide("Tasks", taskFlow(store)),
     wide("Recent activity", factTable("Newest facts of the committee's log",
       store.recent.slice(0, FACTS_SHOWN), store, `${members.n} members wait for work`)))];

@@ -43,7 +43,11 @@ def test_the_network_is_drawn_with_links_committees_and_the_leader(network, scen
     assert sum("this node" in name for name in names) == 1
     assert sum("member of work" in name for name in names) == 4
     assert page.locator("main svg line").count() == len(network.nodes[0].client.peers().peers)
-    said = page.locator("figcaption").inner_text()
+    shapes = page.locator("main svg .committee-shape")
+    assert [each.locator(".member").count() for each in shapes.all()] == [4, 4]
+    assert shapes.first.locator(".mesh").get_attribute("d").count("M") == 6
+    assert page.locator("main svg .branch").count() == 1
+    said = page.locator("figcaption").first.inner_text()
     assert said.startswith(f"View {network.nodes[0].client.status().view} of epoch ")
     page.select_option("#committee", "work")
     page.wait_for_function(
