@@ -58,7 +58,7 @@ def connect(
     *,
     url: str | None = None,
     token: str | None = None,
-    committee: str = "main",
+    committee: str | None = None,
     ca_file: str | os.PathLike[str] | None = None,
 ) -> "Connection":
     """Connect to a running node, found through its home directory or by URL.
@@ -73,7 +73,8 @@ def connect(
         url: The address of the node's HTTP API, such as `"http://127.0.0.1:4711"`. Default: the
             address of the node that runs in `home`.
         token: The bearer token for the API. Default: the content of `api.token` in `home`.
-        committee: The name or id of the committee that calls go to. Default: `"main"`.
+        committee: The name or id of the committee that calls go to. Default: `"main"`, and `map`
+            may also use the further committees that the node's `[growth]` settings allow.
         ca_file: A PEM file of the certificate authorities to trust for an `https` URL. Default:
             `$SSL_CERT_FILE` and `$SSL_CERT_DIR`, or else the public and the system's authorities.
 

@@ -66,7 +66,8 @@ class Feeder(Generic[T]):
     """Reads inputs, uploads them to the node and opens tasks for them.
 
     `request` is the body of `POST /v1/tasks` without the tasks. Feeders with the same idempotency
-    `key` open each task only once, as long as they make no packs.
+    `key` open each task only once, as long as they make no packs. With `anywhere` the node may
+    choose the committee of each request.
     """
 
     def __init__(
@@ -79,9 +80,11 @@ class Feeder(Generic[T]):
         *,
         sealed: bool,
         key: str | None,
+        anywhere: bool = False,
     ) -> None:
         self._caller, self._capability, self._read = caller, capability, read
         self._request, self._sealed, self._key = request, sealed, key
+        self._params = {"anywhere": "true"} if anywhere else None
         self._coming = enumerate(inputs)
         self._again: deque[Sequence[Item[T]]] = deque()
         self._stored: deque[Parcel[T]] = deque()
@@ -90,6 +93,10 @@ class Feeder(Generic[T]):
         """The number of inputs that were read so far."""
         self.position: int | None = None
         """The log position at which the first tasks were opened; their events come after it."""
+        self.starts: dict[str, int] = {}
+        """That position in each committee that has tasks; "" is the connection's committee."""
+        self.is_split = False
+        """Whether the node has left tasks of the last request for another committee."""
 
     @property
     def has_more(self) -> bool:
@@ -111,13 +118,16 @@ class Feeder(Generic[T]):
             faulty = await self._store(Room(min(room.tasks, TASKS_PER_REQUEST), room.items))
             if faulty or not self._stored:
                 return faulty
-        part = list(self._stored)[: room.tasks]
+        part, self.is_split = list(self._stored)[: room.tasks], False
         try:
             done = await self._open(part)
         except Refused as refused:
             return self._note_refusal(refused, part)
         if self.position is None:
             self.position = done["position"]
+        chosen = done.get("committee")  # older nodes name none
+        self.starts.setdefault("" if chosen in (None, "main") else chosen, done["position"])
+        self.is_split = chosen is not None and len(done["tasks"]) < len(part)
         for parcel, task in zip(self._stored, done["tasks"], strict=False):
             parcel.task = task
         return [self._stored.popleft() for _ in done["tasks"]]
@@ -196,7 +206,9 @@ class Feeder(Generic[T]):
         body = {**self._request, "tasks": tasks, "paced": True}
         key = None if self._key is None else f"{self._key}.{part[0].inputs[0].number}"
         try:
-            return await self._caller.ask_json("POST", "/v1/tasks", body=body, key=key)
+            return await self._caller.ask_json(
+                "POST", "/v1/tasks", self._params, body=body, key=key
+            )
         except Error as error:
             if error.type == "invalid-request" and "unknown field `paced`" in error.detail:
                 detail = "the node runs an older release than this client, and opened no task"

@@ -32,7 +32,8 @@ class Caller:
     Args:
         find: Returns the node's current address.
         transport: The async or blocking HTTP client.
-        committee: The committee for requests that do not name one.
+        committee: The committee for requests that do not name one. None is `main`, and lets the
+            node choose the committees of a batch.
         patience_s: How many seconds requests wait for a node that is down. Default: PATIENCE_S. A
             node that is up but busy always gets PATIENCE_S.
     """
@@ -41,10 +42,12 @@ class Caller:
         self,
         find: Callable[[], Address],
         transport: Transport,
-        committee: str,
+        committee: str | None,
         patience_s: float | None = None,
     ) -> None:
-        self._find, self._transport, self.committee = find, transport, committee
+        self._find, self._transport = find, transport
+        self.committee = "main" if committee is None else committee
+        self.is_anywhere = committee is None
         self._patience_s = PATIENCE_S if patience_s is None else patience_s
         self._address: Address | None = None
 
@@ -53,7 +56,7 @@ class Caller:
         nodes with its own ledger) that the same node takes part in. Both copies share their HTTP
         connections."""
         other = copy(self)
-        other.committee = committee
+        other.committee, other.is_anywhere = committee, False
         return other
 
     async def close(self) -> None:

@@ -26,7 +26,8 @@ class Connection(Node):
         home: The node's home directory, or None for `$ECONODE_HOME`, or else `~/.econode`.
         url: The address of the node's HTTP API, or None for the node that runs in `home`.
         token: The bearer token for the API, or None for the content of `api.token` in `home`.
-        committee: The name or id of the committee that calls go to.
+        committee: The name or id of the committee that calls go to, or None as for
+            `econode.connect`.
         ca_file: A PEM file of the certificate authorities to trust for an `https` URL. Default: as
             for `econode.connect`.
     """
@@ -36,7 +37,7 @@ class Connection(Node):
         home: str | os.PathLike[str] | None,
         url: str | None,
         token: str | None,
-        committee: str,
+        committee: str | None,
         ca_file: str | os.PathLike[str] | None = None,
     ) -> None:
         self._place = make_place(home, url, token)

@@ -39,10 +39,21 @@ class Room:
 
 class Packer:
     """Paces one batch of tasks. `total` is the number of its inputs, if known; `ahead` is the most
-    inputs that the caller wants in progress, if it named a number."""
+    inputs that the caller wants in progress, if it named a number. `anywhere`: the node may choose
+    the committees."""
 
-    def __init__(self, caller: Caller, total: int | None, ahead: int | None, *, may_pack: bool):
-        self._caller, self._total, self._ahead = caller, total, ahead
+    def __init__(
+        self,
+        caller: Caller,
+        total: int | None,
+        ahead: int | None,
+        *,
+        may_pack: bool,
+        anywhere: bool = False,
+    ) -> None:
+        self._caller, self._total, self._ahead, self._anywhere = caller, total, ahead, anywhere
+        self.committees = 1
+        """The number of committees that have got tasks of the batch."""
         self._may_pack = may_pack and (total is None or total > AHEAD)
         self._like: deque[str] = deque(maxlen=LIKE_MAX)
         self._ended = self._slots = 0
@@ -78,7 +89,7 @@ class Packer:
             most, packs = max(AHEAD, GROWTH * self._ended), self._slots // EARLY_SHARE
         size = min(self._items, most // max(1, packs))
         if size < PACK_ITEMS_MIN:
-            ahead = AHEAD if self._ahead is None else self._ahead
+            ahead = AHEAD * self.committees if self._ahead is None else self._ahead
             busy = tasks if self._ahead is None else items
             return Room(max(1, ahead - busy)) if busy <= ahead // 2 else None
         if self._ahead is None and size < self._items and tasks > packs // 2:
@@ -89,7 +100,7 @@ class Packer:
     async def _ask(self, left: int | None) -> None:
         until_s = time.monotonic() + (0 if self._has_waited else MEASURE_S_MAX)
         self._has_waited = True
-        params = {"like": ",".join(self._like), "left": left}
+        params = {"like": ",".join(self._like), "left": left, "anywhere": self._anywhere or None}
         while True:
             try:
                 size = await self._caller.ask_json("GET", SIZE_PATH, params)

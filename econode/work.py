@@ -2,7 +2,7 @@
 
 import threading
 import time
-from collections.abc import AsyncGenerator, Iterable, Sequence
+from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence
 from contextlib import AsyncExitStack, aclosing, suppress
 from os import PathLike
 from pathlib import Path
@@ -28,6 +28,8 @@ WAIT_S = 0.5
 STREAMS_MAX = 8
 """The most event streams that one process opens to wait for tasks; further waiters poll."""
 POLL_S_MAX = 5.0
+_EVENTS_S = 20
+"""How long one request waits for events from several committees."""
 _streams = threading.Semaphore(STREAMS_MAX)
 FINAL_STATES = frozenset({"settled", "failed", "cancelled"})
 
@@ -155,8 +157,10 @@ async def work_off(
     the number of inputs, if known. If an Error prevents opening more tasks, it is raised after the
     open ones have ended.
     """
-    feeder = _make_feeder(caller, capability, inputs, terms, key)
-    packer = Packer(caller, total, ahead, may_pack=key is None and not terms.get("pool"))
+    is_free = key is None and not terms.get("pool")
+    anywhere = is_free and caller.is_anywhere
+    feeder = _make_feeder(caller, capability, inputs, terms, key, anywhere)
+    packer = Packer(caller, total, ahead, may_pack=is_free, anywhere=anywhere)
     under_way: dict[str, OpenTask] = {}
     stopped: Error | None = None
     async with AsyncExitStack() as stack:
@@ -173,7 +177,7 @@ async def work_off(
                     yield Done(number, given, TaskFailed("", str(parcel.fault)))
             if parcels is None and under_way:
                 if ended is None:
-                    following = _follow(caller, under_way, feeder.position or 0, accept)
+                    following = _follow(caller, under_way, feeder.starts, accept)
                     ended = await stack.enter_async_context(aclosing(following))
                 opened = await anext(ended)
                 packer.note_ended(opened.task, len(opened.inputs))
@@ -195,8 +199,12 @@ async def _open_more(
     held = under_way.values()
     if not feeder.has_more or sum(each.size_bytes for each in held) >= AHEAD_BYTES_MAX:
         return None
-    room = await packer.find_room(len(held), sum(len(each.inputs) for each in held), feeder.count)
+    room: Room | None = Room(TASKS_PER_REQUEST)
+    if not feeder.is_split:  # else the rest of the last request has been given room already
+        items = sum(len(each.inputs) for each in held)
+        room = await packer.find_room(len(held), items, feeder.count)
     parcels = None if room is None else await feeder.advance(room)
+    packer.committees = max(1, len(feeder.starts))
     for parcel in parcels or ():
         if parcel.fault is None:
             under_way[parcel.task] = OpenTask(parcel.task, parcel.inputs, parcel.size_bytes)
@@ -205,20 +213,29 @@ async def _open_more(
 
 
 def _make_feeder(
-    caller: Caller, capability: str, inputs: Iterable[Input], terms: Terms, key: str | None
+    caller: Caller,
+    capability: str,
+    inputs: Iterable[Input],
+    terms: Terms,
+    key: str | None,
+    anywhere: bool = False,
 ) -> Feeder[Input]:
     options: dict[str, Any] = {**terms}
     sealed = options.pop("sealed", False)
     limits = name_limits(options.pop("budget", None), options.pop("seconds", None))
     request = {**limits, "options": options}
     read = read_questions if terms.get("questions", 1) > 1 else read_input
-    return Feeder(caller, capability, inputs, read, request, sealed=sealed, key=key)
+    return Feeder(
+        caller, capability, inputs, read, request, sealed=sealed, key=key, anywhere=anywhere
+    )
 
 
 async def wait(caller: Caller, task: str, accept: Accept | None) -> Result:
     """Wait for the result of a task that this node submitted earlier. Raises TaskFailed."""
     start = (await caller.ask_json("GET", "/v1/status"))["position"]
     found = await caller.ask_json("GET", f"/v1/tasks/{task}")
+    if found.get("committee"):  # `map` has sent it there
+        return await wait(caller.at(found["committee"]), found["id"], accept)
     pack, is_item, _ = found["id"].partition(".")
     if is_item and found["state"] not in FINAL_STATES:
         if accept is not None:
@@ -233,19 +250,19 @@ async def wait(caller: Caller, task: str, accept: Accept | None) -> Result:
         return await opened.end(caller)
     if found["state"] == "delivered":
         await opened.answer(caller, accept)
-    async with aclosing(_follow(caller, {opened.task: opened}, start, accept)) as ended:
+    async with aclosing(_follow(caller, {opened.task: opened}, {"": start}, accept)) as ended:
         return await (await anext(ended)).end(caller)
 
 
 async def wait_behind(caller: Caller, task: str, accept: Accept | None, start: int) -> Result:
     """Wait for a task's result by following the committee's log after position `start`, where the
     task was submitted. Raises TaskFailed if the task fails."""
-    async with aclosing(_follow(caller, {task: OpenTask(task)}, start, accept)) as ended:
+    async with aclosing(_follow(caller, {task: OpenTask(task)}, {"": start}, accept)) as ended:
         return await (await anext(ended)).end(caller)
 
 
 async def _follow(
-    caller: Caller, under_way: dict[str, OpenTask], start: int, accept: Accept | None
+    caller: Caller, under_way: dict[str, OpenTask], starts: Mapping[str, int], accept: Accept | None
 ) -> AsyncGenerator[OpenTask, None]:
     """Yield each unfinished task (those in `under_way`) as it ends, until the
     generator is closed.
@@ -254,7 +271,7 @@ async def _follow(
     """
     if _streams.acquire(blocking=False):
         try:
-            async with aclosing(_listen(caller, under_way, start, accept)) as ended:
+            async with aclosing(_listen(caller, under_way, starts, accept)) as ended:
                 async for opened in ended:
                     yield opened
         except Refused as refused:
@@ -275,14 +292,35 @@ async def _follow(
         await caller.sleep(min(WAIT_S + (time.monotonic() - begun) / 20, POLL_S_MAX))
 
 
+async def _read_events(caller: Caller, starts: Mapping[str, int]) -> AsyncGenerator[Any, None]:
+    """Yield the events about tasks that the committees' logs record after the positions `starts`;
+    see `Feeder.starts`. Committees may be added to it between two events."""
+    after: dict[str, str] = {}
+    if starts.keys() == {""}:
+        params = {"topic": "tasks", "from": starts[""] + 1}
+        async with aclosing(caller.follow("/v1/events", params, queues=False)) as events:
+            async for _, event in events:
+                yield event
+                if len(starts) > 1:
+                    after[caller.committee] = f"{event['position']}.{event['item']}"
+                    break
+    while True:  # the blocking client cannot read several streams at once
+        for name, start in starts.items():
+            after.setdefault(name or caller.committee, str(start))
+        params = {"after": [f"{name}@{id_}" for name, id_ in after.items()], "seconds": _EVENTS_S}
+        page = await caller.ask_json("GET", "/v1/task-events", params)
+        after = dict(each.rsplit("@", 1) for each in page["after"])
+        for event in page["events"]:
+            yield event
+
+
 async def _listen(
-    caller: Caller, under_way: dict[str, OpenTask], start: int, accept: Accept | None
+    caller: Caller, under_way: dict[str, OpenTask], starts: Mapping[str, int], accept: Accept | None
 ) -> AsyncGenerator[OpenTask, None]:
     """Yield each unfinished task (those in `under_way`) as it ends, by reading the
-    events that the committee's log records after position `start`."""
-    events = caller.follow("/v1/events", {"topic": "tasks", "from": start + 1}, queues=False)
-    async with aclosing(events):
-        async for _, event in events:
+    events that the committees' logs record after the positions `starts`."""
+    async with aclosing(_read_events(caller, starts)) as events:
+        async for event in events:
             opened, fact = under_way.get(event["id"]), event["fact"]
             if opened is None:
                 continue

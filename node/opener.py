@@ -43,6 +43,13 @@ class Opener:
         self.staff: dict[bytes, CommitteeServices] = {}
         """By committee."""
         self._news = trio.Event()
+        self._followed: set[bytes] = set()
+        node.follow = self._follow
+
+    def _follow(self, committee: bytes) -> None:
+        if committee not in self._followed:
+            self._followed.add(committee)
+            self._news.set()
 
     async def open_all(self) -> None:
         """Open every place that the ledger knows of. Raises EconodeError or LedgerError."""
@@ -89,6 +96,7 @@ class Opener:
         if (
             node.key.public not in formed.members
             and name not in node.config.committees.follow
+            and formed.committee not in self._followed
             # It was followed before, and this node may have become a member since.
             and await node.ledger.get_last(formed.committee) is None
         ):

@@ -79,6 +79,10 @@ class NodeContext:
         self._peers: list[PeerAddress] = []
         self.actor_peers: dict[bytes, bool] = {}
         """Hosts of actors, which this node dials, too, and whether it hosts a group with them."""
+        self.sought_peers: frozenset[bytes] = frozenset()
+        """Members of committees that this node may join, which it dials for their round trips."""
+        self.follow: Callable[[bytes], None] = lambda _: None
+        """Has the node follow a formed committee, by id; the opener sets it."""
         self.started_ms = read_timer_ms()
         self.ledger = ledger
         self.transport = Transport(
@@ -142,7 +146,8 @@ class NodeContext:
         told = {parse_peer_id(member.peer): member.address for member in self.genesis.members}
         chosen = {parse_peer_id(peer): at for peer, at in self.config.network.peers.items()}
         later = (member for place in self.places.values() for member in place.committee.members)
-        known = list(dict.fromkeys([*told, *chosen, *later, *self.actor_peers]))[:PEERS_MAX]
+        others = (*self.actor_peers, *self.sought_peers)
+        known = list(dict.fromkeys([*told, *chosen, *later, *others]))[:PEERS_MAX]
         return [
             PeerAddress(key, address)
             for key in sorted(known)

@@ -19,6 +19,7 @@ from node.features.crossings.funding import Funder
 from node.features.data.service import DataService
 from node.features.evidence.service import EvidenceService
 from node.features.graphs.walker import Walker
+from node.features.growth.service import SpreadService, add_load
 from node.features.hooks.book import HookBook
 from node.features.invitations.service import InvitationService
 from node.features.offers.service import OfferService
@@ -61,6 +62,8 @@ class NodeService:
         """Application data, in the logs of peers."""
         self.ask = AskService(node, self.at)
         """Tasks whose terms the node chooses."""
+        self.spreading = SpreadService(node, self.at)
+        """Tasks whose committee the node chooses."""
         self.offers = OfferService(node)
         """Capabilities that other programs of the owner lend."""
         self.kept_answers = AnswerStore(
@@ -201,7 +204,7 @@ class NodeService:
                 found.append(self._describe_main(place))
             found += [self._describe_formed(place, formed) for formed in state.formed()]
             found += [self._describe_proposal(place, proposal) for proposal in state.proposals()]
-        return service.Committees(committees=tuple(found))
+        return service.Committees(committees=tuple(add_load(self._node, each) for each in found))
 
     async def form_committee(self, parent: str, terms: service.FormRequest) -> service.Executed:
         """Propose a new committee to the existing committee called `parent`.

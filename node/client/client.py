@@ -141,11 +141,12 @@ class NodeClient(HttpClient):
         duration_ms: int | None = None,
         options: TaskOptions = PLAIN,
         paced: bool = False,
+        anywhere: bool = False,
     ) -> service.TasksSubmitted:
         batch = service.TaskBatch(
             tasks=tuple(tasks), budget=budget, duration_ms=duration_ms, options=options, paced=paced
         )
-        done = self.call(tasks_routes.SUBMIT, batch)
+        done = self.call(tasks_routes.SUBMIT, batch, **({"anywhere": True} if anywhere else {}))
         for note in done.notes:
             self._tell(note)
         return done

@@ -115,15 +115,20 @@ def consent(
 def list_committees(home: HomeOption = None, json: JsonOption = False) -> None:
     """List the committees (groups of nodes with their own ledger) that this node knows of.
 
+    It shows each one's workers, the tasks that wait in it, and this node's credits there.
+
     \b
     Example:
       econode committee list
     """
     with open_client(home) as client:
         found = client.committees()
-    head = ("name", "state", "members", "this node", "id")
+    head = ("name", "state", "members", "workers", "waiting", "this node", "credits", "id")
     rows = [
-        (item.name, _describe_state(item), len(item.members), item.role, shorten(item.id))
+        (
+            *(item.name, _describe_state(item), len(item.members), item.workers, item.waiting),
+            *(item.role, item.own_credits, shorten(item.id)),
+        )
         for item in found.committees
     ]
     show(found, json, lambda: render_table(head, rows))

@@ -23,6 +23,7 @@ FEATURES = (
     "hooks",
     "invitations",
     "history",
+    "growth",
 )
 """Names of the folders, in the order in which they start. A feature may import earlier ones."""
 

@@ -426,6 +426,67 @@ class Committees(Section, frozen=True, kw_only=True, forbid_unknown_fields=True)
     ] = 10_000
 
 
+class Growth(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """Consent in advance to further committees, which form when tasks wait."""
+
+    peers: Annotated[
+        tuple[Annotated[str, Meta(max_length=64)], ...],
+        Meta(
+            max_length=PEERS_MAX,
+            description="PeerIds of the nodes that you trust to form further committees. This node"
+            " serves, works and buys only in committees that they founded.",
+        ),
+    ] = ()
+    serve: Annotated[
+        bool,
+        Meta(description="Propose one further committee with those peers, or consent to one."),
+    ] = False
+    work: Annotated[
+        bool,
+        Meta(description="Post a bond in such committees where they have room, and work there."),
+    ] = False
+    buy: Annotated[
+        bool,
+        Meta(
+            description="Follow such committees, and send batches that name no committee to the"
+            " one with the shortest queue. Free credits there return to main when no task needs"
+            " them. Only results from main can be proven to others."
+        ),
+    ] = False
+    credits_max: Annotated[
+        Credits,
+        Meta(
+            description="The node moves credits to such committees only while it has fewer than"
+            " this in all of them together, bonds included."
+        ),
+    ] = 0
+    bond: Annotated[
+        Credits,
+        Meta(
+            description="The bond of a member or a worker in each such committee. [committees]"
+            " keep_free credits go with it."
+        ),
+    ] = 10_000
+    queue_tasks: Annotated[
+        int,
+        Meta(
+            ge=1,
+            le=100_000,
+            description="A committee's queue is long if so many tasks wait for an executor or for"
+            " their checks.",
+        ),
+    ] = 32
+    queue_s: Annotated[
+        int,
+        Meta(
+            ge=1,
+            le=86_400,
+            description="A further committee is proposed when all queues have been long for so"
+            " many seconds.",
+        ),
+    ] = 60
+
+
 class Config(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
     """All of config.toml."""
 
@@ -438,6 +499,7 @@ class Config(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=Tr
     ledger: LedgerSection = msgspec.field(default_factory=LedgerSection)
     consensus: Consensus = msgspec.field(default_factory=Consensus)
     committees: Committees = msgspec.field(default_factory=Committees)
+    growth: Growth = msgspec.field(default_factory=Growth)
     log: Log = msgspec.field(default_factory=Log)
     capability: Annotated[tuple[Capability, ...], Meta(max_length=CAPABILITIES_MAX)] = ()
     want: Annotated[tuple[Want, ...], Meta(max_length=TRADES_MAX)] = ()

@@ -59,6 +59,7 @@ def check_config(config: Config, place: Place) -> None:
                 remedy="a key of [network.peers] is a PeerId, as `econode id` prints it",
             ) from None
     _check_api(config.api, place)
+    _check_growth(config, place)
     if 0 < config.limits.memory_bytes < MEMORY_BYTES_MIN:
         raise Problem(
             "invalid-config",
@@ -99,6 +100,40 @@ def _check_api(api: ApiSection, place: Place) -> None:
             f"api.address: {api.address} can be reached from other machines",
             where=place(("api", "address")),
             remedy="use 127.0.0.1 and a tunnel, or allow remote access: [api] remote = true",
+        )
+
+
+def _check_growth(config: Config, place: Place) -> None:
+    """Refuse a consent by which nothing could ever happen."""
+    growth = config.growth
+    for number, peer in enumerate(growth.peers):
+        try:
+            keys.parse_peer_id(peer)
+        except EconodeError as error:
+            raise Problem(
+                "invalid-config",
+                f"growth.peers: {error}",
+                where=place(("growth", "peers", number)),
+                remedy="give PeerIds, as `econode id` prints them",
+            ) from None
+    role = next((key for key in ("serve", "work", "buy") if getattr(growth, key)), None)
+    if role is None:
+        return
+    if len(set(growth.peers)) < (needed := 3 if growth.serve else 4):
+        raise Problem(
+            "invalid-config",
+            f"growth.{role} needs at least {needed} peers, got {len(set(growth.peers))}",
+            where=place(("growth", role)),
+            remedy="name the nodes that form further committees, of four each, in [growth] peers",
+        )
+    needed = growth.bond + config.committees.keep_free if growth.serve or growth.work else 1
+    if growth.credits_max < needed:
+        raise Problem(
+            "invalid-config",
+            f"growth.{role} needs a credits_max of at least {needed}, got {growth.credits_max}",
+            where=place(("growth", role)),
+            remedy="raise [growth] credits_max; a member or a worker takes [growth] bond and"
+            " [committees] keep_free to each committee",
         )
 
 

@@ -30,6 +30,13 @@ class Committee(Answer, frozen=True):
     created_ms: int | None = None
     consented: tuple[str, ...] = ()
     deadline_ms: int | None = None
+    workers: int | None = None
+    """Agents that are no members; for a committee that this node does not follow, as its members
+    report, or None."""
+    waiting: int | None = None
+    """Tasks that wait for an executor or for checks; None if this node does not follow it."""
+    own_credits: int | None = None
+    """All of this node's credits there; None if it does not follow the committee."""
 
 
 class Committees(Answer, frozen=True):

@@ -230,12 +230,13 @@ class TasksSubmitted(Answer, frozen=True):
     """The response to submitting tasks: the new tasks' ids, in the order of the request.
 
     The tasks end in log entries after `position`. `notes` explain which capability was chosen if
-    several have the same name.
+    several have the same name. `committee` names that of the tasks if the node chose among several.
     """
 
     tasks: tuple[str, ...]
     position: int
     notes: tuple[str, ...] = ()
+    committee: str | None = None
 
 
 class BlobStored(Answer, frozen=True):
@@ -309,6 +310,8 @@ class Task(Answer, frozen=True):
     """The checks of its result. "all": members run every input again. "spot": they run a sample.
     "spot_by_workers": workers run a sample, and nobody is fined. "none": an audit spared it. Else
     the `verification`."""
+    committee: str | None = None
+    """The grown committee that has the task, if the request named `main`."""
 
 
 class TaskPage(Answer, frozen=True):

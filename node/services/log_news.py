@@ -42,6 +42,15 @@ class LogNews:
         """Set when more is executed than now."""
         return self._executed
 
+    def has_entry(self, position: int) -> bool:
+        """Whether the batch at `position` is executed."""
+        return position <= self._place.chain.get_position()
+
+    async def wait_entry(self, position: int) -> None:
+        """Until the batch at `position` is executed."""
+        while not self.has_entry(position):
+            await self._executed.wait()
+
     async def settle(self) -> None:
         """Until the ledger holds the certificate of what is executed, if that comes in a moment."""
         with trio.move_on_after(SETTLE_SECONDS_MAX):

@@ -65,7 +65,7 @@ class FakeNode(FakeViews):
         """It sends nothing: nobody runs it."""
         self.invitations = FakeInvitations(genesis)
         self.missing: list[str] = []
-        self.views = self
+        self.views = self.spreading = self
         self.market = self.variables = FakeMarket(peer_id)
         self.crossings = FakeCrossings()
         self.offers = FakeOffers()
@@ -119,6 +119,12 @@ class FakeNode(FakeViews):
         if committee != "main":
             raise not_found("committee", committee, "see `econode committee list`")
         return self
+
+    async def locate(self, committee: str, name: str) -> str:
+        return committee
+
+    async def submit(self, wanted: service.TaskBatch) -> service.TasksSubmitted:
+        return await self.submit_tasks(wanted)
 
     async def metrics(self) -> bytes:
         return b"econode_alarms 0.0\n"

@@ -20,6 +20,7 @@ def test_members_of_the_genesis_come_first_and_the_rest_by_room():
         config=SimpleNamespace(network=SimpleNamespace(peers=peers)),
         places={},
         actor_peers={},
+        sought_peers=frozenset(),
         neighbours=SimpleNamespace(list_addresses=lambda _: []),
         logs=SimpleNamespace(directory=Directory()),
     )
@@ -40,6 +41,7 @@ def test_a_member_that_moved_is_found_by_its_card():
         config=SimpleNamespace(network=SimpleNamespace(peers={})),
         places={},
         actor_peers={},
+        sought_peers=frozenset(),
         neighbours=SimpleNamespace(list_addresses=lambda _: []),
         logs=SimpleNamespace(directory=SimpleNamespace(get_card=cards.get)),
     )

@@ -6,6 +6,7 @@ This depends on the state alone, so a restart loses nothing.
 """
 
 import logging
+from collections.abc import Callable
 
 import trio
 
@@ -35,6 +36,8 @@ class Homing:
         self._home, self._keep = settings.home, settings.keep_free
         self._busy: set[bytes] = set()
         """Committees that an export is under way from, or that have refused one lately."""
+        self.is_held: Callable[[bytes], bool] = lambda _: False
+        """Whether another service needs the free credits in a committee."""
 
     async def run(self) -> None:
         """Send until cancelled."""
@@ -55,7 +58,8 @@ class Homing:
         there, here = state.get_border(home.id), home.chain.state.get_border(place.id)
         if there is None or here is None or find_obstacle(place, home) is not None:
             return 0
-        if place.seat.catch_up.is_behind() or self._funder.is_busy(place.id):
+        is_needed = self._funder.is_busy(place.id) or self.is_held(place.id)
+        if is_needed or place.seat.catch_up.is_behind():
             return 0
         fee = state.parameters.operation_fee
         amount = state.stake.get(me, "free") - self._keep - fee

@@ -3,11 +3,13 @@
 from typing import Annotated
 
 from fastapi import Query, Request, Response
+from msgspec.structs import replace
 
 from econode.packing import LIKE_MAX
 from identity.schema import U63_MAX
 from node.api.bodies import answer, give_bytes, parse
 from node.api.checks import Amount, CommitteeName, HexCursor, PeerId, Prefix, Proof, TaskName
+from node.api.committee_service import CommitteeService
 from node.api.handlers.base import Handlers, handles
 from node.features.tasks import routes
 from node.features.tasks.items import split_id
@@ -15,17 +17,37 @@ from node.schemas import service
 from node.schemas.task_options import TaskState
 from protocols.genesis import MAIN_COMMITTEE
 
+Anywhere = Annotated[
+    bool,
+    Query(
+        description="For a batch in `main`: let the node use grown committees, too, if `[growth]"
+        " buy` allows it."
+    ),
+]
+
 
 class TaskHandlers(Handlers):
     """Handles the HTTP requests that submit, inspect, accept and cancel tasks."""
 
+    async def _locate(self, committee: str, name: str) -> CommitteeService:
+        return self._node.at(await self._node.spreading.locate(committee, name))
+
     @handles(routes.SUBMIT)
     async def _submit(
-        self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
+        self,
+        request: Request,
+        committee: CommitteeName = MAIN_COMMITTEE,
+        anywhere: Anywhere = False,
     ) -> Response:
         """Submit tasks whose inputs have already been uploaded. The response comes once the
-        committee has recorded the tasks."""
+        committee has recorded the tasks.
+
+        With `anywhere`, the first tasks of a `paced` batch go to the committee with the shortest
+        queue; submit the others again.
+        """
         batch = parse(await request.body(), service.TaskBatch)
+        if anywhere and committee == MAIN_COMMITTEE:
+            return answer(await self._node.spreading.submit(batch))
         return answer(await self._node.at(committee).submit_tasks(batch))
 
     @handles(routes.LIST)
@@ -47,13 +69,14 @@ class TaskHandlers(Handlers):
 
         With `proof`, the response proves the latest events recorded about the task in the log.
         """
-        node = self._node.at(committee)
+        found = await self._node.spreading.locate(committee, prefix)
+        node = self._node.at(found)
         task = await node.task(prefix.lower())
         if proof:
             return answer(
                 await self._node.proofs.prove(node.get_id(), "task", split_id(task.id)[0])
             )
-        return answer(task)
+        return answer(task if found == committee else replace(task, committee=found))
 
     @handles(routes.RESULT)
     async def _result(
@@ -63,12 +86,12 @@ class TaskHandlers(Handlers):
 
         With `proof`, the response proves the log record that names the output's SHA-256.
         """
+        node = await self._locate(committee, prefix)
         if proof:
-            node = self._node.at(committee)
             task = await node.task(prefix.lower())
             item = await node.prove_item(task.id)
             return answer(await self._node.proofs.prove(node.get_id(), "result", task.id, item))
-        return give_bytes(await self._node.at(committee).result(prefix.lower()))
+        return give_bytes(await node.result(prefix.lower()))
 
     @handles(routes.LOGS)
     async def _logs(
@@ -83,7 +106,8 @@ class TaskHandlers(Handlers):
         Only the requester's node may read them. To continue, pass `agent` and `offset` from the
         previous response.
         """
-        return answer(await self._node.at(committee).task_log(prefix.lower(), agent, offset))
+        node = await self._locate(committee, prefix)
+        return answer(await node.task_log(prefix.lower(), agent, offset))
 
     @handles(routes.ANSWER)
     async def _answer(
@@ -92,7 +116,7 @@ class TaskHandlers(Handlers):
         """Accept a task's delivered result and pay all or part of its price. The response comes
         once the payment is settled."""
         wanted = parse(await request.body(), service.TaskAnswer)
-        node = self._node.at(committee)
+        node = await self._locate(committee, prefix)
         return answer(await node.answer_task(prefix.lower(), wanted.paid_ppm))
 
     @handles(routes.CANCEL)
@@ -101,14 +125,16 @@ class TaskHandlers(Handlers):
     ) -> Response:
         """Cancel a task. This is free until a node has won the task's auction, and costs a share of
         the price afterwards."""
-        return answer(await self._node.at(committee).cancel_task(prefix.lower()))
+        node = await self._locate(committee, prefix)
+        return answer(await node.cancel_task(prefix.lower()))
 
     @handles(routes.REJECTIONS)
     async def _rejections(
         self, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
         """List the inputs of a finished pack (a task with many inputs) that were rejected."""
-        return answer(await self._node.at(committee).list_rejections(prefix.lower()))
+        node = await self._locate(committee, prefix)
+        return answer(await node.list_rejections(prefix.lower()))
 
     @handles(routes.PACK_SIZE)
     async def _pack_size(
@@ -125,8 +151,11 @@ class TaskHandlers(Handlers):
             Query(ge=0, le=U63_MAX, description="How many inputs the job has left, if known."),
         ] = None,
         committee: CommitteeName = MAIN_COMMITTEE,
+        anywhere: Anywhere = False,
     ) -> Response:
         """Get the number of inputs to put into a job's next task, from the run times of its
         earlier tasks, the sellers' capacity and the account's credits."""
         tasks = [bytes.fromhex(task) for task in like.split(",")]
+        if anywhere and committee == MAIN_COMMITTEE:
+            return answer(self._node.spreading.choose_pack_size(tasks, left))
         return answer(self._node.at(committee).choose_pack_size(tasks, left))

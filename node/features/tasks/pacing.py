@@ -81,9 +81,9 @@ def _take_allowed(
     left = asker.grant.limit - grant.spent - place.chain.state.parameters.operation_fee
     room = left - grant.reserved - sum(each.most for each in promises if each.asker == asker)
     sums = list(accumulate(compute_task_most(place, spec) for spec in specs))
-    # A task's hold is settled a moment after the task has ended.
-    held = ((x.grant, x.committee, x.kind) for holds in book.holds.values() for x in holds)
-    if room < sums[0] <= left and (is_busy or (grant.id, place.id, "task") in held):
+    # A task's hold is settled a moment after the task has ended, which may be in any committee.
+    held = ((x.grant, x.kind) for holds in book.holds.values() for x in holds)
+    if room < sums[0] <= left and (is_busy or (grant.id, "task") in held):
         raise _wait(
             "running tasks have reserved the rest of the spending limit of API token"
             f" {grant.name!r}"

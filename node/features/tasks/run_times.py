@@ -40,7 +40,14 @@ class RunTimes(Woken):
 
     def choose_size(self, like: Sequence[bytes], left: int | None) -> PackSize:
         """The size of the next pack of a job whose earlier tasks are `like`."""
-        earlier = [self._tasks[task] for task in like if task in self._tasks]
+        return self.fit(self.recall(like), left)
+
+    def recall(self, like: Sequence[bytes]) -> list[Measured]:
+        """Those of these tasks that were opened in this committee."""
+        return [self._tasks[task] for task in like if task in self._tasks]
+
+    def fit(self, earlier: Sequence[Measured], left: int | None) -> PackSize:
+        """The size of the next pack in this committee, after a job's `earlier` tasks."""
         if not earlier:
             return PackSize(items=1, slots=0, why="this node remembers none of the job's tasks")
         state, asker = self._place.chain.state, ASKER.get()

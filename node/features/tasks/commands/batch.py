@@ -54,6 +54,10 @@ class Batch:
         result."""
         self.cuts: dict[int, Cut] = {}
         """By the number of the first file."""
+        self.is_anywhere = False
+        """Whether the node may choose the committees of the tasks."""
+        self.elsewhere: dict[str, str] = {}
+        """The committee of each task that is in another one than the command's."""
         self._marks = _mark(files) if note is not None else []
 
     def recall(self, client: "NodeClient") -> None:
@@ -77,6 +81,8 @@ class Batch:
                 continue
             if task.state != "cancelled":
                 self.ids[number] = task.id
+            if task.committee is not None:
+                self.elsewhere[task.id[:64]] = task.committee
             if task.state in (*DONE, "failed"):
                 self.ended[task.id] = task.state in DONE
 

@@ -140,6 +140,8 @@ class Sent:
     stopped: "Problem | KeyboardInterrupt | None" = None
     has_waited: bool = False
     ended: "list[Task]" = field(default_factory=list)
+    elsewhere: dict[str, str] = field(default_factory=dict)
+    """The committee of each task that the node sent to another one than the command's."""
 
 
 def take_part(files: Sequence[Path], start: int) -> list[Path]:
@@ -162,16 +164,17 @@ def open_paced(
     terms: "Terms",
     sent: Sent,
     on_turn: Callable[[], None] = lambda: None,
+    anywhere: bool = False,
 ) -> None:
     """Open the tasks as credits become free, and add them to `sent`. `on_turn` is called after each
-    attempt. Raises Problem."""
+    attempt. With `anywhere` the node may choose their committees. Raises Problem."""
     from econode.batches import MUST_WAIT
     from node.problem import Problem
 
     while requests:
         try:
             done = client.submit_tasks(
-                requests, terms.budget, terms.duration_ms, terms.options, True
+                requests, terms.budget, terms.duration_ms, terms.options, True, anywhere
             )
         except Problem as problem:
             if problem.type != MUST_WAIT:
@@ -185,6 +188,8 @@ def open_paced(
                 ids = [f"{task}.{at}" for at in range(request.items)] if request.items else [task]
                 sent.ids += ids
                 sent.count += len(ids)
+            if done.committee is not None and done.committee != client.committee:
+                sent.elsewhere |= dict.fromkeys(done.tasks, done.committee)
             requests = requests[len(done.tasks) :]
         on_turn()
 

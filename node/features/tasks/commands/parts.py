@@ -74,7 +74,8 @@ class Cutter:
         self._has_waited = True
         while self._may_pack:
             try:
-                size = self._client.call(PACK_SIZE, like=like, left=left)
+                anywhere = self._batch.is_anywhere or None
+                size = self._client.call(PACK_SIZE, like=like, left=left, anywhere=anywhere)
             except Problem as problem:
                 if problem.status != 404:
                     raise

@@ -85,7 +85,7 @@ from node.features.tasks.commands.verdicts import (
     reject,
 )
 from node.features.tasks.commands.votes import describe_votes
-from node.features.tasks.commands.wait import Progress, tell_goes_on, tell_unsure
+from node.features.tasks.commands.wait import Progress, tell_goes_on, tell_unsure, wait_elsewhere
 from node.features.tasks.commands.wait import wait as _wait
 from node.features.tasks.commands.wait_reasons import count_waiting, tell_waiting
 from node.machine.local_time import tell_day
@@ -163,7 +163,12 @@ def submit(
     options = make_options(times, **how, **parties, **pay, checks=checks)
     terms = Terms(capability, budget, read_deadline(deadline), options, funded_by, sealed)
     place = _Files(inputs or [], folder, skip, out, force)
-    _run(terms, place, wait, committee, home, json)
+    _run(terms, place, wait, committee if _is_named(context) else None, home, json)
+
+
+def _is_named(context: typer.Context) -> bool:
+    source = context.get_parameter_source("committee")
+    return source is not None and source.name != "DEFAULT"
 
 
 class _Files(NamedTuple):
@@ -177,17 +182,22 @@ class _Files(NamedTuple):
 
 
 def _run(
-    terms: Terms, place: _Files, wait: bool, committee: str, home: Path | None, json: bool
+    terms: Terms, place: _Files, wait: bool, committee: str | None, home: Path | None, json: bool
 ) -> None:
-    """Submit the files, and perhaps wait for their results: exits with 1 if a task failed."""
+    """Submit the files, and perhaps wait for their results: exits with 1 if a task failed. Without
+    a `committee` the node may spread several files over committees."""
     inputs, folder, skip, out, force = place
     files = find_files(inputs, folder, skip, json)
-    with open_client(home, committee) as client, ExitStack() as stack:
+    with (
+        open_client(home, MAIN if committee is None else committee) as client,
+        ExitStack() as stack,
+    ):
         batch = Batch(files)
         if (wait or out is not None) and terms.funded_by in (None, client.committee):
             named = [path and path.resolve() for path in (folder, *inputs)]
             command = (client.committee, terms, named, skip)
             batch = stack.enter_context(open_batch(open_home(home).path, command, files))
+        batch.is_anywhere = committee is None and len(files) > 1
         start = client.status().position + 1
         batch.recall(client)
         saved = plan_saving(out, force, files, folder, batch.ids)
@@ -230,6 +240,7 @@ def _order(
     if sent.stopped is not None:
         tell_part(sent, files, skip, json, batch.is_kept)
     sent.ids = [task for _, task in sorted(batch.ids.items())]
+    batch.elsewhere |= sent.elsewhere
     return sent
 
 
@@ -263,7 +274,10 @@ def _follow(
         else:
             for task in {task[:64] for task, has_result in batch.ended.items() if has_result}:
                 save(task)
-            _wait(client, {task[:64] for task in sent.ids if task not in batch.ended}, start, save)
+            waiting = {task[:64] for task in sent.ids if task not in batch.ended}
+            elsewhere = {task: at for task, at in batch.elsewhere.items() if task in waiting}
+            _wait(client, waiting - elsewhere.keys(), start, save)
+            wait_elsewhere(client, elsewhere, save)
         sent.ended = [client.task(task) for task in sent.ids]
 
 
@@ -332,7 +346,7 @@ def _submit(
                 requests = store_part(client, terms, map(read, part), is_pack and len(part) > 1)
                 _, budget, duration_ms, options, payer, _ = terms
                 if payer in (None, client.committee):
-                    open_paced(client, requests, terms, sent, note)
+                    open_paced(client, requests, terms, sent, note, batch.is_anywhere)
                 else:
                     sent.fundings.append(
                         client.fund_tasks(requests, budget, duration_ms, payer, options)

@@ -2,7 +2,7 @@
 
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
 from node.commands.common import hint, shorten
@@ -40,6 +40,22 @@ def wait(
                 if state in ("settled", "delivered"):
                     on_result(fact["task"])
             progress.tell(phases.describe(), before - phases.count_left())
+
+
+def wait_elsewhere(
+    client: "NodeClient", tasks: Mapping[str, str], on_result: Callable[[str], object]
+) -> None:
+    """`wait` for tasks in other committees, given with their committees' names."""
+    for name in dict.fromkeys(tasks.values()):
+        there = client.at(name)
+        start, waiting = there.status().position + 1, set()
+        for task in (task for task in tasks if tasks[task] == name):
+            state = there.task(task).state
+            if state in ("settled", "delivered"):
+                on_result(task)
+            elif state not in ("failed", "cancelled"):
+                waiting.add(task)
+        wait(there, waiting, start, on_result)
 
 
 def tell_goes_on(ids: list[str], json: bool) -> None:

@@ -1,0 +1,1 @@
+"""Growth: forms further committees under load, and spreads workers and tasks over them."""

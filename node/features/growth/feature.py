@@ -1,0 +1,28 @@
+"""Registers the services, the route and the metrics with which committees grow by load."""
+
+from node.feature import Feature, Metric
+from node.features.growth.grower import Grower
+from node.features.growth.grown import GrownCommittees
+from node.features.growth.handlers import GrowthHandlers
+
+FEATURE = Feature(
+    handlers=GrowthHandlers,
+    per_node=(GrownCommittees, Grower),
+    metrics=(
+        Metric(
+            "econode_growth_pressure_seconds",
+            "gauge",
+            (),
+            "For how long all queues have been long, while this node could propose a committee.",
+        ),
+        Metric(
+            "econode_growth_held_credits", "gauge", (), "This node's credits in grown committees."
+        ),
+        Metric(
+            "econode_growth_steps_total",
+            "counter",
+            ("step",),
+            "Operations submitted under [growth]: proposed, consented, sent, bonded, returned.",
+        ),
+    ),
+)

@@ -1,0 +1,217 @@
+"""The background service that does what `[growth]` in config.toml has consented to.
+
+Each step follows from the committees' states, and is executed before the next is planned. So the
+service keeps no file, and a restart repeats nothing.
+"""
+
+import logging
+from collections.abc import Iterator
+
+import trio
+
+from crdt.items import Data
+from identity.errors import EconodeError
+from node.features.crossings.funding import Funder
+from node.features.crossings.homing import Homing
+from node.features.growth.grown import Funds, GrownCommittees, read_report
+from node.home.config import COMMITTEES_MAX
+from node.logger.lines import about
+from node.place import NodeContext, Place
+from node.service_set import Sample
+from protocols.economy.model import Formed
+from protocols.economy.operations.operation import AnyBody, Bond, Export, FormCommittee
+from protocols.growth.buying import IDLE_MS, compute_return
+from protocols.growth.consent import count_held, has_settled
+from protocols.growth.forming import Founder
+from protocols.growth.load import REPORT, Gauge, Report, encode_load_report
+from protocols.growth.working import Mover, plan_move
+
+logger = logging.getLogger("econode.growth")
+
+_LOOK_MS = 1_000
+_REPORT_SECONDS = 2.0
+"""The least time between two reports."""
+_ORDER_SECONDS = 10.0
+"""The longest wait for an operation; a committee that hangs must not hold up the others."""
+_REFUSED_PAUSE_SECONDS = 60.0
+"""After an operation that was refused, for a fee."""
+
+
+class Grower:
+    """Proposes and joins further committees, reports their load, and returns unspent credits."""
+
+    def __init__(self, node: NodeContext) -> None:
+        self._node, self._settings = node, node.config.growth
+        self._grown = node.services[GrownCommittees]
+        self._consent = consent = self._grown.consent
+        self._founder, self._mover, self._gauge = Founder(consent), Mover(consent), Gauge(consent)
+        self._chosen: set[bytes] = set()
+        """The committees in which this node works, or is about to."""
+        self._paused_until: dict[str, float] = {}
+        self._reported_at = float("-inf")
+        node.services[Homing].is_held = self._is_held
+
+    async def run(self) -> None:
+        """Act until cancelled; returns at once without a consent. Raises LedgerError."""
+        settings, grown = self._settings, self._grown
+        while settings.serve or settings.work or settings.buy:
+            await trio.sleep(_LOOK_MS / 1_000)
+            if not grown.is_ready(self._node.main):
+                continue
+            found = (read_report(self._node, formed) for formed in grown.list_formed())
+            reports = {report.committee: report for report in found if report is not None}
+            if settings.serve:
+                self._report()
+            async with grown.moving:
+                funds = await grown.read_funds()
+                if funds is not None:
+                    await self._take_step(reports, funds)
+
+    async def _take_step(self, reports: dict[bytes, Report], funds: Funds) -> None:
+        """Order at most one operation, since it changes the funds."""
+        settings = self._settings
+        if settings.serve and await self._serve(reports, funds):
+            return
+        if settings.work and await self._work(reports, funds):
+            return
+        if settings.buy:
+            await self._tend_sums(funds)
+
+    # --- as a member --------------------------------------------------------------------------
+
+    async def _serve(self, reports: dict[bytes, Report], funds: Funds) -> bool:
+        main = self._node.main
+        body = self._founder.plan(main.chain.state, reports, funds.allowance, _LOOK_MS)
+        if body is None or len(self._node.places) >= COMMITTEES_MAX:
+            return False
+        if isinstance(body, FormCommittee):
+            return await self._order(main, body, "proposed", f"proposes committee {body.name}")
+        name = main.chain.state.books.proposals[body.committee].name
+        return await self._order(main, body, "consented", f"consents to committee {name}")
+
+    def _report(self) -> None:
+        """Publish the load of the committee in which this node serves, where it has changed."""
+        logs, me, places = self._node.logs, self._consent.me, self._grown.list_followed()
+        place = next((each for each in places if each.committee.is_member(me)), None)
+        if place is None or not self._grown.is_ready(place):
+            return
+        data = encode_load_report(self._gauge.read(place.chain.state, _LOOK_MS))
+        known = logs.directory.get_data(me, *REPORT)
+        is_due = trio.current_time() >= self._reported_at + _REPORT_SECONDS
+        is_new = known is None or known.value != data
+        if is_due and is_new and logs.directory.has_room(me, REPORT, len(data)):
+            self._reported_at = trio.current_time()
+            logs.append([Data(*REPORT, data)])
+
+    # --- as a worker --------------------------------------------------------------------------
+
+    async def _work(self, reports: dict[bytes, Report], funds: Funds) -> bool:
+        node, me, main = self._node, self._consent.me, self._node.main
+        followed = self._grown.list_followed()
+        settled = {place.id for place in followed if has_settled(me, place.chain.state)}
+        self._chosen |= settled
+        if not self._settings.buy:  # else these credits may be a sum for tasks
+            self._chosen.update(x.id for x in followed if count_held(me, x.chain.state))
+            self._chosen.update(+funds.on_the_way)
+        for place in self._grown.list_usable():
+            if place.id in self._chosen and await self._move_to(place, funds):
+                return True
+        if self._chosen <= settled:
+            state = main.chain.state
+            self._choose(self._mover.look(state, reports, settled, funds.allowance, _LOOK_MS))
+        elif node.sought_peers and all(id_ in node.places for id_ in self._chosen):
+            self._seek([])
+        return False
+
+    async def _move_to(self, place: Place, funds: Funds) -> bool:
+        main, coming = self._node.main, funds.on_the_way[place.id]
+        if any(isinstance(each.body, Bond) for each in place.account.get_pending()):
+            return False
+        states = main.chain.state, place.chain.state
+        body = plan_move(self._consent, *states, funds.allowance, coming)
+        if isinstance(body, Export):
+            what = f"sends {body.amount} credits to {place.name} to work there"
+            return await self._order(main, body, "sent", what)
+        return body is not None and await self._order(
+            place, body, "bonded", f"bonds {body.amount} credits in {place.name}"
+        )
+
+    def _choose(self, due: list[Formed]) -> None:
+        """Measure the round trips to the committees that have room, and follow the best."""
+        self._seek(due)
+        links = self._node.transport.links()
+        measured = {x.peer: round(x.rtt_ms) for x in links if x.connected and x.rtt_ms is not None}
+        round_trips_ms = {}
+        for formed in due:
+            times_ms = sorted(measured[key] for key in formed.members if key in measured)
+            if 3 * len(times_ms) > 2 * len(formed.members):
+                round_trips_ms[formed.committee] = times_ms[len(times_ms) // 2]
+        if (chosen := self._mover.choose(round_trips_ms)) is not None:
+            self._chosen.add(chosen)
+            self._node.follow(chosen)
+
+    def _seek(self, committees: list[Formed]) -> None:
+        peers = frozenset(key for formed in committees for key in formed.members)
+        if peers != self._node.sought_peers:
+            self._node.sought_peers = peers
+            self._node.update_peers()
+
+    # --- as a buyer ---------------------------------------------------------------------------
+
+    async def _tend_sums(self, funds: Funds) -> None:
+        """Follow all grown committees, and send back what is left in one that has no use for it."""
+        node, me, used_at = self._node, self._consent.me, self._grown.used_at
+        for formed in self._grown.list_formed():
+            node.follow(formed.committee)
+        for place in self._grown.list_reachable():
+            state, now = place.chain.state, trio.current_time()
+            is_joining = place.id in self._chosen and not has_settled(me, state)
+            is_held = state.stake.get(me, "escrow") or funds.on_the_way[place.id]
+            is_leaving = any(isinstance(x.body, Export) for x in place.account.get_pending())
+            if is_joining or is_held or is_leaving or node.services[Funder].is_busy(place.id):
+                used_at[place.id] = now
+            is_idle = now >= used_at.setdefault(place.id, now) + IDLE_MS / 1_000
+            amount = compute_return(self._consent, state)
+            if is_idle and amount and place.name != node.config.committees.home:
+                what = f"returns {amount} credits from {place.name}"
+                await self._order(place, Export(node.main_id, me, amount), "returned", what)
+                return
+
+    def _is_held(self, committee: bytes) -> bool:
+        """Whether the free credits in a committee are a sum for tasks, or about to be bonded."""
+        settings, me = self._settings, self._consent.me
+        return any(
+            settings.buy or (settings.work and not has_settled(me, place.chain.state))
+            for place in self._grown.list_followed()
+            if place.id == committee
+        )
+
+    # --- in each role -------------------------------------------------------------------------
+
+    async def _order(self, place: Place, body: AnyBody, step: str, what: str) -> bool:
+        """Submit an operation and wait for it; False if it was not submitted."""
+        if trio.current_time() < self._paused_until.get(step, float("-inf")):
+            return False
+        if (ordered := place.account.try_submit(body)) is None:
+            return False
+        self._grown.steps[step] += 1
+        logger.info("this node %s", what, extra=about("growth_step", step=step))
+        try:
+            with trio.move_on_after(_ORDER_SECONDS):
+                await ordered.wait()
+        except EconodeError as error:
+            self._paused_until[step] = trio.current_time() + _REFUSED_PAUSE_SECONDS
+            logger.warning(
+                "this node %s, but that failed: %s",
+                what,
+                error,
+                extra=about("growth_step_failed", step=step),
+            )
+        return True
+
+    def list_samples(self) -> Iterator[Sample]:
+        me, places = self._consent.me, self._grown.list_followed()
+        yield "econode_growth_pressure_seconds", (), self._founder.pressure_ms / 1_000
+        yield "econode_growth_held_credits", (), sum(count_held(me, x.chain.state) for x in places)
+        for step, count in self._grown.steps.items():
+            yield "econode_growth_steps_total", (step,), count

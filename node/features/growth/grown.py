@@ -1,0 +1,122 @@
+"""The grown committees as this node sees them, and the credits that it has in them."""
+
+from collections import Counter
+from contextlib import suppress
+from dataclasses import dataclass
+
+import trio
+
+from identity.errors import InvalidBytes
+from identity.keys import parse_peer_id
+from node.features.crossings.border_state import find_obstacle
+from node.features.crossings.carrier import count_waiting, list_exports
+from node.place import NodeContext, Place
+from protocols.economy.model import Formed
+from protocols.economy.operations.operation import ConsentCommittee, Export
+from protocols.growth.consent import Consent, compute_allowance, is_trusted, list_grown
+from protocols.growth.load import REPORT, Report, decode_load_report, merge_reports
+
+STEPS = ("proposed", "consented", "sent", "bonded", "returned")
+
+
+@dataclass(frozen=True, slots=True)
+class Funds:
+    """The credits that may still go to grown committees, and by committee those on their way."""
+
+    allowance: int
+    on_the_way: Counter[bytes]
+
+
+class GrownCommittees:
+    """What the services of growth share. Hold `moving` from `read_funds` until the operation that
+    was planned with its result is signed."""
+
+    def __init__(self, node: NodeContext) -> None:
+        self._node, settings, me = node, node.config.growth, node.key.public
+        self.consent = Consent(
+            me=me,
+            peers=frozenset([me, *map(parse_peer_id, settings.peers)]),
+            credits_max=settings.credits_max,
+            bond=settings.bond,
+            free=node.config.committees.keep_free,
+            queue_tasks=settings.queue_tasks,
+            queue_ms=1_000 * settings.queue_s,
+        )
+        self.moving = trio.Lock()
+        self.steps = dict.fromkeys(STEPS, 0)
+        """How many operations of each kind were submitted."""
+        self.used_at: dict[bytes, float] = {}
+        """By committee, when tasks or credits last went there, by trio's clock."""
+        self._caught_up: set[bytes] = set()
+
+    def list_formed(self) -> list[Formed]:
+        """The grown committees that named peers founded."""
+        return list_grown(self.consent, self._node.main.chain.state)
+
+    def list_followed(self) -> list[Place]:
+        """This node's places in those committees."""
+        places = self._node.places
+        return [places[x.committee] for x in self.list_formed() if x.committee in places]
+
+    def has_any(self) -> bool:
+        """Whether this node follows one of those committees."""
+        return bool(self.list_followed())
+
+    def list_reachable(self) -> list[Place]:
+        """The places from which credits can return now."""
+        main = self._node.main
+        return [
+            place
+            for place in self.list_followed()
+            if self.is_ready(place) and find_obstacle(place, main) is None
+        ]
+
+    def list_usable(self) -> list[Place]:
+        """The places to which tasks and credits may go now."""
+        main = self._node.main
+        return [
+            place
+            for place in self.list_reachable()
+            if is_trusted(self.consent, place.committee) and find_obstacle(main, place) is None
+        ]
+
+    def is_ready(self, place: Place) -> bool:
+        """Whether a committee can order, and this node has caught up with it since it started.
+        Under load a follower is often a batch behind, so that is not asked again."""
+        catch_up, node = place.seat.catch_up, self._node
+        if catch_up.has_heard() and not catch_up.is_behind():
+            self._caught_up.add(place.id)
+        near = {link.peer for link in node.transport.links() if link.connected} | {node.key.public}
+        has_quorum = len(near.intersection(place.committee.members)) >= place.committee.q
+        return place.id in self._caught_up and has_quorum and not place.seat.is_halted
+
+    async def read_funds(self) -> Funds | None:
+        """None while an operation of this node may be about to move credits. Raises LedgerError."""
+        main, me = self._node.main, self.consent.me
+        bodies = (operation.body for operation in main.account.get_pending())
+        if any(isinstance(body, Export | ConsentCommittee) for body in bodies):
+            return None
+        places = self.list_followed()
+        unopened = (x for x in self.list_formed() if x.committee not in self._node.places)
+        shares = sum(x.bond + x.free for x in unopened if me in x.members)
+        # A transfer counts as held or as on its way by the same state, however long reading takes.
+        states = [place.chain.state for place in places]
+        allowance = compute_allowance(self.consent, main.chain.state, states, shares)
+        borders = [(x, x.chain.state.get_border(main.id)) for x in places if count_waiting(main, x)]
+        on_the_way = Counter[bytes]()
+        for place, border in borders:
+            assert border is not None
+            await main.flush()
+            found = await list_exports(main, place, border.imported + 1)
+            on_the_way[place.id] = sum(fact.amount for _, fact in found if fact.to == me)
+        return Funds(max(0, allowance - on_the_way.total()), on_the_way)
+
+
+def read_report(node: NodeContext, formed: Formed) -> Report | None:
+    """What the founders of a committee say of its load; None before the first report."""
+    reports = []
+    for key in formed.members:
+        found = node.logs.directory.get_data(key, *REPORT)
+        with suppress(InvalidBytes):  # of a later program, or nonsense: the others still count
+            reports += [] if found is None else [decode_load_report(found.value)]
+    return merge_reports(formed.committee, reports)
