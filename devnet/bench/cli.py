@@ -463,6 +463,32 @@ def workers(
     _show(measure_workers((10, 200, most), passes, _tell(json)), json)
 
 
+@app.command("committees")
+def committees(
+    run_ms: Annotated[
+        list[int] | None,
+        typer.Option(min=0, max=1_000, help="Run time of a task; repeatable. [0, 20 and 200]"),
+    ] = None,
+    seconds: Annotated[
+        int, typer.Option(min=10, max=3_600, help="Simulated time of each measurement.")
+    ] = 40,
+    directory: DirectoryOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Simulate up to four committees beside one, with measured costs of CPU.
+
+    Real nodes show what a task costs each role. Then simulated machines with one core each form
+    committees, move and buy as nodes do. Members check every task.
+
+    \b
+    Example:
+      econode bench committees --run-ms 200
+    """
+    from devnet.bench.committees import measure_committees
+
+    _show(measure_committees(run_ms or (0, 20, 200), seconds, directory, _tell(json)), json)
+
+
 @app.command("api")
 def api(
     tasks: Annotated[

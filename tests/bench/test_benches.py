@@ -8,6 +8,7 @@ import pytest
 
 from devnet.bench.actors.calls import measure_actors
 from devnet.bench.cli import app
+from devnet.bench.committees import measure_committees
 from devnet.bench.consensus import PHASES, compute_signature_ceiling, evaluate, measure_consensus
 from devnet.bench.crowd import assign, make_account_key
 from devnet.bench.data import measure_data
@@ -74,6 +75,15 @@ def test_the_least_time_of_a_graph():
 def test_no_graph_is_faster_than_its_least_time():
     report = measure_graphs(3, 0.5, 1, lambda _: None)
     assert min(report.get("accepted_ratio"), report.get("exact_ratio")) >= 1
+
+
+@pytest.mark.full
+@pytest.mark.timeout(600)
+def test_committees(tmp_path):
+    report = measure_committees([500], 20, tmp_path, lambda _: None)
+    check_figures(report)
+    assert report.get("cpu_member") > 0 < report.get("cpu_follower")
+    assert report.get("committees_500ms") == 4
 
 
 def test_scripts():

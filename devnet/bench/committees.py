@@ -1,0 +1,134 @@
+"""Tasks a second with committees that form by load, over those with one committee.
+
+First real nodes show what a task costs a member, a follower, a bidder and a buyer. Then
+`devnet/sim/growth.py` gives each machine a core of its own, which no one machine could.
+"""
+
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from statistics import mean
+
+import econode
+from devnet.bench.auctions import open_village, read_cpu_ms, wait_connected
+from devnet.bench.report import Recorder, Report
+from devnet.bench.tasks import wait_offered
+from devnet.bench.work import others
+from devnet.processes import NodeProcess, stop_all
+from devnet.sim.growth import MEMBERS, Costs, World
+from econode.packing import AHEAD
+from identity.keys import PrivateKey
+from node.client.client import NodeClient
+from node.home.config_file import render_config
+from node.home.folder import Home
+from node.machine.files import write_atomic
+from node.machine.installation import make_command
+from node.problem import Problem
+
+_CAPABILITY = (
+    f'\n[[capability]]\nname = "empty"\nkind = "python"\ntarget = "{others.__name__}:empty"\n'
+)
+_WORKERS, _BUYERS, _COMMITTEES = 24, 2, 4
+_GROWING_S, _WARMING_S = 120, 20
+"""Simulated seconds before the measurement, with and without further committees."""
+_CAUGHT_UP_S_MAX, _POLL_S = 60.0, 0.1
+
+
+def measure_committees(
+    runs_ms: Sequence[int], seconds: int, directory: Path | None, progress: Callable[[str], None]
+) -> Report:
+    """One comparison for each run time of a task, over so many simulated `seconds`. Raises Problem
+    when a node or a task fails."""
+    settings = {"workers": _WORKERS, "buyers": _BUYERS, "committees at most": _COMMITTEES}
+    recorder = Recorder("committees", settings)
+    progress("measuring the costs of a task on seven nodes")
+    costs = measure_costs(3, directory)
+    for name in ("member", "follower", "bid", "buyer"):
+        recorder.add(f"cpu_{name}", "ms", [getattr(costs, f"{name}_ms")])
+    recorder.add("task_facts", "facts", [costs.facts])
+    for run_ms in runs_ms:
+        progress(f"simulating tasks of {run_ms} ms")
+        one, _ = _simulate(costs, run_ms, 1, seconds)
+        grown, committees = _simulate(costs, run_ms, _COMMITTEES, seconds)
+        recorder.add(f"one_committee_{run_ms}ms", "tasks/s", [one])
+        recorder.add(f"grown_{run_ms}ms", "tasks/s", [grown])
+        recorder.add(f"committees_{run_ms}ms", "committees", [committees])
+        recorder.add(f"grown_over_one_{run_ms}ms", "ratio", [grown / one])
+    return recorder.finish()
+
+
+def _simulate(costs: Costs, run_ms: int, committees: int, seconds: int) -> tuple[float, int]:
+    """Tasks a second once the network could grow to so many committees, and how many it has."""
+    world = World(costs, run_ms, MEMBERS * (committees - 1), _WORKERS, _BUYERS)
+    world.run(_GROWING_S if committees > 1 else _WARMING_S)
+    rate = world.run(seconds)
+    if world.counts["failed"] or not rate:
+        raise Problem("bench-committees", f"the simulated tasks ended as {dict(world.counts)}")
+    return rate, len(world.list_states())
+
+
+def measure_costs(rounds: int, directory: Path | None) -> Costs:
+    """Run `rounds` lists of empty tasks on four members, a worker, a buyer and an idle follower.
+
+    All five agents bid for each task. So what the worker spends beyond the follower is the cost of
+    a bid, and each member has spent that, too.
+    """
+    keys = [PrivateKey.generate() for _ in range(3)]
+    with (
+        open_village(MEMBERS, directory, _CAPABILITY, keys) as members,
+        _open_others(members[0], keys) as (worker, buyer, follower),
+    ):
+        homes = [*members, worker, buyer, follower]
+        clients = [wait_connected(home, MEMBERS - 1) for home in homes]
+        clients[MEMBERS].bond(10_000)
+        wait_offered(clients[MEMBERS + 1], MEMBERS + 1)
+        _run_tasks(buyer, "warm", 16, clients)
+        first, before = clients[0].status().position + 1, [read_cpu_ms([x]) for x in homes]
+        for number in range(rounds):
+            _run_tasks(buyer, str(number), AHEAD, clients)
+        tasks = rounds * AHEAD
+        spent = [(read_cpu_ms([x]) - ms) / tasks for x, ms in zip(homes, before, strict=True)]
+        facts = 0
+        while (page := clients[0].facts(first)).entries:
+            facts, first = facts + sum(len(entry.facts) for entry in page.entries), page.next
+        for client in clients:
+            client.close()
+    worker_ms, buyer_ms, follower_ms = spent[MEMBERS:]
+    bid_ms = max(0.0, worker_ms - follower_ms)
+    member_ms = mean(spent[:MEMBERS]) - bid_ms
+    return Costs(member_ms, follower_ms, bid_ms, max(0.0, buyer_ms - follower_ms), facts / tasks)
+
+
+@contextmanager
+def _open_others(member: Home, keys: Sequence[PrivateKey]) -> Iterator[list[Home]]:
+    """A node for each of these accounts; the first one offers the capability."""
+    homes = [Home(member.path.with_name(f"account{number}")) for number in range(len(keys))]
+    processes = []
+    for home, key in zip(homes, keys, strict=True):
+        home.make_folder()
+        home.write_key(key, None)
+        home.write_token()
+        home.write_genesis(member.load_genesis())
+        config = render_config({("network", "listen"): ("/ip4/127.0.0.1/tcp/0",)})
+        write_atomic(home.config_path, (config + _CAPABILITY * (home is homes[0])).encode())
+        command = [*make_command("node.cli"), "start", "--home", str(home.path)]
+        processes.append(NodeProcess(home.path.name, command, home.path / "log"))
+    try:
+        for process in processes:
+            process.start()
+        yield homes
+    finally:
+        stop_all(processes)
+
+
+def _run_tasks(buyer: Home, name: str, count: int, clients: Sequence[NodeClient]) -> None:
+    """Run so many single tasks, and wait until every node has executed their ends."""
+    with econode.connect(buyer.path) as node:
+        for done in node.map("empty", [f"{name} {number}" for number in range(count)]):
+            done.result  # noqa: B018 - raises why a task failed
+    last, deadline = clients[-2].status().position, time.monotonic() + _CAUGHT_UP_S_MAX
+    while any(client.status().position < last for client in clients):
+        if time.monotonic() > deadline:
+            raise Problem("bench-committees", "a node did not catch up with the others")
+        time.sleep(_POLL_S)
