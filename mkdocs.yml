@@ -58,6 +58,7 @@ nav:
           - integrations.md
       - Run a node:
           - operations.md
+          - growth.md
           - deploy.md
       - faq.md
       - repository/CONTRIBUTING.md
