@@ -86,7 +86,9 @@ class Node:
         Inputs are read only when they are needed, and tasks are opened only as fast as free credits
         allow. An input that is unreadable, too large or rejected fails without stopping the others.
         Where inputs are many and their runs are short, many of them share one task (a pack); each
-        keeps its own result, error, price and proof.
+        keeps its own result, error, price and proof. If the connection names no committee and the
+        node's `[growth] buy` is set, tasks go to the committee with the shortest queue; `prove`
+        works only for those in `main`.
 
         Args:
             capability: The work to be done: a name such as `"word-count"`, `NAME@VERSION`, or a
@@ -95,8 +97,8 @@ class Node:
                 file.
             accept: A function that gets a result which nobody else verifies (verification
                 `accepted`), and returns whether to pay for it. Default: pay.
-            ahead: The maximum number of inputs in progress at a time. Default: 128 tasks, or as
-                many packs as the sellers have room for.
+            ahead: The maximum number of inputs in progress at a time. Default: 128 tasks for each
+                committee, or as many packs as the sellers have room for.
             **terms: The budget, deadline and verification of each input; see `Terms`. Default: the
                 node chooses.
 

@@ -374,6 +374,7 @@ class Task(TypedDict):
     items: int | None
     left_out: bool
     checks: Literal["accepted", "all", "judged", "none", "spot", "spot_by_workers", "votes"]
+    committee: str | None
 
 
 class TaskLog(TypedDict):
