@@ -59,6 +59,7 @@ nav:
       - Run a node:
           - operations.md
           - light-nodes.md
+          - growth.md
           - deploy.md
       - faq.md
       - repository/CONTRIBUTING.md

@@ -24,6 +24,7 @@ FEATURES = (
     "invitations",
     "history",
     "light",
+    "growth",
 )
 """Names of the folders, in the order in which they start. A feature may import earlier ones."""
 

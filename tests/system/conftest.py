@@ -19,7 +19,7 @@ ACCOUNT, OTHER_ACCOUNT = (PrivateKey(bytes([n]) * 32) for n in (100, 101))
 """Keys with credits that are no members."""
 FAST = Parameters(bid_phase_ms=1_500, work_phase_ms=4_000, reveal_phase_ms=1_500)
 LIMITS = {
-    ("limits", "wall_s"): 1.0,
+    ("limits", "wall_s"): 3.0,
     ("limits", "cpu_s"): 2,
     ("limits", "memory_bytes"): 256 << 20,
     ("limits", "output_bytes_max"): 64 << 10,

@@ -46,7 +46,8 @@ def find_pace(run: Run, place: Place, name: str) -> Pace:
     if not (is_packable and left and len(items) > AHEAD) or place.committee.semantics < WORK_SINCE:
         return Pace()
     tasks = dict.fromkeys(item.task for item in items)
-    size = place.services[RunTimes].measure(tasks, left)
+    run_times = place.services[RunTimes]
+    size = run_times.measure(run_times.recall(tasks), left)
     busy = sum(item.state == "taken" for item in items)
     if size is None:  # tasks from before a restart tell no run time, so none is waited for
         return choose_pace(None, busy, may_wait=True)

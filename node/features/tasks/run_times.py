@@ -39,10 +39,13 @@ class RunTimes(Woken):
                 case Accepted() if fact.task in self._tasks:
                     self._tasks[fact.task].output_bytes = fact.output_bytes
 
-    def measure(self, like: Iterable[bytes], left: int | None) -> pack_sizes.PackSize | None:
-        """The size of the next pack of a job whose earlier tasks are `like`; None if this node
-        remembers none of them."""
-        earlier = [self._tasks[task] for task in like if task in self._tasks]
+    def recall(self, like: Iterable[bytes]) -> list[Measured]:
+        """Those of these tasks that were opened in this committee."""
+        return [self._tasks[task] for task in like if task in self._tasks]
+
+    def measure(self, earlier: Sequence[Measured], left: int | None) -> pack_sizes.PackSize | None:
+        """The size of the next pack in this committee, after a job's `earlier` tasks; None without
+        any."""
         if not earlier:
             return None
         state, asker = self._place.chain.state, ASKER.get()
@@ -51,11 +54,15 @@ class RunTimes(Woken):
             credits = min(credits, max(0, asker.grant.limit - asker.grant.spent))
         return pack_sizes.choose_pack_size(state, earlier, left, credits)
 
-    def choose_size(self, like: Sequence[bytes], left: int | None) -> PackSize:
+    def fit(self, earlier: Sequence[Measured], left: int | None) -> PackSize:
         """`measure` as a response of the API."""
-        size = self.measure(like, left)
+        size = self.measure(earlier, left)
         if size is None:
             return PackSize(items=1, slots=0, why="this node remembers none of the job's tasks")
         return PackSize(
             items=size.items, slots=size.slots, why=size.why, measuring=size.is_measuring
         )
+
+    def choose_size(self, like: Sequence[bytes], left: int | None) -> PackSize:
+        """The size of the next pack of a job whose earlier tasks are `like`."""
+        return self.fit(self.recall(like), left)
