@@ -85,7 +85,7 @@ class LightLogs(Logs):
                 me, held, count_max=1 if begin else ENTRIES_MAX, bytes_max=ENTRY_BYTES_MAX
             )
             carried = tuple(CarriedEntry(each.entry, each.proof) for each in found)
-            start = begin and CarriedEntry(begin.entry, begin.proof)
+            start = CarriedEntry(begin.entry, begin.proof) if begin else None
             self._send([(member, LogEntries(me, replica.get_count(me), carried, None, start))])
 
     def _announce(self, entries: LogEntries) -> None:
