@@ -53,6 +53,8 @@ class FakeNode(FakeViews):
     """Stands for a NodeService, the CommitteeService of its one committee and that one's views. Its
     one capability is `upper`."""
 
+    is_light = False
+
     def __init__(self, peer_id: str, genesis: Genesis, time_ms: int = 1) -> None:
         super().__init__(genesis)
         self.peer_id = peer_id
@@ -114,6 +116,9 @@ class FakeNode(FakeViews):
             position = self._append(made)
             self._news.notify_all()
         return position
+
+    async def fetch_log(self, peer: str | None) -> None:
+        """It has all logs."""
 
     def at(self, committee: str) -> "FakeNode":
         if committee != "main":

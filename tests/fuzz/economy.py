@@ -16,9 +16,10 @@ from identity.errors import InvalidBytes
 from identity.keys import PrivateKey
 from node.links.framing import FrameSplitter
 from protocols.briefs.briefer import Briefer
-from protocols.briefs.content import Brief
+from protocols.briefs.content import Brief, HistoryPage, MemberAnswer
 from protocols.briefs.excerpt import Excerpt
-from protocols.briefs.messages import WantBriefs
+from protocols.briefs.follower import Follower
+from protocols.briefs.messages import Subscribed, WantBriefs, split
 from protocols.committee import Committee
 from protocols.economy.books import Books
 from protocols.economy.chain import Chain
@@ -138,3 +139,32 @@ def read_brief(data: bytes) -> None:
     state, excerpt = _brief_buyer()[0].state, Excerpt()
     excerpt.apply(schema.decode(data, Brief, size_max=1 << 20))
     excerpt.fill(state.make_books(state.committee))
+
+
+def list_told() -> list[bytes]:
+    crowd, brief = _brief_buyer()
+    page = schema.encode(HistoryPage(crowd.state.position, ()))
+    answers = [schema.encode(MemberAnswer(items)) for items in ((page,), ())]
+    return [b"\0" + brief, *(bytes([step]) + answer for step in (1, 2) for answer in answers)]
+
+
+def follow_members(data: bytes) -> None:
+    """What all members tell a light node that was away. The first byte says as what: a whole brief,
+    the history that leads to one, or the ends of epochs."""
+    crowd, brief = _brief_buyer()
+    committee, step = crowd.state.committee, data[0] % 3 if data else 0
+    follower = Follower(committee, crowd.buyer, 1)
+
+    def tell(kind, number, told):
+        for member in committee.members:
+            for part in split(committee.id, kind, 0, number, 0, told):
+                follower.handle(member, part, 0)
+
+    for member in committee.members:
+        follower.on_link(member, True, 0)
+    if step == 2:
+        follower.handle(committee.members[0], Subscribed(1, 0, 0, committee=committee.id), 0)
+    else:
+        tell("whole", crowd.state.position, brief if step else data[1:])
+    if step:
+        tell("answer", 1, data[1:])

@@ -16,13 +16,19 @@ class Slow(Exception):
 def take(target: Target, data: bytes) -> str:
     """What the target made of the input: the kind of a value, or why it refuses it. Raises what
     the target does not document, and Slow."""
+    limit = INPUT_SECONDS_MAX + len(data) * BYTE_SECONDS_MAX
+    answer, spent = _time(target, data)
+    # A first use builds caches, and a collection of the whole heap may fall into any call.
+    if spent > limit and (spent := _time(target, data)[1]) > limit:
+        raise Slow(f"{len(data)} bytes took {spent:.2f} s")
+    return answer
+
+
+def _time(target: Target, data: bytes) -> tuple[str, float]:
     began = time.thread_time()
     try:
         found = target.take(data)
-        return found if isinstance(found, str) else type(found).__name__
+        answer = found if isinstance(found, str) else type(found).__name__
     except target.errors as error:
-        return str(error)
-    finally:
-        spent = time.thread_time() - began
-        if spent > INPUT_SECONDS_MAX + len(data) * BYTE_SECONDS_MAX:
-            raise Slow(f"{len(data)} bytes took {spent:.2f} s")
+        answer = str(error)
+    return answer, time.thread_time() - began

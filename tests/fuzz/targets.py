@@ -249,6 +249,7 @@ TARGETS: dict[str, Target] = {
         decode_samples, (InvalidBytes,), lambda: [encode_samples({NETWORK: Sample(*[NETWORK] * 3)})]
     ),
     "brief": Target(economy.read_brief, (InvalidBytes,), economy.list_briefs),
+    "following": Target(economy.follow_members, (InvalidBytes,), economy.list_told),
     "briefed_task": Target(load_task, (InvalidBytes,), economy.list_briefed_tasks),
     "run_report": Target(read_run_report, (InvalidBytes,), make_run_reports),
     "item": judge("item-card", "item-*"),

@@ -129,7 +129,9 @@ async def test_work_that_a_failure_ended_is_begun_again(autojump_clock, kind):
     begun = []
     catch_up = Fake(has_heard=lambda: True, is_behind=lambda: False)
     node = Fake(
-        main=Fake(seat=Fake(catch_up=catch_up)),
+        main=Fake(
+            look_at_market=lambda _: trio.lowlevel.checkpoint(), seat=Fake(catch_up=catch_up)
+        ),
         executor=Fake(health=Fake(can_run=lambda _: True, on_change=[])),
         config=Fake(agent=Fake(enabled=False)),
     )

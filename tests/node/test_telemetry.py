@@ -12,6 +12,7 @@ DOCS = Path(__file__).resolve().parent.parent.parent / "docs"
 UNITS = ("_seconds", "_bytes", "_total", "_ratio", "_credits", "_info", "_position", "_up")
 COUNTS = {
     *("econode_actor_groups", "econode_actor_groups_held", "econode_actor_backlog"),
+    "econode_light_nodes",
     *("econode_consensus_view", "econode_consensus_epoch", "econode_consensus_members"),
     *("econode_consensus_is_leader", "econode_consensus_is_observing", "econode_alarms"),
     *("econode_consensus_pending_operations", "econode_account_pending_operations"),

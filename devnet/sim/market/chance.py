@@ -18,7 +18,7 @@ class SteadyIds:
     """The ids of one world, from the number of tasks and auctions that their author has opened,
     instead of its nonce. Bidders are drawn by `seed`, instead of the operation with that nonce."""
 
-    def __init__(self, seed: bytes) -> None:
+    def __init__(self, seed: bytes = b"") -> None:
         self._seed = seed
         self._nonces: dict[tuple[str, bytes], list[int]] = {}
 

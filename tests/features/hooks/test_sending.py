@@ -15,7 +15,7 @@ from node.features.hooks.records import Target
 from node.features.hooks.schemas import HookOrder
 from node.problem import Problem
 from node.schemas.events import Start, list_events
-from node.schemas.log import LogEntry, LogPage
+from node.schemas.log import Gap, LogEntry, LogPage
 from tests.waiting import until
 
 COMMITTEE = bytes(range(32))
@@ -49,7 +49,8 @@ class FakeLog:
         while True:
             found = [e for e in self.entries if e is not None and e.position >= position][:limit]
             if found:
-                return LogPage(entries=tuple(found), next=found[-1].position + 1)
+                gaps = tuple(Gap(at, at) for at, e in enumerate(self.entries) if e is None)
+                return LogPage(entries=tuple(found), next=found[-1].position + 1, not_held=gaps)
             await self.more.wait()
 
     def list_ids(self, topics=("tasks",)):

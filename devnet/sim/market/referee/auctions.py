@@ -63,13 +63,13 @@ class Lots:
     weights: dict[bytes, int] = field(default_factory=dict)
     seed: bytes | None = None
     standing: tuple[bytes, int] | None = None
-    rank: tuple[int, bytes] | None = None
-    """Of the standing acceptance in a dutch auction: its step of the clock, and its draw."""
     owed: dict[bytes, tuple[bytes, int]] = field(default_factory=dict)
     """Lots and price of each winner whose delivery is pending."""
     delivered: set[bytes] = field(default_factory=set)
     settled_ms: int = 0
     """When the last delivery was reported or given up: from then on payers answer."""
+    rank: tuple[int, bytes] | None = None
+    """Of the standing acceptance in a dutch auction: its step of the clock, and its draw."""
 
 
 class Sales:
