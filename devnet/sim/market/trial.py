@@ -278,7 +278,7 @@ def run_market_seeds(
         on_done(result)
     many_keys, grinding = try_many_keys(first), try_grinding(first)
     report = make_report(results, first, jobs, time.monotonic() - began)
-    violations = report.violations + sum(each.has_paid for each in (many_keys, *grinding))
+    violations = report.violations + many_keys.has_paid + sum(each.has_paid for each in grinding)
     return msgspec.structs.replace(
         report, many_keys=many_keys, grinding=grinding, violations=violations
     )
