@@ -41,8 +41,17 @@ _ACCOUNTS = (
 """Steps from one account to the next, so that the rows that stay are not read."""
 _AUCTION_ENDING = ("auction_cancelled", "auction_ended", "delivery_ended")
 """Kinds of facts of which an auction's last one ends it (`crdt.auctions.fold_auction`)."""
+_LOG_TABLES = ("records", "entries", "batches")
 
-__all__ = ["PRUNE_POSITIONS", "Pruned", "find_hindrance", "find_target", "open_chains", "prune"]
+__all__ = [
+    "PRUNE_POSITIONS",
+    "Pruned",
+    "find_hindrance",
+    "find_target",
+    "open_chains",
+    "prune",
+    "prune_excerpts",
+]
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,6 +163,22 @@ async def prune(ledger: Ledger, target: StoredState) -> Pruned:
     return Pruned(committee, position, batches)
 
 
+async def prune_excerpts(ledger: Ledger, committee: bytes, until_ms: int) -> None:
+    """Forget a light node's entries and ended tasks up to the agreed time `until_ms`."""
+    position = await ledger.find_entry_until(committee, until_ms)
+    if position is None:
+        return
+    await ledger.change(
+        [
+            # These triggers permit a deletion only below a certified state; a light node has none.
+            *((f"DROP TRIGGER IF EXISTS {table}_delete", [()]) for table in _LOG_TABLES),
+            *_build_slice(committee, 0, position, position),
+            ("DELETE FROM excerpt_gaps WHERE last <= ?", [(position,)]),
+            ("INSERT INTO excerpt_gaps VALUES (1, ?)", [(position,)]),
+        ]
+    )
+
+
 def _build_begin(committee: bytes, position: int, record_hash: bytes) -> Statements:
     """Make the log, and the chain of records, continue after the state at `position`."""
     return [
@@ -191,10 +216,7 @@ def _build_slice(committee: bytes, low: int, high: int, position: int) -> Statem
         (ended, [bounds]),
         (auctioned, [bounds]),
         (f"DELETE FROM record_accounts WHERE {where} AND account IN ({_ACCOUNTS})", [bounds]),
-        *(
-            (f"DELETE FROM {table} WHERE {where}", [bounds])
-            for table in ("records", "entries", "batches")
-        ),
+        *((f"DELETE FROM {table} WHERE {where}", [bounds]) for table in _LOG_TABLES),
         *(
             (f"DELETE FROM {table} WHERE {kept}", [(*bounds, position)])
             for table in ("certificates", "chunks", "snapshots", "chain_starts")

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import trio
 
-from node.audit.prune import find_hindrance, find_target, prune
+from node.audit.prune import find_hindrance, find_target, prune, prune_excerpts
 from node.consensus.driver import read_clock_ms
 from node.home.folder import Home
 from node.ledger.states import StoredState
@@ -55,6 +55,9 @@ class Pruner:
 
     async def _prune(self, committee: bytes) -> None:
         node = self._node
+        if node.ledger.is_light:
+            await prune_excerpts(node.ledger, committee, read_clock_ms() - self._ledger_ms)
+            return
         target = await self._find(committee, 1)
         if target is None:
             return

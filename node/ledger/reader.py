@@ -453,6 +453,16 @@ class LedgerReader:
         header = await self._read_header(committee, position)
         return None if header is None else header.time_ms
 
+    async def find_entry_until(self, committee: bytes, until_ms: int) -> int | None:
+        """The position of the newest held entry up to an agreed time."""
+        rows = await self._fetch(  # from the oldest on, so that the entries that stay are not read
+            "SELECT max(position) FROM entries WHERE committee = ?1 AND position < coalesce("
+            "(SELECT min(position) FROM entries WHERE committee = ?1 AND time_ms > ?2), ?3)",
+            *(committee, until_ms, U63_MAX),
+        )
+        position: int | None = rows[0][0]
+        return position
+
     async def read_fundings(self, *, only_open: bool, count_max: int) -> list[bytes]:
         """The last fundings, the oldest of them first."""
         rows = await self._fetch(
