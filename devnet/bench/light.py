@@ -22,6 +22,8 @@ from identity.keys import compute_peer_id
 from node.home.folder import Home
 from node.machine import open_files
 from node.problem import Problem
+from protocols.economy.roll import PERIOD_MS
+from protocols.economy.tasks.room import BIDDERS_DRAWN
 
 TASKS_AT_ONCE = 4
 _CREDITS = 5_000
@@ -52,6 +54,8 @@ async def _measure(
             while len(workers) < size:
                 numbers = range(len(workers), min(size, len(workers) + _JOINING_AT_ONCE))
                 workers += await _hire(lab, numbers, nursery)
+            if size > BIDDERS_DRAWN:  # newcomers are drawn only once they are on the roll
+                await trio.sleep(2 * PERIOD_MS / 1_000)
             rows = [await trio.to_thread.run_sync(_run_tasks, lab, tasks) for _ in range(3)]
             costs.append(recorder.add(f"member_cpu_{size}", "ms", [ms for ms, _ in rows]))
             recorder.add(f"tasks_{size}", "1/s", [rate for _, rate in rows])
