@@ -22,7 +22,7 @@ SHARING_BATCHES = 16
 QUIET_SECONDS = 0.05
 """A batch that no other follows for so long gets its own."""
 TASKS_QUIET_SECONDS = 0.2
-"""The same for a batch about tasks: their agents answer it, and need no certificate to do so."""
+"""The wait before a batch about tasks gets its own certificate. Agents answer it without one."""
 AWAITED = frozenset({AuctionEnded, Exported})
 """Facts whose certificate somebody usually waits for."""
 

@@ -49,15 +49,8 @@ def check_config(config: Config, place: Place) -> None:
                 where=place(("network", "peers", peer)),
                 remedy="give the port that the peer listens on",
             )
-        try:
-            keys.parse_peer_id(peer)
-        except EconodeError as error:
-            raise Problem(
-                "invalid-config",
-                f"network.peers: {error}",
-                where=place(("network", "peers", peer)),
-                remedy="a key of [network.peers] is a PeerId, as `econode id` prints it",
-            ) from None
+        remedy = "a key of [network.peers] is a PeerId, as `econode id` prints it"
+        _check_peer_id(peer, ("network", "peers", peer), place, remedy)
     _check_api(config.api, place)
     _check_growth(config, place)
     if 0 < config.limits.memory_bytes < MEMORY_BYTES_MIN:
@@ -122,19 +115,20 @@ def _check_api(api: ApiSection, place: Place) -> None:
         )
 
 
+def _check_peer_id(peer: str, trail: tuple[str, str, str | int], place: Place, remedy: str) -> None:
+    try:
+        keys.parse_peer_id(peer)
+    except EconodeError as error:
+        detail = f"{trail[0]}.{trail[1]}: {error}"
+        raise Problem("invalid-config", detail, where=place(trail), remedy=remedy) from None
+
+
 def _check_growth(config: Config, place: Place) -> None:
     """Refuse a consent by which nothing could ever happen."""
     growth = config.growth
     for number, peer in enumerate(growth.peers):
-        try:
-            keys.parse_peer_id(peer)
-        except EconodeError as error:
-            raise Problem(
-                "invalid-config",
-                f"growth.peers: {error}",
-                where=place(("growth", "peers", number)),
-                remedy="give PeerIds, as `econode id` prints them",
-            ) from None
+        remedy = "give PeerIds, as `econode id` prints them"
+        _check_peer_id(peer, ("growth", "peers", number), place, remedy)
     role = next((key for key in ("serve", "work", "buy") if getattr(growth, key)), None)
     if role is None:
         return

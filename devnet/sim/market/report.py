@@ -164,7 +164,7 @@ class MarketReport(msgspec.Struct, frozen=True, kw_only=True):
     many_keys: KeysVerdict | None = None
     """What an owner gained by splitting its bond; a gain counts among `violations`."""
     grinding: tuple[GrindingVerdict, ...] = ()
-    """What a primary gained by grinding the draw of bidders; a gain counts among `violations`."""
+    """A primary's gains from grinding the draw of bidders; a gain counts among `violations`."""
 
 
 def compute_share_max(found: int, tried: int) -> float:

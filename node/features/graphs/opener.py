@@ -54,7 +54,7 @@ class TaskOpener:
         self._node, self._grants, self._wake = node, grants, wake
 
     def take_operations(self, run: Run, place: Place) -> list[tuple[list[At], bool]]:
-        """What can be opened now: the places for each call of `open`, and whether to pack them."""
+        """The inputs that can be submitted now, grouped by operation; True marks a pack."""
         paces = {name: find_pace(run, place, name) for name in run.state.progress.items}
         taken = self.take(run, place, {name: pace.inputs for name, pace in paces.items()})
         singles = [at for at in taken if run.walk.get(at).is_alone]

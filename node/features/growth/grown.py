@@ -28,8 +28,8 @@ class Funds:
 
 
 class GrownCommittees:
-    """What the services of growth share. Hold `moving` from `read_funds` until the operation that
-    was planned with its result is signed."""
+    """The grown committees of this node, and its credits in them. Hold the lock `moving` from
+    `read_funds` until the operation that was planned with its result is signed."""
 
     def __init__(self, node: NodeContext) -> None:
         self._node, settings, me = node, node.config.growth, node.key.public
@@ -113,7 +113,7 @@ class GrownCommittees:
 
 
 def read_report(node: NodeContext, formed: Formed) -> Report | None:
-    """What the founders of a committee say of its load; None before the first report."""
+    """A committee's load, merged from its founders' reports; None before the first report."""
     reports = []
     for key in formed.members:
         found = node.logs.directory.get_data(key, *REPORT)

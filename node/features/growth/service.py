@@ -229,7 +229,7 @@ def _pin(wanted: TaskBatch, chosen: Chosen) -> TaskBatch:
 
 
 def _read_token_room(main: Place, unlimited: int) -> int:
-    """What the request's token may still spend, after the fees of moving a sum."""
+    """The credits that the request's token may still spend, after the fees of moving a sum."""
     asker = ASKER.get()
     if asker is None or asker.grant.limit is None:
         return unlimited

@@ -34,7 +34,7 @@ _ERRORS_MAX = 2
 
 
 class GrindingVerdict(msgspec.Struct, frozen=True, kw_only=True):
-    """What a primary's agents gain in each task when it varies `lever` to have them drawn."""
+    """The credits that a primary's agents gain per task when it varies `lever` for their draw."""
 
     lever: Lever
     tasks: int
@@ -118,7 +118,7 @@ class _Ring:
         return trial
 
     def _estimate(self, invited: Collection[bytes]) -> int:
-        """What the primary's agents would earn in an auction among these bidders."""
+        """The profit that the primary's agents would make in an auction among these bidders."""
         first, second, *_ = sorted(invited, key=self.costs.__getitem__)
         if first not in self.friends:
             return 0
