@@ -65,7 +65,7 @@ ENDED_STATES = ("settled", "failed", "cancelled")
 REJECTED = "the input was rejected: "
 """Begins the reason of a task whose capability rejected its input; the code follows."""
 
-_DESERTED = "every agent that could do it has stopped or withdrawn its offer"
+_DESERTED = "the agents that could do it, or check it, have stopped or withdrawn their offers"
 _PERCENT_PPM = 10_000
 _SCORE_BYTES = 33
 

@@ -65,8 +65,9 @@ _EXPLAINED = {
             " tolerated"
         ),
         (
-            "ask more members to offer it ([[capability]] in their config.toml); if at least two"
-            " other agents do, they can check each other with --checks spot"
+            "ask more members to offer it (`econode serve`, or [[capability]] in their"
+            ' config.toml); spot checks (--checks spot, or checks="spot") need only any two other'
+            " agents that offer it now"
         ),
     ),
     "duration_too_short": (

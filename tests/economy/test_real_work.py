@@ -104,7 +104,7 @@ def test_a_task_outlasts_a_restart_of_its_sellers_but_not_their_end(away_ms, out
     town.run(*town.offer("m1", "m2"))
     town.until()
     assert town.outcomes() == [outcome]
-    assert ("withdrawn its offer" in town.row().reason) == (outcome == "failed")
+    assert ("withdrawn their offers" in town.row().reason) == (outcome == "failed")
 
 
 def test_a_task_waits_for_the_busy_agent_when_the_idle_one_is_too_dear():

@@ -337,6 +337,24 @@ def test_a_lone_worker_cannot_be_checked():
     assert list_reasons(town) == ["0 too_few_verifiers"]
 
 
+@pytest.mark.parametrize("returns", [True, False])
+@pytest.mark.parametrize("sellers", [("w1", "w2"), ("m4", "m1")])
+def test_no_task_is_awarded_while_its_only_verifier_is_away(sellers, returns):
+    town = SpotTown(sellers)
+    town.buy()
+    town.run(town.sign(sellers[1], Offer(())))
+    town.until(facts.Undecided)
+    for _ in range(20):
+        town.step(1_000)
+    assert (len(town.of(facts.Awarded)), town.outcomes()) == (1, [])
+    if returns:
+        town.run(*town.offer(sellers[1]))
+    assert town.until(wait_ms=100 if returns else 5_000) < 130_000
+    (ended,) = town.of(facts.TaskEnded)
+    assert (ended.outcome, ended.deserted) == (("settled", UNSET) if returns else ("failed", True))
+    assert town.burned() == 0
+
+
 @pytest.mark.parametrize("buyer", ["runs", "cannot run", "silent"])
 @pytest.mark.parametrize("liar", ["executor", "verifier"])
 def test_workers_fine_nobody_and_the_buyer_settles_a_dispute(buyer, liar):

@@ -21,6 +21,7 @@ from node.text.amounts import tell_range
 from protocols.bounded import put_newest
 from protocols.economy.books import Books
 from protocols.economy.chain import Chain
+from protocols.economy.tasks.room import can_be_checked
 
 FORMER_NAMES_MAX = 1_024
 OFFERS_READ_MAX = 64
@@ -98,6 +99,10 @@ class Waits:
             return "its market is halted", market.halted_until_ms
         if not self._agents[row.capability]:
             return "no agent offers its capability now", None
+        books = self._chain.state.books
+        task = books.tasks.get(row.task)
+        if task and task.under_v5 and row.state == "opened" and not can_be_checked(books, task):
+            return "too few agents offer its capability now to check a result", None
         if row.reason == NO_BID:
             return explain_unsold(row, self.list_asks(row)), None
         asks = self.list_asks(row)

@@ -101,6 +101,8 @@ def choose_bidders(books: Books, task: Task) -> dict[bytes, int] | _Outcome:
     full: the queue waits for room and keeps its order. blocked: a task behind this one may find
     room. failed: every agent that fits has failed the task.
     """
+    if not can_be_checked(books, task):
+        return "blocked"
     sellers, capability, fit = books.get_sellers(), task.capability, partial(fits, task)
     barred = _list_barred(books, task)
     if task.declined and not sellers.has(capability, PRESENT, fit, barred.union(task.declined)):
@@ -113,6 +115,18 @@ def choose_bidders(books: Books, task: Task) -> dict[bytes, int] | _Outcome:
         each.key: task.budget if each.quote is None else compute_quote(task, each.quote)
         for each in sorted(drawn, key=lambda each: each.key)
     }
+
+
+def can_be_checked(books: Books, task: Task) -> bool:
+    """Whether enough agents offer the work to decide on a result. Without them a run is unpaid."""
+    if task.verification in ("accepted", "votes"):
+        return True
+    if task.verification == "exact" and not task.is_checked_by_workers:
+        members = books.list_eligible_members(task.capability, task.requester)
+        return len(books.select_able(members, task.capability, task.terms)) >= books.agreeing_min
+    checkers = 1 if task.is_checked_by_workers else task.terms.panel // 2 + 1
+    wanted = (task.capability, task.requester, task.terms.verification, checkers + 1)
+    return count_eligible(books, *wanted, packs=task.items > 1) > checkers
 
 
 def compute_seed(task: Task) -> bytes:
@@ -162,7 +176,8 @@ def is_underpaid(books: Books, task: Task) -> bool:
     """Of a task that no present agent fits: whether one would fit with a larger budget."""
     at_any_price = partial(_fits_at_any_price, task)
     barred = _Unable(books, task, _list_barred(books, task), True)
-    return books.get_sellers().has(task.capability, PRESENT, at_any_price, barred)
+    is_offered = books.get_sellers().has(task.capability, PRESENT, at_any_price, barred)
+    return is_offered and can_be_checked(books, task)
 
 
 def _fits_at_any_price(task: Task, seller: Seller, bond: int) -> bool:
@@ -271,7 +286,9 @@ def compute_busy_pause_ms(task: Task) -> int:
 
 
 def is_anybody_there(books: Books, task: Task) -> bool:
-    return _has(books, task, PRESENT, _Unable(books, task, _list_barred(books, task), True))
+    """Whether an agent could run the task, and enough others could check it."""
+    unable = _Unable(books, task, _list_barred(books, task), True)
+    return _has(books, task, PRESENT, unable) and can_be_checked(books, task)
 
 
 def _get_slots(books: Books, key: bytes, capability: bytes) -> int:

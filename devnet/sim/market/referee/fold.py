@@ -120,6 +120,7 @@ class Job:
     """Rounds that ended without a result, and count."""
     items: int = 1
     is_spot: bool = False
+    panel: int = 3
     is_decided: bool = False
     rejection: str | None = None
     is_checked: bool = False
@@ -329,6 +330,7 @@ class LogFold:
             lease_ms=terms.lease_ms,
             items=terms.items or 1,
             is_spot=bool(terms.checks),
+            panel=terms.panel,
             beat_ms=terms.heartbeat_ms or (self.rules.work_phase_ms if under_v5 else 0),
         )
 

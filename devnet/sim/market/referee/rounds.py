@@ -47,8 +47,16 @@ class Rounds:
         if is_used_up or self.world.state.time_ms >= last_ms:
             return
         left = self._list_present(job) if fact.deserted else self._list_left(job)
-        if left:
+        if left and (not fact.deserted or self._has_checkers(job)):
             raise Breach(WAITING, f"a task fails after {job.failures} rounds, with agents left")
+
+    def _has_checkers(self, job: Job) -> bool:
+        """Whether enough agents offer the work to decide on a result."""
+        state = self.world.state
+        offering = self.fold.list_eligible(state.parameters.bond_min, job.requester, job.capability)
+        if job.mode == "exact":
+            return sum(map(state.committee.is_member, offering)) > max(1, state.committee.f)
+        return job.mode == "accepted" or len(offering) > job.panel // 2 + 1
 
     def _list_present(self, job: Job) -> list[bytes]:
         return [key for key in self._list_left(job) if key not in self.fold.paused]
