@@ -37,7 +37,39 @@ TOO_MUCH = (
     *("not-offered", "too-few-verifiers", "bonds-too-small-to-sample"),
 )
 """Refusals of a pack that smaller tasks may not meet. Each says that nothing was opened."""
+AWAY_S_MAX, AWAY_RETRY_S = 120.0, 5.0
+"""How long a batch that has begun waits for sellers that withdrew, and how often it tries again."""
 T = TypeVar("T")
+
+
+class Absence:
+    """Decides whether a batch that has begun waits for sellers or verifiers that withdrew. They may
+    only be restarting."""
+
+    def __init__(self) -> None:
+        self._since_s: float | None = None
+        self._retry_s = 0.0
+
+    @property
+    def is_pausing(self) -> bool:
+        """Whether it is too early for another request, whose refusal would cost a fee."""
+        return time.monotonic() < self._retry_s
+
+    def may_pass(self, refusal: str) -> bool:
+        """Note a refusal of this type, and say whether to wait and try again."""
+        if refusal not in ("not-offered", "too-few-verifiers", "too-few-judges"):
+            return False
+        now_s = time.monotonic()
+        if self._since_s is None:
+            self._since_s = now_s
+        if now_s - self._since_s >= AWAY_S_MAX:
+            return False
+        self._retry_s = now_s + AWAY_RETRY_S
+        return True
+
+    def end(self) -> None:
+        """Note that tasks were opened."""
+        self._since_s = None
 
 
 class Item(NamedTuple, Generic[T]):
@@ -89,6 +121,7 @@ class Feeder(Generic[T]):
         self._again: deque[Sequence[Item[T]]] = deque()
         self._stored: deque[Parcel[T]] = deque()
         self._is_read = False
+        self._absence = Absence()
         self.count = 0
         """The number of inputs that were read so far."""
         self.position: int | None = None
@@ -111,9 +144,11 @@ class Feeder(Generic[T]):
     async def advance(self, room: Room) -> list[Parcel[T]] | None:
         """Submit further tasks of the batch, and return the parcels that were submitted or failed.
 
-        Returns None if the next task must wait for credits. Raises Error for a failure that would
-        affect every input.
+        Returns None if the next task must wait for credits or sellers. Raises Error for a failure
+        that would affect every input.
         """
+        if self._absence.is_pausing:
+            return None
         if not self._stored:
             faulty = await self._store(Room(min(room.tasks, TASKS_PER_REQUEST), room.items))
             if faulty or not self._stored:
@@ -123,6 +158,7 @@ class Feeder(Generic[T]):
             done = await self._open(part)
         except Refused as refused:
             return self._note_refusal(refused, part)
+        self._absence.end()
         if self.position is None:
             self.position = done["position"]
         chosen = done.get("committee")  # older nodes name none
@@ -133,7 +169,8 @@ class Feeder(Generic[T]):
         return [self._stored.popleft() for _ in done["tasks"]]
 
     def _note_refusal(self, refused: Refused, part: list[Parcel[T]]) -> list[Parcel[T]] | None:
-        if refused.type == MUST_WAIT:
+        has_begun = self.position is not None and self._key is None  # a key keeps its refusal
+        if refused.type == MUST_WAIT or (has_begun and self._absence.may_pass(refused.type)):
             return None
         if refused.type in TOO_MUCH and any(len(parcel.inputs) > 1 for parcel in part):
             for parcel in [self._stored.popleft() for _ in part]:

@@ -4,6 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from econode import batches
 from econode.batches import Feeder
 from econode.errors import Refused
 from econode.packing import AHEAD, GROWTH, Packer, Room
@@ -45,6 +46,21 @@ async def test_a_pack_that_is_too_much_is_opened_in_parts_and_each_input_once():
     while feeder.has_more:
         opened += await feeder.advance(Room(2, 600))
     assert sorted(item.number for parcel in opened for item in parcel.inputs) == list(range(600))
+
+
+@pytest.mark.parametrize("returns", [True, False])
+async def test_a_batch_that_has_begun_waits_for_verifiers_that_withdrew(returns, monkeypatch):
+    now_s, node = [1_000], Node()
+    monkeypatch.setattr(batches, "time", SimpleNamespace(monotonic=lambda: now_s[0]))
+    feeder = feed(node, [b"x"] * 600)
+    await feeder.advance(Room(1, 300))
+    node.refusal = "too-few-verifiers"
+    for now_s[0] in range(1_000, 1_120):
+        assert await feeder.advance(Room(1, 300)) is None
+    assert node.asked == [[300]] * 25
+    node.refusal, now_s[0] = ("" if returns else node.refusal), 1_120
+    opened = await feeder.advance(Room(1, 300))
+    assert [len(parcel.inputs) for parcel in opened] == ([300] if returns else [])
 
 
 async def test_a_pack_that_may_be_open_is_not_submitted_again():

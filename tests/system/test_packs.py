@@ -204,6 +204,10 @@ def test_a_folder_of_small_files_is_packed(market, tmp_path):
     saved = {int(file.name): file.read_bytes() for file in (tmp_path / "out").iterdir()}
     assert saved == {n: 2 * data for n, data in enumerate(inputs) if n not in (100, 200)}
     node, item = market.nodes[0], tasks[150]["id"][:12] + tasks[150]["id"][64:]
+    with econode.connect(node.home.path) as client:
+        pack, _, number = tasks[150]["id"].partition(".")
+        items = client.ask("GET", f"/v1/tasks/{pack}/items")["tasks"]
+        assert items[int(number)] == client.ask("GET", f"/v1/tasks/{pack}.{number}")
     assert node.econode("task", "result", item).out == "150150"
     assert node.econode("task", "show", item, "--json").document["id"] == tasks[150]["id"]
     assert node.econode("proof", "get", "result", item, "--out", tmp_path / "proof").code == 0

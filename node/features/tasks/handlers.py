@@ -136,6 +136,15 @@ class TaskHandlers(Handlers):
         node = await self._locate(committee, prefix)
         return answer(await node.list_rejections(prefix.lower()))
 
+    @handles(routes.ITEMS)
+    async def _items(self, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
+        """Show every input of a pack (a task with many inputs) as a task of its own, in order."""
+        found = await self._node.spreading.locate(committee, prefix)
+        items = await self._node.at(found).list_items(prefix.lower())
+        if found != committee:
+            items = [replace(item, committee=found) for item in items]
+        return answer(service.TaskPage(tasks=tuple(items), next=None))
+
     @handles(routes.PACK_SIZE)
     async def _pack_size(
         self,

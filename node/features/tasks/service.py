@@ -35,6 +35,7 @@ from protocols.economy.operations.operation import (
 )
 from protocols.economy.operations.tasks import AcceptWork, CancelTask
 
+_ITEMS_PER_TURN = 256
 RESULT_SECONDS_MAX = 60.0
 
 
@@ -117,6 +118,19 @@ class TaskService:
         await self._failures.explain(row)
         task = describe_task(row, self._waits)
         return task if number is None else await self._items.describe(row, task, number)
+
+    async def list_items(self, prefix: str) -> list[service.Task]:
+        """Problems: not-found, ambiguous, and those of fetching a result."""
+        row = await self._find_task(prefix)
+        check_number(row, 0)
+        await self._waits.recall_names(self._place, [row])
+        await self._failures.explain(row)
+        whole, items = describe_task(row, self._waits), []
+        for number in range(row.items):
+            items.append(await self._items.describe(row, whole, number))
+            if not number % _ITEMS_PER_TURN:
+                await trio.lowlevel.checkpoint()
+        return items
 
     async def prove_item(self, name: str) -> ProvenItem | None:
         """The path from the item with this name to its pack's root; None for a whole task."""

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from node.commands.common import hint
 from node.features.tasks.commands.outcomes import DONE
+from node.features.tasks.commands.reading import Statuses
 
 if TYPE_CHECKING:
     from node.client.client import NodeClient
@@ -69,11 +70,12 @@ class Batch:
         for begin, end, kind in _CUT.findall(text):
             if int(begin) < int(end):
                 self.cuts[int(begin)] = Cut(min(int(end), len(self.files)), kind == "pack")
+        statuses = Statuses(client)
         for number, mark in enumerate(self._marks):
             if mark not in noted:
                 continue
             try:
-                task = client.task(noted[mark])
+                task = statuses.read(noted[mark])
             except Problem as problem:
                 if problem.status != 404:
                     raise

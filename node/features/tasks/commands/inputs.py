@@ -168,22 +168,26 @@ def open_paced(
 ) -> None:
     """Open the tasks as credits become free, and add them to `sent`. `on_turn` is called after each
     attempt. With `anywhere` the node may choose their committees. Raises Problem."""
-    from econode.batches import MUST_WAIT
+    from econode.batches import AWAY_RETRY_S, MUST_WAIT, Absence
     from node.problem import Problem
 
+    absence = Absence()
     while requests:
         try:
             done = client.submit_tasks(
                 requests, terms.budget, terms.duration_ms, terms.options, True, anywhere
             )
         except Problem as problem:
-            if problem.type != MUST_WAIT:
+            is_away = sent.count > 0 and absence.may_pass(problem.type)
+            if problem.type != MUST_WAIT and not is_away:
                 raise
             if not sent.has_waited:
-                hint(f"waiting: {problem.detail}; the rest is submitted as tasks end", False)
+                then = "if sellers return" if is_away else "as tasks end"
+                hint(f"waiting: {problem.detail}; the rest is submitted {then}", False)
             sent.has_waited = True
-            time.sleep(WAIT_S)
+            time.sleep(AWAY_RETRY_S if is_away else WAIT_S)
         else:
+            absence.end()
             for task, request in zip(done.tasks, requests, strict=False):
                 ids = [f"{task}.{at}" for at in range(request.items)] if request.items else [task]
                 sent.ids += ids

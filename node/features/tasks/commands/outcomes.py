@@ -13,6 +13,7 @@ import typer
 
 from node.commands.common import hint, make_printable, render_table, shorten, show
 from node.features.tasks.commands.inputs import name_first
+from node.features.tasks.commands.reading import Results
 
 if TYPE_CHECKING:
     from node.client.client import NodeClient
@@ -46,6 +47,7 @@ class Saved:
         self._folder = OutputFolder(folder, replaces=replaces)
         self._path, self._paid = folder, frozenset(paid)
         self._saved: dict[int, str] = {}
+        self._results = Results()
         self._names = [
             file.relative_to(above)
             if above is not None and file.is_relative_to(above)
@@ -81,7 +83,8 @@ class Saved:
         name = self._names[number]
         if number not in self._saved:
             try:
-                data = client.result(task)
+                if (data := self._results.read(client, task)) is None:
+                    return {}
                 if not (number in self._paid and _holds(self._path / name, data)):
                     self._folder.write(name, data)
             except Problem as problem:

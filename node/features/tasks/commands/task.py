@@ -47,6 +47,7 @@ from node.features.tasks.commands.logs import logs
 from node.features.tasks.commands.outcomes import DONE, Saved, plan_saving, show_ended
 from node.features.tasks.commands.parts import Cutter, store_part
 from node.features.tasks.commands.prices import check_before_paying, tell_unwanted
+from node.features.tasks.commands.reading import Statuses
 from node.features.tasks.commands.verdicts import (
     PPM,
     AnswerOption,
@@ -278,7 +279,7 @@ def _follow(
             elsewhere = {task: at for task, at in batch.elsewhere.items() if task in waiting}
             _wait(client, waiting - elsewhere.keys(), start, save)
             wait_elsewhere(client, elsewhere, save)
-        sent.ended = [client.task(task) for task in sent.ids]
+        sent.ended = list(map(Statuses(client).read, sent.ids))
 
 
 def _show(client: "NodeClient", sent: Sent, batch: Batch, saved: Saved | None, json: bool) -> bool:
@@ -368,13 +369,16 @@ def _submit(
 
 def _save_oldest(client: "NodeClient", batch: Batch, saved: Saved, unsaved: deque[int]) -> None:
     """Save the results of the files with these numbers, up to the first task that has not ended."""
+    task = None
     while unsaved and unsaved[0] in batch.ids:
-        task = client.task(batch.ids[unsaved[0]])
+        name = batch.ids[unsaved[0]]
+        if task is None or task.id != name[:64]:
+            task = client.task(name[:64])
         if task.state not in (*DONE, "failed", "cancelled"):
             return
         number = unsaved.popleft()
         if task.state in DONE:
-            saved.save_one(client, number, task.id)
+            saved.save_one(client, number, name)
 
 
 @app.command("list")

@@ -1,0 +1,51 @@
+"""Reads the status and results of a batch's tasks, with one request for all items of a pack."""
+
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from econode.pack_format import ItemResult
+    from node.client.client import NodeClient
+    from node.schemas.service import Task
+
+
+class Statuses:
+    """The status of tasks and items. An item's status is as of the first look at its pack."""
+
+    def __init__(self, client: "NodeClient") -> None:
+        self._client = client
+        self._packs: dict[str, tuple[Task, ...]] = {}
+
+    def read(self, name: str) -> "Task":
+        """Raises Problem."""
+        from node.features.tasks.routes import ITEMS
+
+        pack, is_item, number = name.partition(".")
+        if not is_item:
+            return self._client.task(name)
+        if pack not in self._packs:
+            self._packs[pack] = self._client.call(ITEMS, prefix=pack).tasks
+        return self._packs[pack][int(number)]
+
+
+class Results:
+    """The results of tasks and items. It keeps the results of the last pack that it read."""
+
+    def __init__(self) -> None:
+        self._pack = ""
+        self._results: list[ItemResult] = []
+
+    def read(self, client: "NodeClient", name: str) -> bytes | None:
+        """None for an item that was rejected or left out. Raises Problem."""
+        from econode.pack_format import OUTPUT, InvalidPack, decode_results
+
+        pack, is_item, number = name.partition(".")
+        if not is_item:
+            return client.result(name)
+        if pack != self._pack:
+            try:
+                self._results = decode_results(client.result(pack), client.task(pack).items or 0)
+            except InvalidPack:
+                return client.result(name)  # the node explains what is wrong
+            self._pack = pack
+        status, payload = self._results[int(number)]
+        return payload if status == OUTPUT else None
