@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from crdt.facts import Verification
+from crdt.facts import TaskTerms, Verification
 from protocols.economy.state import EconomyState
 from protocols.growth.consent import Consent, compute_reserve, count_held, has_settled
 from protocols.growth.load import count_waiting
@@ -40,9 +40,14 @@ def read_queue(
     return Queue(state.committee.id, len(books.tasks), count_waiting(state), slots)
 
 
-def has_verifiers(state: EconomyState, buyer: bytes, capability: bytes) -> bool:
-    """Whether enough members offer a capability to verify its results by running it again."""
-    return len(state.books.list_eligible_members(capability, buyer)) >= state.books.agreeing_min
+def has_verifiers(state: EconomyState, buyer: bytes, capability: bytes, items: int = 0) -> bool:
+    """Whether enough members offer a capability to verify its results by running it again; with
+    `items`, those of such a pack."""
+    books = state.books
+    members = books.list_eligible_members(capability, buyer)
+    if items:
+        members = books.select_able(members, capability, TaskTerms(items=items))
+    return len(members) >= books.agreeing_min
 
 
 def choose_queue(

@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from protocols.committee import Committee
+from protocols.economy.members.committees import FORMED_MEMBERS_MIN
 from protocols.economy.model import Formed
 from protocols.economy.state import EconomyState
 from protocols.genesis import Parameters
@@ -69,6 +70,11 @@ def list_grown(consent: Consent, main: EconomyState) -> list[Formed]:
 def is_trusted(consent: Consent, committee: Committee) -> bool:
     """Whether a committee survives the members that have joined it and are no named peers."""
     return sum(key not in consent.peers for key in committee.members) <= committee.f
+
+
+def can_export(committee: Committee) -> bool:
+    """Whether a committee has enough members for credits to leave it."""
+    return committee.n >= FORMED_MEMBERS_MIN
 
 
 def count_held(me: bytes, state: EconomyState) -> int:

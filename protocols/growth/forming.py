@@ -16,6 +16,7 @@ from protocols.economy.state import EconomyState
 from protocols.growth.consent import (
     GROWN_MAX,
     Consent,
+    can_export,
     can_spare,
     compute_reserve,
     is_grown,
@@ -54,7 +55,7 @@ class Founder:
         consent, pending = self.consent, self._list_pending(main)
         self._note_ends(main, pending)
         seated = _list_seated(main)
-        if consent.me in seated or main.is_banned(consent.me):
+        if consent.me in seated or main.is_banned(consent.me) or not can_export(main.committee):
             return None
         if pending:
             self.pressure_ms = 0

@@ -21,7 +21,7 @@ from node.service_set import Sample
 from protocols.economy.model import Formed
 from protocols.economy.operations.operation import AnyBody, Bond, Export, FormCommittee
 from protocols.growth.buying import IDLE_MS, compute_return
-from protocols.growth.consent import count_held, has_settled
+from protocols.growth.consent import can_export, count_held, has_settled, is_trusted
 from protocols.growth.forming import Founder
 from protocols.growth.load import REPORT, Gauge, Report, encode_load_report
 from protocols.growth.working import Mover, plan_move
@@ -113,12 +113,14 @@ class Grower:
         if not self._settings.buy:  # else these credits may be a sum for tasks
             self._chosen.update(x.id for x in followed if count_held(me, x.chain.state))
             self._chosen.update(+funds.on_the_way)
+        shunned = {x.id for x in followed if not is_trusted(self._consent, x.committee)}
+        self._chosen -= shunned
         for place in self._grown.list_usable():
             if place.id in self._chosen and await self._move_to(place, funds):
                 return True
         if self._chosen <= settled:
-            state = main.chain.state
-            self._choose(self._mover.look(state, reports, settled, funds.allowance, _LOOK_MS))
+            state, open_ = main.chain.state, {k: x for k, x in reports.items() if k not in shunned}
+            self._choose(self._mover.look(state, open_, settled, funds.allowance, _LOOK_MS))
         elif node.sought_peers and all(id_ in node.places for id_ in self._chosen):
             self._seek([])
         return False
@@ -165,7 +167,10 @@ class Grower:
             node.follow(formed.committee)
         for place in self._grown.list_reachable():
             state, now = place.chain.state, trio.current_time()
-            is_joining = place.id in self._chosen and not has_settled(me, state)
+            states = node.main.chain.state, state
+            is_joining = place.id in self._chosen and plan_move(
+                self._consent, *states, funds.allowance, 0
+            )
             is_held = state.stake.get(me, "escrow") or funds.on_the_way[place.id]
             is_leaving = any(isinstance(x.body, Export) for x in place.account.get_pending())
             if is_joining or is_held or is_leaving or node.services[Funder].is_busy(place.id):
@@ -179,12 +184,12 @@ class Grower:
 
     def _is_held(self, committee: bytes) -> bool:
         """Whether the free credits in a committee are a sum for tasks, or about to be bonded."""
-        settings, me = self._settings, self._consent.me
-        return any(
-            settings.buy or (settings.work and not has_settled(me, place.chain.state))
-            for place in self._grown.list_followed()
-            if place.id == committee
-        )
+        settings, consent = self._settings, self._consent
+        place = next((x for x in self._grown.list_followed() if x.id == committee), None)
+        if place is None:
+            return False
+        may_bond = settings.work and is_trusted(consent, place.committee)
+        return settings.buy or (may_bond and not has_settled(consent.me, place.chain.state))
 
     # --- in each role -------------------------------------------------------------------------
 
@@ -208,6 +213,14 @@ class Grower:
                 extra=about("growth_step_failed", step=step),
             )
         return True
+
+    def list_warnings(self) -> Iterator[str]:
+        settings, main = self._settings, self._node.main.committee
+        if (settings.serve or settings.work or settings.buy) and not can_export(main):
+            yield (
+                "[growth] has no effect, because credits can leave main only if it has at least"
+                f" four members, and it has {main.n}; add members: econode member join"
+            )
 
     def list_samples(self) -> Iterator[Sample]:
         me, places = self._consent.me, self._grown.list_followed()

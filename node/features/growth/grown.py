@@ -13,7 +13,7 @@ from node.features.crossings.carrier import count_waiting, list_exports
 from node.place import NodeContext, Place
 from protocols.economy.model import Formed
 from protocols.economy.operations.operation import ConsentCommittee, Export
-from protocols.growth.consent import Consent, compute_allowance, is_trusted, list_grown
+from protocols.growth.consent import Consent, can_export, compute_allowance, is_trusted, list_grown
 from protocols.growth.load import REPORT, Report, decode_load_report, merge_reports
 
 STEPS = ("proposed", "consented", "sent", "bonded", "returned")
@@ -68,7 +68,9 @@ class GrownCommittees:
         return [
             place
             for place in self.list_followed()
-            if self.is_ready(place) and find_obstacle(place, main) is None
+            if self.is_ready(place)
+            and can_export(place.committee)
+            and find_obstacle(place, main) is None
         ]
 
     def list_usable(self) -> list[Place]:
@@ -76,7 +78,7 @@ class GrownCommittees:
         main = self._node.main
         return [
             place
-            for place in self.list_reachable()
+            for place in (self.list_reachable() if can_export(main.committee) else ())
             if is_trusted(self.consent, place.committee) and find_obstacle(main, place) is None
         ]
 

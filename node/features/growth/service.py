@@ -6,6 +6,9 @@ from collections.abc import Callable, Sequence
 import trio
 from msgspec.structs import replace
 
+from econode.pack_format import compute_item_bytes
+from node.agents.supply import read_supply
+from node.consensus.account import Ordered
 from node.features.crossings.carrier import count_waiting as count_crossing
 from node.features.growth.grown import GrownCommittees, read_report
 from node.features.tasks.capability_names import Chosen
@@ -20,6 +23,7 @@ from node.logger.lines import about
 from node.place import NodeContext, Place
 from node.problem import Problem
 from node.schemas.committees import Committee
+from node.schemas.refusals import Rejection
 from node.schemas.service import TaskBatch, TasksSubmitted
 from node.services import once
 from protocols.economy.operations.operation import Export
@@ -34,9 +38,10 @@ logger = logging.getLogger("econode.growth")
 _ARRIVAL_SECONDS, _LOOK_SECONDS = 10.0, 0.05
 """How long a request waits for a sum while the founding committee is busy; how often it looks."""
 _AVOIDED_SECONDS = 30.0
-"""A committee that refused tasks gets none for so long."""
+"""A committee gets no tasks for so long after it refused some, or a sum for it was refused."""
 _ROUND_TRIP_FEES = 4
 """A sum and its rest are each exported and imported."""
+_ID_DIGITS = 64
 
 
 class SpreadService:
@@ -49,6 +54,8 @@ class SpreadService:
     def __init__(self, node: NodeContext, at: Callable[[str], TaskService]) -> None:
         self._node, self._at = node, at
         self._avoided_until: dict[bytes, float] = {}
+        self._sums: dict[bytes, Ordered] = {}
+        """By committee, the last sum that was sent there."""
 
     @property
     def _grown(self) -> GrownCommittees:
@@ -56,17 +63,18 @@ class SpreadService:
 
     async def submit(self, wanted: TaskBatch) -> TasksSubmitted:
         """Open the first of the tasks where they wait least. Problems: as of `submit_tasks`."""
-        main, begun = self._node.main, once.get_begun_committee()
+        main, begun, options = self._node.main, once.get_begun_committee(), wanted.options
         if begun is not None and begun != main.id:  # another committee would open them again
             pinned = _pin(wanted, self._choose_capability(wanted))
             return await self._open(self._node.places[begun], pinned)
-        is_free = wanted.paced and not (wanted.options.pool or wanted.options.voters or begun)
+        # Other verifiers may refuse a named fee.
+        is_free = wanted.paced and not (options.pool or options.check_fee is not None or begun)
         is_alike = len({task.capability for task in wanted.tasks}) == 1
         if not (self._node.config.growth.buy and is_free and is_alike and self._grown.has_any()):
             return await self._at(MAIN_COMMITTEE).submit_tasks(wanted)
         (spec,) = await make_specs(main, replace(wanted, tasks=wanted.tasks[:1]))
         chosen, most = self._choose_capability(wanted), compute_task_most(main, spec)
-        place, count = await self._choose(chosen, most, len(wanted.tasks))
+        place, count = await self._choose(wanted, chosen, most)
         wanted = replace(wanted, tasks=wanted.tasks[:count])
         if place is not main:
             try:
@@ -97,16 +105,22 @@ class SpreadService:
 
     async def locate(self, committee: str, name: str) -> str:
         """The committee in which to ask for a task: the named one, unless that is the founding
-        committee, which does not have the task, and a grown one does."""
+        committee, which does not have the task, and a grown one does. Problem: ambiguous."""
         node = self._node
         grown = [place for place in node.places.values() if is_grown(place.name)]
         if committee != MAIN_COMMITTEE or not grown:
             return committee
         await node.ledger.flush()
+        prefix, found = split_id(name)[0].lower(), []
         for place in (node.main, *grown):
-            if await node.ledger.find_tasks(place.id, split_id(name)[0].lower()):
-                return place.name
-        return committee
+            if await node.ledger.find_tasks(place.id, prefix):
+                found.append(place.name)
+                if len(prefix) == _ID_DIGITS:
+                    break
+        if len(found) > 1:
+            detail = f"the ids of tasks in {' and '.join(found)} begin with {prefix}"
+            raise Problem("ambiguous", detail, remedy="give more digits")
+        return found[0] if found else committee
 
     def _list_places(self) -> list[Place]:
         now = trio.current_time()
@@ -117,10 +131,11 @@ class SpreadService:
         verification = wanted.options.get_verification()
         return choose_for(self._node.main, wanted.tasks[0].capability, verification)
 
-    async def _choose(self, chosen: Chosen, most: int, count: int) -> tuple[Place, int]:
-        """The committee for the first of `count` tasks that cost up to `most`, and their number."""
-        places, consent = self._node.places, self._grown.consent
-        home, queues = self._read_queue(self._node.main, chosen), self._list_queues(chosen)
+    async def _choose(self, wanted: TaskBatch, chosen: Chosen, most: int) -> tuple[Place, int]:
+        """The committee for the first tasks, which cost up to `most` each, and their number."""
+        self._note_refused_sums()
+        places, consent, count = self._node.places, self._grown.consent, len(wanted.tasks)
+        home, queues = self._read_queue(self._node.main, chosen), self._list_queues(wanted, chosen)
         best, _ = buying.choose_queue(consent, home, queues, count)
         if best is not home:
             await self._fill(places[best.committee], best, most, len(queues))
@@ -135,16 +150,33 @@ class SpreadService:
         me = self._node.key.public
         return buying.read_queue(place.chain.state, me, chosen.id, chosen.verification)
 
-    def _list_queues(self, chosen: Chosen) -> list[Queue]:
-        """The grown committees that would check the results no less than the founding one."""
-        me = self._node.key.public
-        needs_members = buying.has_verifiers(self._node.main.chain.state, me, chosen.id)
+    def _list_queues(self, wanted: TaskBatch, chosen: Chosen) -> list[Queue]:
+        """The grown committees that would do the tasks within their budget, and check the results
+        no less than the founding one."""
+        if chosen.form is not None:  # a committee with fewer agents would seat fewer voters
+            return []
+        work = self._node.key.public, chosen.id, max(task.items or 0 for task in wanted.tasks)
+        needs_members = buying.has_verifiers(self._node.main.chain.state, *work)
         queues = (
             self._read_queue(place, chosen)
             for place in self._list_places()
-            if not needs_members or buying.has_verifiers(place.chain.state, me, chosen.id)
+            if not needs_members or buying.has_verifiers(place.chain.state, *work)
+            if self._fits_budget(place, wanted, chosen)
         )
         return [queue for queue in queues if queue.slots]
+
+    def _fits_budget(self, place: Place, wanted: TaskBatch, chosen: Chosen) -> bool:
+        """Whether a seller there is known to take each task for the named budget, if there is one.
+        The committee would open a task that no seller takes, and let it fail."""
+        if not wanted.budget:
+            return True
+        node, store = self._node, self._node.blobs.store.store
+        inputs = ((bytes.fromhex(task.input), task.items or 1) for task in wanted.tasks)
+        sizes = (compute_item_bytes(store.size(x), items) for x, items in inputs if store.has(x))
+        offered = node.key.public, chosen.id, chosen.verification
+        supply = read_supply(place.chain.state, node.logs.directory, *offered)
+        asks = supply.list_asks(max(sizes, default=0), wanted.options.lease_ms)
+        return bool(asks) and asks[0] <= wanted.budget
 
     async def _fill(self, place: Place, queue: Queue, most: int, committees: int) -> None:
         """Send a sum to a committee whose credits run low; wait for it if no task could be paid."""
@@ -159,22 +191,38 @@ class SpreadService:
             amount = buying.compute_sum(
                 grown.consent, main.chain.state, state, queue, most, committees, allowance
             )
-            if not amount or not await self._send(place, amount):
+            if not amount or (ordered := await self._send(place, amount)) is None:
                 return
+        self._sums[place.id] = ordered
         with trio.move_on_after(_ARRIVAL_SECONDS):
             while (
-                main.chain.state.books.tasks and buying.count_spendable(grown.consent, state) < most
+                ordered.rejected is None
+                and main.chain.state.books.tasks
+                and buying.count_spendable(grown.consent, state) < most
             ):
                 await trio.sleep(_LOOK_SECONDS)
 
-    async def _send(self, place: Place, amount: int) -> bool:
+    def _note_refused_sums(self) -> None:
+        """Another sum would be refused, too, for another fee."""
+        for committee, ordered in list(self._sums.items()):
+            if ordered.rejected is not None:
+                del self._sums[committee]
+                self._avoided_until[committee] = trio.current_time() + _AVOIDED_SECONDS
+                logger.warning(
+                    "this node %s, but that failed: %s",
+                    f"sends credits to {self._node.places[committee].name} to pay for tasks there",
+                    Rejection(ordered.rejected),
+                    extra=about("growth_step_failed", step="sent"),
+                )
+
+    async def _send(self, place: Place, amount: int) -> Ordered | None:
         """The sum stays the owner's, so the request's token is charged only the fees of moving."""
         main = self._node.main
         fees = _ROUND_TRIP_FEES * main.chain.state.parameters.operation_fee
         async with reserving(main, [Part("fee", fees)] if fees else []) as hold:
             ordered = main.account.prepare(Export(place.id, self._node.key.public, amount))
             if ordered is None:
-                return False
+                return None
             with trio.CancelScope(shield=True):  # a nonce that is never sent would stop the account
                 await hold(ordered)
                 main.account.release(ordered)
@@ -186,7 +234,7 @@ class SpreadService:
             place.name,
             extra=about("growth_sum_sent", committee=place.name, amount=amount),
         )
-        return True
+        return ordered
 
     async def _open(self, place: Place, wanted: TaskBatch) -> TasksSubmitted:
         self._grown.used_at[place.id] = trio.current_time()
