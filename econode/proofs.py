@@ -3,6 +3,7 @@ code."""
 
 import os
 import time
+from collections.abc import Iterable
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
@@ -17,6 +18,8 @@ def check_proof(
     document: bytes,
     genesis: str | os.PathLike[str],
     anchor: str | os.PathLike[str] | None = None,
+    *,
+    trust: str | Iterable[str] = (),
 ) -> dict[str, Any]:
     """Check a proof offline, trusting only the network's genesis file.
 
@@ -28,13 +31,15 @@ def check_proof(
         anchor: The path of a saved anchor, a trusted recent record of the committee's members.
             Required once the genesis is older than the network's `unbonding_ms`. Default: start
             from the genesis.
+        trust: The names or ids of the committees beside `main` whose proofs of tasks count, such as
+            `["grown-1"]`. Any four accounts can form a committee. Default: none.
 
     Returns:
         The proven statement: its subject (`about`, `id`), its log `position`, and its `facts` or
         `account`.
 
     Raises:
-        ValueError: The proof is invalid.
+        ValueError: The proof is invalid, or from a committee that is not trusted.
         Error: Only the client is installed, or one of your modules shadows one of Econode's.
     """
     _check_code()
@@ -42,14 +47,17 @@ def check_proof(
 
     from identity.errors import EconodeError
     from node.audit.light_files import read_anchor
-    from node.audit.proven import Trust, check_document
+    from node.audit.proven import Trust
     from node.home.folder import read_genesis
+    from node.services.formed_proofs import check_document
     from protocols.light import make_anchor
 
+    named = {trust} if isinstance(trust, str) else set(trust)
     try:
         founded = read_genesis(Path(genesis))
         trusted = make_anchor(founded) if anchor is None else read_anchor(Path(anchor))
-        proven = check_document(document, Trust(founded, trusted), time.time_ns() // 1_000_000)
+        now_ms = time.time_ns() // 1_000_000
+        proven = check_document(document, Trust(founded, trusted), now_ms, named)
     except EconodeError as error:
         raise ValueError(str(error)) from error
     found: dict[str, Any] = msgspec.to_builtins(proven)

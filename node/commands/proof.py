@@ -109,6 +109,14 @@ def verify(
             "--result", metavar="FILE", help="Also check that this file is the proven result."
         ),
     ] = None,
+    committees: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--trust",
+            metavar="NAME",
+            help="Also accept a task's proof from this committee, not only from main; repeatable.",
+        ),
+    ] = None,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
@@ -127,10 +135,11 @@ def verify(
     import time
 
     from node.audit.light_files import read_anchor
-    from node.audit.proof_files import check_result, verify_document
+    from node.audit.proof_files import check_result
     from node.audit.proven import Trust
     from node.features.graphs.receipts import describe_receipt, read_receipt, verify_receipt
     from node.home.folder import read_genesis
+    from node.services.formed_proofs import verify_document
     from protocols.light import make_anchor
 
     found = open_home(home).load_genesis() if genesis is None else read_genesis(genesis)
@@ -141,10 +150,10 @@ def verify(
         checked = verify_receipt(file, receipt, trust, now_ms, result)
         show(describe_receipt(receipt, checked), json, lambda: _render_receipt(receipt, checked))
         return
-    proven = verify_document(file, trust, now_ms)
+    proven = verify_document(file, trust, now_ms, committees or ())
     if result is not None:
         check_result(result, proven)
-    show(proven, json, lambda: _render(proven))
+    show(proven, json, lambda: _render(proven, trusted.committee))
 
 
 def _render_receipt(receipt: "Receipt", checked: "Checked") -> list[str]:
@@ -170,10 +179,11 @@ def _describe_cell(proven: "Proven") -> list[tuple[str, object]]:
     return [("value", value), ("revision", fact["revision"]), ("written by", fact["account"])]
 
 
-def _render(proven: "Proven") -> list[str]:
+def _render(proven: "Proven", main: bytes) -> list[str]:
     signed = f"{proven.signers} of {len(proven.members)} members of epoch {proven.epoch}"
     pairs: list[tuple[str, object]] = [("proof", "sound"), ("about", proven.about)]
     pairs += [("id", proven.id)] if proven.id else []
+    pairs += [("committee", proven.committee)] if proven.committee != main.hex() else []
     pairs += [("position", proven.position), ("certified", proven.certified_position)]
     pairs.append(("signed by", signed))
     if proven.item:

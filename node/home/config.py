@@ -457,7 +457,7 @@ class Growth(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
         Meta(
             description="Follow such committees, and send batches that name no committee to the"
             " one with the shortest queue. Free credits there return to main when no task needs"
-            " them. Only results from main can be proven to others."
+            " them."
         ),
     ] = False
     credits_max: Annotated[

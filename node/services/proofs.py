@@ -13,6 +13,7 @@ from node.audit.light_files import describe
 from node.audit.proven import About, Proven, ProvenItem, Trust, make_document
 from node.problem import Problem
 from node.schemas.proofs import ProofChecked
+from node.services.formed_proofs import prove_formed
 from protocols.genesis import Genesis
 from protocols.light import decode_bundle, encode_bundle, make_anchor, verify_bundle
 
@@ -60,15 +61,10 @@ class ProofService:
         """What is certified of something: a task, auction, variable, market or offence by its id
         (hex), an account by its PeerId, the members by "". Problems: not-found, not-certified,
         not-provable, epoch-not-held, too-large."""
-        if committee != self._anchor.committee:
-            raise Problem(
-                "not-provable",
-                "only decisions of the founding committee (`main`) can be proven from the genesis,"
-                " because that file names no other committee's members",
-                remedy="check another committee's decisions with `econode ledger verify`",
-                status=409,
-            )
         await self._settle(committee)
+        if committee != self._anchor.committee:
+            asked = (committee, about, id_, item, time.time_ns() // 1_000_000)
+            return await trio.to_thread.run_sync(prove_formed, self._path, self._trust, *asked)
         return await trio.to_thread.run_sync(self._prove, about, id_, item)
 
     def _prove(self, about: About, id_: str, item: ProvenItem | None) -> Proven:

@@ -45,6 +45,7 @@ from protocols.genesis import (
 from protocols.growth.load import Report, decode_load_report, encode_load_report
 from protocols.invitation import PREFIX, InvalidInvitation, _write, read_line
 from protocols.light import StaleAnchor
+from protocols.light_formed import FormedProof, decode_formed_proof, encode_formed_proof
 from protocols.light_state import decode_state, verify_state
 from protocols.messages import VIEW_CHANGE_BYTES_MAX
 from protocols.presence import read_presence
@@ -258,6 +259,11 @@ TARGETS: dict[str, Target] = {
     # Files and lines that people pass on.
     "light": judge("epoch-change", "epoch-change*", (InvalidBytes, StaleAnchor)),
     "light-state": Target(prove_state, (InvalidBytes, StaleAnchor), seeds.make_states),
+    "light-formed": Target(
+        decode_formed_proof,
+        (InvalidBytes,),
+        lambda: [encode_formed_proof(FormedProof(b"members", b"facts")), b"0"],
+    ),
     "auction-result": judge(
         "auction-result-vickrey", "auction-result-*", (InvalidBytes, StaleAnchor, InvalidResult)
     ),

@@ -1,0 +1,181 @@
+"""Makes and checks proofs of tasks in the committees that the founding committee formed.
+
+Any four accounts can form a committee and certify whatever they like. So a proof from one counts
+only for a reader that names the committee as trusted.
+"""
+
+import base64
+import json
+from collections.abc import Collection
+from pathlib import Path
+
+import msgspec
+from msgspec.structs import replace
+
+from crdt.facts import CommitteeFormed, decode_fact
+from identity.errors import EconodeError, InvalidSchema
+from node.audit import proof_files, proven
+from node.audit.light_files import explain_unproven
+from node.audit.prove import ProofReader, prove_about
+from node.audit.proven import DOCUMENT_BYTES_MAX, About, Proven, ProvenItem, Trust
+from node.audit.verify import make_chain
+from node.ledger.file import open_readonly
+from node.problem import Problem
+from node.text.files import parse_json, read_text
+from protocols.light import Anchor, decode_bundle, encode_bundle, verify_bundle
+from protocols.light_formed import (
+    FormedProof,
+    decode_formed_proof,
+    encode_formed_proof,
+    is_formed_proof,
+)
+from protocols.light_state import decode_state, is_state, verify_state
+
+_SUBJECTS = ("task", "result")
+_DAY_MS = 86_400_000
+
+
+def prove_formed(
+    path: Path,
+    trust: Trust,
+    committee: bytes,
+    about: About,
+    id_: str,
+    item: ProvenItem | None,
+    now_ms: int,
+) -> Proven:
+    """`ProofService.prove` for a formed committee, from the ledger at `path`.
+
+    The formation shows the members until it is half as old as an anchor may be, or is pruned. Then
+    the founding committee's state does, if what it knows of them is newer.
+    """
+    if about not in _SUBJECTS:
+        raise _refuse("only tasks and their results can be proven outside `main`")
+    root, then_ms = trust.anchor, trust.anchor.time_ms  # this node followed the logs itself
+    facts = prove_about(path, root.network, committee, about, id_)
+    best: Proven | None = None
+    known_ms, failures = 0, []
+    for show in (_show_formation, _show_state):
+        try:
+            members = show(path, root, committee)
+            _, anchor = _read_members(members, committee, trust, then_ms)
+            made = proven.make_document(about, id_, facts, Trust(trust.genesis, anchor), 0, item)
+        except EconodeError as error:
+            failures.append(error.detail if isinstance(error, Problem) else str(error))
+            continue
+        if best is None or anchor.time_ms > known_ms:
+            whole = encode_formed_proof(FormedProof(members, facts))
+            best, known_ms = replace(made, proof=_spell(whole)), anchor.time_ms
+        if now_ms - known_ms < root.unbonding_ms // 2:
+            break
+    if best is None:
+        raise _refuse(f"`main` does not show the committee's members: {'; '.join(failures)}")
+    if now_ms - known_ms > root.unbonding_ms:
+        raise _refuse(_tell_age(now_ms - known_ms))
+    return best
+
+
+def check_document(data: bytes, trust: Trust, now_ms: int, trusted: Collection[str]) -> Proven:
+    """`node.audit.proven.check_document`, also for the formed committees whose names or ids are
+    `trusted`. Raises Problem for a valid proof from another one."""
+    whole = _find_formed_proof(data)
+    if whole is None:
+        return proven.check_document(data, trust, now_ms)
+    members, facts = decode_formed_proof(whole)
+    name, anchor = _read_members(members, decode_bundle(facts).committee, trust, now_ms)
+    if now_ms - anchor.time_ms > anchor.unbonding_ms:
+        raise InvalidSchema(_tell_age(now_ms - anchor.time_ms))
+    try:
+        inner = json.dumps({**parse_json(data.decode()), "proof": _spell(facts)})
+    except ValueError as error:
+        raise InvalidSchema(f"the file is not a saved API response with a proof: {error}") from None
+    made = proven.check_document(inner.encode(), Trust(trust.genesis, anchor), now_ms)
+    if made.about not in _SUBJECTS:
+        raise InvalidSchema(f"a formed committee proves tasks and results, got {made.about}")
+    if name not in trusted and made.committee not in trusted:
+        raise Problem(
+            "untrusted-committee",
+            f"the proof is from committee {name}, which `trust` does not name, and any four"
+            f" accounts can form a committee; its members are {', '.join(made.members)}",
+            remedy=f"if you trust them, add --trust {name}",
+        )
+    return replace(made, proof=_spell(whole))
+
+
+def verify_document(path: Path, trust: Trust, now_ms: int, trusted: Collection[str]) -> Proven:
+    """`check_document` for the file at `path`. Raises Problem."""
+    with explain_unproven(path, "get it again (econode proof get), and check it soon"):
+        data = read_text(path, DOCUMENT_BYTES_MAX).encode()
+        if _find_formed_proof(data) is not None:
+            return check_document(data, trust, now_ms, trusted)
+    return proof_files.verify_document(path, trust, now_ms)
+
+
+def _find_formed_proof(document: bytes) -> bytes | None:
+    """None for the founding committee's documents, and for whatever is no document."""
+    try:
+        told = msgspec.json.decode(document, type=Proven).proof
+        proof = base64.b64decode(told, validate=True)
+    except (msgspec.DecodeError, ValueError, RecursionError):
+        return None
+    return proof if is_formed_proof(proof) and _spell(proof) == told else None
+
+
+def _read_members(proof: bytes, committee: bytes, trust: Trust, now_ms: int) -> tuple[str, Anchor]:
+    """The name and the anchor of a formed committee, by the founding committee's `proof`. Raises
+    EconodeError."""
+    blank = replace(trust.anchor, committee=committee, epoch=0, start=0, semantics=1)
+    if not is_state(proof):
+        match verify_bundle(decode_bundle(proof), trust.anchor, now_ms).facts:
+            case [CommitteeFormed() as fact] if fact.committee == committee:
+                known = replace(blank, members=fact.members, time_ms=fact.created_ms)
+                return fact.name, replace(known, semantics=fact.semantics)
+        raise InvalidSchema("the proof does not show the formation of its committee")
+    bundle = decode_state(proof)
+    state = verify_state(bundle, trust.anchor, now_ms)
+    chain = make_chain(trust.genesis, trust.genesis.make_committee())
+    chain.load_state(bundle.state, state.position, state.head)
+    formed, border = chain.state.books.formed.get(committee), chain.state.get_border(committee)
+    if formed is None or border is None:
+        raise InvalidSchema("its certified state does not have the committee")
+    if border.frozen:
+        raise InvalidSchema(f"committee {formed.name} was caught signing two conflicting logs")
+    now = border.epochs[-1]
+    return formed.name, replace(
+        blank, epoch=now.epoch, start=now.start, members=now.members, time_ms=border.time_ms
+    )
+
+
+def _show_formation(path: Path, root: Anchor, committee: bytes) -> bytes:
+    with open_readonly(path) as connection:
+        connection.execute("BEGIN")
+        reader = ProofReader(connection, path, root.committee)
+        rows = connection.execute(
+            "SELECT position, item, data FROM records INDEXED BY records_by_kind "
+            "WHERE committee = ? AND kind = 'committee_formed'",
+            (root.committee,),
+        )
+        for position, item, data in rows.fetchall():
+            if getattr(decode_fact(data), "committee", None) == committee:
+                return encode_bundle(reader.prove_item(root.network, position, item))
+    raise _refuse("this node's copy of its log lacks the formation")
+
+
+def _show_state(path: Path, root: Anchor, _: bytes) -> bytes:
+    return prove_about(path, root.network, root.committee, "account", "")
+
+
+def _spell(proof: bytes) -> str:
+    return base64.b64encode(proof).decode()
+
+
+def _tell_age(age_ms: int) -> str:
+    return (
+        f"what `main` has certified of the committee's members is {age_ms // _DAY_MS} days old:"
+        " former members may sign anything"
+    )
+
+
+def _refuse(detail: str) -> Problem:
+    remedy = "check that committee's decisions with `econode ledger verify`"
+    return Problem("not-provable", detail, remedy=remedy, status=409)
