@@ -13,6 +13,7 @@ from devnet.invariants import check_conservation, check_crossing
 from devnet.ledger_files import read_history
 from node.home.config import Capability
 from node.schemas.service import TaskRequest
+from protocols.growth.buying import SUM_TASKS
 from tests.system.holder import Holder
 from tests.system.network import FREE, ROOT, wait_until
 from tests.system.pages import BLOCK, Desk, list_shown
@@ -52,10 +53,12 @@ def town(tmp_path):
         town.end()
 
 
-def list_facts(node, committee, kind):
+def list_facts(node, committee, kind=None):
     client, position, found = node.client.at(committee), 0, []
     while (page := client.facts(position, 256)).entries:
-        found += [fact for entry in page.entries for fact in entry.facts if fact["kind"] == kind]
+        found += [
+            fact for entry in page.entries for fact in entry.facts if kind in (None, fact["kind"])
+        ]
         position = page.next
     return found
 
@@ -73,15 +76,57 @@ def map_until_the_worker_works_elsewhere(node, worker):
     return found[0]
 
 
+def prove(buyer, node, result, folder):
+    """The proof counts for whoever trusts the grown committee."""
+    proof, genesis = (
+        wait_until(lambda: find_proof(node, result), "a proof"),
+        buyer.home.genesis_path,
+    )
+    assert econode.check_proof(proof, genesis, trust=GROWN)["id"] == result.task
+    with pytest.raises(ValueError, match=f"from committee {GROWN}, which `trust` does not name"):
+        econode.check_proof(proof, genesis, trust=f"{GROWN}0")
+    (folder / "proof").write_bytes(proof)
+    (folder / "result").write_bytes(result)
+    command = ("proof", "verify", folder / "proof", "--result", folder / "result")
+    refused, sound = buyer.econode(*command), buyer.econode(*command, "--trust", GROWN)
+    assert (refused.code, sound.code) == (1, 0), sound.err
+    assert f"--trust {GROWN}" in refused.err
+
+
+def find_proof(node, result):
+    """None while the entry is not certified."""
+    try:
+        return node.prove("result", result.task)
+    except econode.Refused as refused:
+        if refused.type != "not-certified":
+            raise
+        return None
+
+
 def clog_main(node):
     """Keep the queue of main long, however fast this machine is."""
     request = TaskRequest(capability=STUCK.name, input=node.client.put_blob(b"never").digest)
     node.client.submit_tasks([request] * 5)
 
 
+def list_sent(node, committee):
+    """The amounts that the node has sent out of a committee."""
+    facts = list_facts(node, committee, "exported")
+    return [fact["amount"] for fact in facts if fact["account"] == node.peer_id]
+
+
+def check_sums(buyer):
+    """A sum pays for many tasks, and the next one leaves when most of it is spent or has returned.
+    A slow machine pauses between two batches, so that the rest returns more often."""
+    sums, opened = list_sent(buyer, "main"), list_facts(buyer, GROWN, "task_opened")
+    assert min(sums) >= SUM_TASKS * min(fact["budget"] for fact in opened)
+    assert len(sums) <= 1 + len(list_sent(buyer, GROWN)) + len(opened) // (SUM_TASKS // 4)
+
+
 def spend_a_token(buyer):
     """A batch without an end stops at the token's limit, not before and not beyond."""
     holder, used = Holder(buyer, "batch", "trade", limit=LIMIT), Counter()
+    sums_before = len(list_sent(buyer, "main"))
 
     def run():
         with econode.connect(buyer.home.path, token=holder.secret) as node:
@@ -93,6 +138,7 @@ def spend_a_token(buyer):
     assert GROWN in used
     wait_until(lambda: holder.read()[1] == 0, "the token's holds are settled")
     assert max(used.total(), LIMIT - 100) < holder.read()[0] <= LIMIT
+    assert all(amount <= LIMIT for amount in list_sent(buyer, "main")[sums_before:])
 
 
 def submit_a_folder(buyer, folder):
@@ -112,16 +158,20 @@ def test_a_long_queue_grows_a_committee_that_workers_and_batches_use(town, tmp_p
     with econode.connect(buyer.home.path) as node:
         result = map_until_the_worker_works_elsewhere(node, worker.peer_id)
         assert node.wait(result.task) == result
-        with pytest.raises(econode.Refused, match="only decisions of the founding committee"):
-            node.prove("result", result.task)
+        prove(buyer, node, result, tmp_path)
     clog_main(worker)
     submit_a_folder(buyer, tmp_path)
+    check_sums(buyer)
     spend_a_token(buyer)
     (tmp_path / "desk").mkdir()
     with ExitStack() as stack:
         desk = Desk(tmp_path / "desk", stack)
         desk.home = buyer.home.path
-        program, command = list_shown(PAGE)
+        program, *proving, command = list_shown(PAGE)
+        desk.stand_ins = {"1f2e3d4c": result.task, "genesis.json": str(buyer.home.genesis_path)}
+        for each in proving:
+            desk.type(each)
+        assert buyer.client.committees().committees[1].id in desk.out
         desk.type(program)
         assert desk.out == "30\n"
         desk.type(command)
@@ -140,24 +190,28 @@ def test_a_long_queue_grows_a_committee_that_workers_and_batches_use(town, tmp_p
     check_credits(town)
 
 
+def count_missing(buyer):
+    """The credits that the buyer no longer has in main, apart from its fees."""
+    facts = [fact for name in ("main", GROWN) for fact in list_facts(buyer, name)]
+    moves = [move for fact in facts for move in fact["moves"] if move["source"] == buyer.peer_id]
+    fees = sum(move["amount"] for move in moves if move["target_bucket"] == "treasury")
+    return FREE - buyer.client.stake(buyer.peer_id).accounts[0].free - fees
+
+
 def check_credits(town):
     worker, buyer = town.outside
     assert len(list_facts(buyer, "main", "committee_proposed")) == 1
-    sent = Counter(fact["account"] for fact in list_facts(buyer, "main", "exported"))
-    assert sent[worker.peer_id] == 1
-    assert 1 <= sent[buyer.peer_id] <= 1 + len(list_facts(buyer, GROWN, "task_opened")) // 5
+    assert list_sent(worker, "main") == [20_000]
     assert [fact["amount"] for fact in list_facts(buyer, GROWN, "bonded")] == [10_000]
     ids = [bytes.fromhex(each.id) for each in buyer.client.committees().committees]
     main, grown = (read_history(buyer.home.ledger_path, "the buyer", id_) for id_ in ids)
     assert not [*check_crossing(main, grown), *check_conservation(main), *check_conservation(grown)]
     pages = (buyer.client.at(name).history.tasks(None, 10_000, None) for name in ("main", GROWN))
     paid = sum(task.paid for x in pages for task in x.tasks if task.requester == buyer.peer_id)
-    operations = sum(
-        len(list_facts(buyer, name, kind))
-        for name in ("main", GROWN)
-        for kind in ("task_opened", "exported", "imported")
-    )
-    lost = FREE - buyer.client.stake(buyer.peer_id).accounts[0].free - paid
-    assert 0 <= lost <= operations  # each costs a fee at most
+    # An import that another node was faster with may still cost the buyer a fee.
+    wait_until(lambda: count_missing(buyer) == paid, "only tasks and fees have cost credits")
+    opened = [x for name in ("main", GROWN) for x in list_facts(buyer, name, "task_opened")]
+    inputs = Counter(fact["input"] for fact in opened if fact["requester"] == buyer.peer_id)
+    assert [n for n in inputs.values() if n > 1] == [2]  # two batches begin with an empty input
     for node in (*town.members, *town.outside):
         assert "Traceback" not in node.read_log()
