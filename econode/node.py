@@ -87,8 +87,8 @@ class Node:
         allow. An input that is unreadable, too large or rejected fails without stopping the others.
         Where inputs are many and their runs are short, many of them share one task (a pack); each
         keeps its own result, error, price and proof. If the connection names no committee and the
-        node's `[growth] buy` is set, tasks go to the committee with the shortest queue; `prove`
-        works only for those in `main`.
+        node's `[growth] buy` is set, tasks go to the committee with the shortest queue; to check
+        a proof from another one than `main`, name it in `trust` of `econode.check_proof`.
 
         Args:
             capability: The work to be done: a name such as `"word-count"`, `NAME@VERSION`, or a
