@@ -26,6 +26,14 @@ if TYPE_CHECKING:
 
 Asked = Subject
 DETAIL_CHARS_MAX = 160
+_TrustOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--trust",
+        metavar="NAME",
+        help="Also accept a task's proof from this committee, not only from main; repeatable.",
+    ),
+]
 
 app = make_app("""Get and verify proofs of certified data.
 
@@ -109,14 +117,7 @@ def verify(
             "--result", metavar="FILE", help="Also check that this file is the proven result."
         ),
     ] = None,
-    committees: Annotated[
-        list[str] | None,
-        typer.Option(
-            "--trust",
-            metavar="NAME",
-            help="Also accept a task's proof from this committee, not only from main; repeatable.",
-        ),
-    ] = None,
+    committees: _TrustOption = None,
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:

@@ -154,7 +154,9 @@ def run_the_service(desk, _):
     desk.stand_ins["http://127.0.0.1:8765/"] = service.url
 
 
-@before("econode task result", "econode ledger prove", "econode proof get task")
+@before(
+    "econode task result", "econode ledger prove", "econode proof get task", "proof get result 1f2e"
+)
 def have_a_task_done(desk, town):
     with econode.connect(town.nodes[0].home.path) as node:
         desk.stand_ins[ID] = desk.stand_ins["1f2e3d4c"] = node.run("word-count", "a b").task[:12]
