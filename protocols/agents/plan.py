@@ -73,6 +73,9 @@ from protocols.votes.sealing import derive_salt
 
 T = TypeVar("T")
 
+PRICES_TRIED_MAX = 10_000
+"""Prices of one item that an agent tries on its own seal, after its costs have changed."""
+
 
 @dataclass(frozen=True, slots=True)
 class Output:
@@ -276,7 +279,8 @@ class Planner:
             if price is not None and fit == "fits" and duty.capability not in findings.away:
                 free -= duty.deposit
                 open_bids[duty.capability] += 1
-                commitment = self._compute_bid_seal(duty, price)
+                salt = self.derive_salt(duty.task, duty.round, "bid")
+                commitment = self._compute_bid_seal(duty, price, salt)
             is_told = price is not None and duty.under_v5
             slots = limit_slots(load, state.parameters) if load and is_told else UNSET
             items.append(BidCommitment(duty.task, duty.round, commitment, slots))
@@ -285,15 +289,21 @@ class Planner:
     def _open_bid(self, duty: Duty) -> BidOpening | None:
         if duty.kind != "reveal_bid":
             return None
-        price = self._decide(duty)
-        if price is None or self._compute_bid_seal(duty, price) != duty.commitment:
-            return None  # the agent's costs have changed since: opening would be refused
-        return BidOpening(
-            duty.task, duty.round, price, self.derive_salt(duty.task, duty.round, "bid")
-        )
-
-    def _compute_bid_seal(self, duty: Duty, price: int) -> bytes:
         salt = self.derive_salt(duty.task, duty.round, "bid")
+        for price in self._guess_bids(duty):
+            if self._compute_bid_seal(duty, price, salt) == duty.commitment:
+                return BidOpening(duty.task, duty.round, price, salt)
+        return None
+
+    def _guess_bids(self, duty: Duty) -> Iterator[int]:
+        """The prices that the agent may have sealed, the likeliest first. Its owner may have
+        changed the costs since; from version 5 on the duty's budget is the former quote."""
+        if (price := self._decide(duty)) is not None:
+            yield price
+        yield duty.budget
+        yield from range(duty.items, duty.budget, duty.items)[:PRICES_TRIED_MAX]
+
+    def _compute_bid_seal(self, duty: Duty, price: int, salt: bytes) -> bytes:
         committee = self.committee
         return compute_bid_commitment(
             committee.network, committee.id, duty.task, duty.round, self.me, price, salt

@@ -6,15 +6,16 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from crdt.facts import TaskTerms
+from crdt.facts import Awarded, BidRevealed, BidsClosed, TaskTerms
 from node.agents.runs import Runs
 from node.work.pace import Pace
 from node.work.patience import repeat
 from protocols.agents.leases import choose_terms
-from protocols.agents.plan import Failure, Output
+from protocols.agents.plan import Failure, Output, make_offer
 from protocols.agents.strategies import Cost, view_duty
 from protocols.agents.workload import Load, assess
 from protocols.genesis import Parameters
+from tests.economy.town import Town
 from tests.economy.world import CAPABILITY, World, digest
 
 
@@ -133,3 +134,19 @@ async def test_a_run_whose_round_is_over_is_dropped(autojump_clock, monkeypatch)
         runs.drop_others([replace(duty, round=2)])
     assert (kept, trio.current_time() - began_s) == ([], 1)
     assert (duty.task, duty.round) not in runs
+
+
+@pytest.mark.parametrize(("semantics", "price"), [(4, 10), (5, 10), (5, 12_000)])
+@pytest.mark.parametrize("changed", [3, 1_000_000, None])
+def test_a_bid_is_opened_although_its_owner_has_changed_the_price(semantics, price, changed):
+    town = Town(sellers=(), semantics=semantics, run_ms=0)
+    for name in ("m1", "m2", "m3"):
+        town.ask(name, price)
+        offer = make_offer(town.state, (town.offered,), town.planners[name].list_quotes())
+        town.run(town.sign(name, offer))
+    town.submit(budget=price * 3 // 2, **({"check_fee": price} if semantics == 5 else {}))
+    town.until(BidsClosed)
+    costs = {} if changed is None else {CAPABILITY: Cost(changed)}
+    town.planners["m1"] = replace(town.planners["m1"], costs=costs)
+    town.until(Awarded)
+    assert ([fact.price for fact in town.of(BidRevealed)], town.burned()) == ([price] * 3, 0)
