@@ -6,10 +6,9 @@ from typing import NamedTuple
 import msgspec
 
 from crdt.facts.auctions import AuctionTerms
-from crdt.facts.tasks import TaskTerms
-from crdt.facts.votes import SEATS_MAX
 from node.grants.records import Kind
 from node.place import Place
+from protocols.agents.keys import compute_key_fees
 from protocols.economy.auction_model import AuctionView, compute_auction_id
 from protocols.economy.auctions.terms import (
     compute_bid_deposit,
@@ -124,18 +123,7 @@ def compute_task_most(place: Place, spec: TaskSpec) -> int:
     escrow = compute_escrow(
         place.chain.state.parameters, place.committee.n, spec.budget, spec.terms
     )
-    return escrow + compute_key_fees(place, spec.terms)
-
-
-def compute_key_fees(place: Place, terms: TaskTerms) -> int:
-    """Fees for giving the key of a sealed input to the executor and all who check, each round."""
-    if not terms.sealed:
-        return 0
-    rules = place.chain.state.parameters
-    checkers = 0 if terms.verification == "accepted" else max(place.committee.n, terms.panel)
-    if terms.votes:
-        checkers = SEATS_MAX
-    return rules.operation_fee * rules.rounds_max * (1 + checkers)
+    return escrow + compute_key_fees(place.chain.state, spec.terms)
 
 
 def _compute_opening(place: Place, terms: AuctionTerms) -> int:

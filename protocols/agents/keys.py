@@ -3,6 +3,8 @@
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from crdt.facts import TaskTerms
+from crdt.facts.votes import SEATS_MAX
 from protocols.economy.model import COMMIT_STAGES
 from protocols.economy.operations.operation import Operation
 from protocols.economy.operations.tasks import GiveKeys
@@ -38,3 +40,21 @@ def list_wanted_keys(
         for reader in task.waiting
         if reader not in task.keys and (task.id, task.round, reader) not in given
     ]
+
+
+def compute_key_fees(state: EconomyState, terms: TaskTerms) -> int:
+    """Fees for giving the key of a sealed input to the executor and all who check, each round."""
+    if not terms.sealed:
+        return 0
+    rules = state.parameters
+    checkers = 0 if terms.verification == "accepted" else max(state.committee.n, terms.panel)
+    if terms.votes:
+        checkers = SEATS_MAX
+    return rules.operation_fee * rules.rounds_max * (1 + checkers)
+
+
+def sum_key_fees(state: EconomyState, requester: bytes) -> int:
+    """The free credits that the keys of the requester's open tasks may still need. They are not in
+    escrow, and a requester that cannot give a key pays for a failed task."""
+    own = (task for task in state.books.tasks.values() if task.requester == requester)
+    return sum(compute_key_fees(state, task.terms) for task in own)

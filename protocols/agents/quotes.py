@@ -17,6 +17,7 @@ from crdt.facts.tasks import Mechanism
 from identity.errors import EconodeError
 from identity.schema import U63_MAX
 from protocols.agents import leases
+from protocols.agents.keys import compute_key_fees
 from protocols.agents.strategies import Cost, compute_ask
 from protocols.economy.model import compute_share
 from protocols.economy.sampling import compute_spot_fine
@@ -225,9 +226,10 @@ def count_paid(terms: TaskTerms) -> int:
 
 
 def compute_most(state: EconomyState, terms: TaskTerms, budget: int) -> int:
-    """The free credits that one task needs: its escrow, and the fee of opening it."""
-    rules = state.parameters
-    return compute_escrow(rules, state.committee.n, budget, terms) + rules.operation_fee
+    """The free credits that one task needs: its escrow, and the fees of opening it and of giving
+    its keys."""
+    fees = state.parameters.operation_fee + compute_key_fees(state, terms)
+    return compute_escrow(state.parameters, state.committee.n, budget, terms) + fees
 
 
 def fit_budget(state: EconomyState, terms: TaskTerms, total: int) -> int:

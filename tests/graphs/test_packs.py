@@ -1,14 +1,19 @@
 """Packs in the walk of a graph: pacing, costs, restarts, and items that get no result."""
 
+from types import SimpleNamespace
+
 import msgspec
 import pytest
 
 from econode.pack_format import LEFT_OUT, OUTPUT, REJECTED
+from node.features.graphs.opener import TaskOpener
 from node.features.graphs.pace import Pace, choose_pace
 from protocols.agents.pack_sizes import PackSize
+from protocols.economy.operations.operation import Transfer
 from protocols.graphs.graph import count_most, read_graph
 from protocols.graphs.receipt import share_cost
-from protocols.graphs.walk import Item, Opening, Progress, Walk
+from protocols.graphs.walk import FEES, Item, Opening, Progress, Walk
+from tests.economy.town import Town
 
 COSTS, FEE = {"a": 10}, 1
 STEP = {"capability": "c", "text": "t", "each": "line", "most": 6, "retries": 0}
@@ -76,3 +81,18 @@ def test_the_items_that_ran_share_the_cost():
 )
 def test_the_pace_of_a_step_with_two_tasks_under_way(size, may_wait, pace):
     assert choose_pace(size, 2, may_wait=may_wait) == pace
+
+
+async def test_a_graph_leaves_the_fees_for_the_keys_of_encrypted_tasks(monkeypatch):
+    town = Town()
+    town.submit(sealed=True)
+    me, each = town.keys["alice"], COSTS["a"] + FEES * FEE
+    away = town.state.stake.get(me, "free") - FEE - 2 * each
+    town.run(town.sign("alice", Transfer(town.keys["bob"], away)))
+    walk = Walk(GRAPH, count_most(GRAPH, {}), Progress(1_000))
+    walk.set_count("a", 2)
+    run = SimpleNamespace(walk=walk, paused_until=0, order=SimpleNamespace(works=COSTS))
+    run.wait, run.supplies = lambda _: None, {}
+    monkeypatch.setattr(TaskOpener, "_estimate", lambda *_: COSTS["a"])
+    opener = TaskOpener(SimpleNamespace(key=SimpleNamespace(public=me)), None, lambda: None)
+    assert len(opener.take(run, SimpleNamespace(chain=town, name="main"))) < 2

@@ -13,6 +13,8 @@ import econode
 from node.features.auctions.schemas import AuctionLot, AuctionOrder
 from node.machine.clock import CLOCK_FILE_VARIABLE
 from node.machine.files import write_atomic
+from node.problem import Problem
+from node.schemas.service import TaskRequest
 from tests.system.holder import OTHER, Holder
 from tests.system.lossy import read_facts, unstored_responses
 from tests.system.network import FREE, run_alone, wait_until
@@ -303,3 +305,20 @@ def test_sealed_tasks_leave_the_account_the_fees_for_their_keys(own_network):
         outcomes = list(owner.map("word-count", ["a", "a b"], budget=200, sealed=True))
     other.client.transfer(node.peer_id, away)
     assert sorted(done.result for done in outcomes) == [b"1", b"2"]
+
+
+def test_tasks_that_are_not_paced_leave_the_fees_for_their_keys_too(own_network):
+    node, other = own_network.nodes[2], own_network.nodes[3]
+    client = node.client
+    task = TaskRequest(capability="word-count", input=client.put_blob(b"a b", sealed=True).digest)
+    with econode.connect(node.home.path) as owner:
+        escrow = owner.plan("word-count", budget=200)["escrow"]
+        away = get_free(node, node.peer_id) - FEE - (2 * escrow + FEE)
+        client.transfer(other.peer_id, away)
+        with pytest.raises(Problem, match="fees for sharing the keys"):
+            client.submit_tasks([task, task], 200)
+        away += escrow - FEE
+        client.transfer(other.peer_id, escrow - FEE)
+        (cut,) = client.submit_tasks([task], 200).tasks  # its whole escrow would leave nothing
+        assert owner.wait(cut) == b"2"
+    other.client.transfer(node.peer_id, away)

@@ -28,6 +28,7 @@ from node.replication.receipts import NotHeld
 from node.schemas.refusals import Rejection, explain_refusal
 from node.services import once
 from node.services.once import Begun
+from protocols.agents.keys import sum_key_fees
 from protocols.agents.quotes import Quote, Supply, Wanted, cut_budget, make_quote, multiply_quote
 from protocols.economy.model import compute_task_id
 from protocols.economy.operations.operation import BLOB_BYTES_MAX, ITEMS_MAX, OpenTasks, TaskSpec
@@ -72,8 +73,8 @@ class TaskOpener:
         """The places that credits allow to be opened now; for `room` see `Walk.take`."""
         if trio.current_time() < run.paused_until:
             return []
-        state = place.chain.state
-        free = state.stake.get(self._node.key.public, "free")
+        state, me = place.chain.state, self._node.key.public
+        free = state.stake.get(me, "free") - sum_key_fees(state, me)
         free -= sum(item.held for _, item in run.walk.list_items() if item.state == "taken")
         costs = {name: self._estimate(run, place, name) for name in run.order.works}
         run.walk.widen(costs, state.parameters.operation_fee)

@@ -6,10 +6,11 @@ from contextlib import contextmanager
 from itertools import accumulate
 from typing import NamedTuple
 
-from node.grants.costs import compute_key_fees, compute_task_most
+from node.grants.costs import compute_task_most
 from node.grants.purse import ASKER, Asker
 from node.place import Place
 from node.problem import Problem
+from protocols.agents.keys import sum_key_fees
 from protocols.economy.operations.operation import TaskSpec
 
 
@@ -41,8 +42,7 @@ def take_affordable(
     state, me = place.chain.state, place.node.key.public
     fee, promised = state.parameters.operation_fee, sum(each.most for each in promises)
     own = [task for task in state.books.tasks.values() if task.requester == me]
-    # Fees for keys are not in escrow. A requester that cannot pay them pays for a failed task.
-    promised += sum(compute_key_fees(place, task.terms) for task in own)
+    promised += sum_key_fees(state, me)
     free = state.stake.get(me, "free") - promised
     coming = promised + sum(task.escrow for task in own)
     first = compute_task_most(place, specs[0]) + fee
@@ -67,6 +67,29 @@ def take_affordable(
             break
         taken.append(spec)
     return taken
+
+
+def check_key_fees(
+    place: Place, specs: Sequence[TaskSpec], pool: int, promises: Sequence[Promise]
+) -> None:
+    """For tasks that are opened all at once, with a bonus `pool`. The committee checks only their
+    escrow. Problem: insufficient-credits, if too little would be left to give the keys of encrypted
+    inputs, theirs or those of tasks under way."""
+    state, me = place.chain.state, place.node.key.public
+    owed = sum_key_fees(state, me)
+    if not owed and not any(spec.terms.sealed for spec in specs):
+        return
+    needed = sum(compute_task_most(place, spec) for spec in specs)
+    needed += pool + owed + state.parameters.operation_fee
+    free = max(0, state.stake.get(me, "free") - sum(each.most for each in promises))
+    if needed > free:
+        raise Problem(
+            "insufficient-credits",
+            f"these tasks need {needed} free credits, including the fees for sharing the keys of"
+            f" encrypted inputs, but the account has {free}",
+            remedy="submit fewer tasks at once, or have credits sent to this account",
+            status=409,
+        )
 
 
 def _take_allowed(

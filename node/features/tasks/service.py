@@ -12,7 +12,7 @@ from node.features.tasks.descriptions import describe_task, explain_no_result
 from node.features.tasks.failures import Failures
 from node.features.tasks.items import Items, check_number, split_id
 from node.features.tasks.logs import read_task_log
-from node.features.tasks.pacing import Promise, promising, take_affordable
+from node.features.tasks.pacing import Promise, check_key_fees, promising, take_affordable
 from node.features.tasks.run_times import RunTimes
 from node.features.tasks.schemas import PackSize, Rejections, TaskLog
 from node.features.tasks.specs import list_cuts, list_notes, make_specs
@@ -60,8 +60,11 @@ class TaskService:
         too-dear, insufficient-credits, must-wait; then none of them was opened."""
         notes = list_notes(self._place, wanted)
         specs = await make_specs(self._place, wanted)
-        if wanted.paced and not wanted.options.pool and not once.is_repeated():
-            specs = take_affordable(self._place, specs, self._promises)
+        if not once.is_repeated():
+            if wanted.paced and not wanted.options.pool:
+                specs = take_affordable(self._place, specs, self._promises)
+            else:
+                check_key_fees(self._place, specs, wanted.options.pool, self._promises)
         with promising(self._place, specs, self._promises):
             return await self._open_tasks(specs, wanted, notes + list_cuts(wanted, specs))
 
