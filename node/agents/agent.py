@@ -23,7 +23,8 @@ from node.agents.offers import LEASE_SECONDS, Offers
 from node.agents.offers import list_capabilities as list_capabilities
 from node.agents.offers import make_cost as make_cost
 from node.agents.outputs import Outputs
-from node.agents.pack_runs import find_sealed_pack, run_pack
+from node.agents.pack_runs import run_pack
+from node.agents.recall import recall_sealed
 from node.agents.runs import Runs
 from node.agents.spot_checks import SpotChecker
 from node.consensus.listeners import Woken
@@ -42,10 +43,12 @@ from protocols.agents.plan import (
     Rejection,
     is_quoted,
     list_judging,
+    list_sealed_work,
     list_work,
     make_offer,
 )
 from protocols.agents.strategies import STRATEGIES
+from protocols.auction.commit_reveal import encode_rejection
 from protocols.economy.model import Duty
 from protocols.economy.operations.operation import BLOB_BYTES_MAX
 from protocols.economy.tasks.strikes import drop_struck
@@ -96,10 +99,12 @@ class Agent(Woken):
             agree=partial(agree, node.key),
         )
         self._outcomes: dict[bytes, Outcome] = {}
-        self._rounds: dict[bytes, int] = {}
-        """The round of each outcome: in a later round, a run that failed is tried again."""
+        self._causes: dict[bytes, Duty] = {}
+        """The duty that each outcome was found for: in a later round, a failure is tried again."""
         self._outputs = Outputs(node.blobs.store)
         self._runs = Runs(place, tell_run, self._note_run_ended, RUNS_MAX)
+        self._recalls = Runs(place, tell_run, self._note_run_ended, RUNS_MAX)
+        """Searches for sealed results, or their runs, after a restart."""
         self._run_ended = trio.Event()
         self._began_at = self._offered_at = float("-inf")
         self._has_given_up = False
@@ -188,18 +193,19 @@ class Agent(Woken):
     def _start_work(self, nursery: trio.Nursery) -> list[tuple[bytes, int]]:
         """Returns task and round of the runs that begin now."""
         state, me = self._place.chain.state, self._node.key.public
-        for task, round_ in list(self._rounds.items()):
+        for task, cause in list(self._causes.items()):
             found = state.books.tasks.get(task)
             has_failed = isinstance(self._outcomes[task], Failure)
-            if found is None or (has_failed and found.round != round_):
-                del self._outcomes[task], self._rounds[task]
+            if found is None or (has_failed and found.round != cause.round):
+                del self._outcomes[task], self._causes[task]
+        self._recall_sealed(nursery)
         for duty in list_work(state, me, self._outcomes) if self._has_given_up else ():
             if duty.kind == "work":
                 self._keep(duty, STOPPED)
         duties = [
             duty
             for duty in list_work(state, me, self._outcomes)
-            if duty.kind != "work" or not self._planner.find_refusal(state, duty)
+            if duty.kind == "work" and not self._planner.find_refusal(state, duty)
         ]
         self._runs.drop_others(duties)
         return [
@@ -208,8 +214,24 @@ class Agent(Woken):
             if self._runs.start(nursery, duty, self._run_capability, self._keep)
         ]
 
+    def _recall_sealed(self, nursery: trio.Nursery) -> None:
+        """Look for each sealed result that the agent lacks, once in each phase of its task. That
+        begins while verifiers still check, since the time to open a result is short."""
+        lost = []
+        for duty in list_sealed_work(self._place.chain.state, self._node.key.public):
+            if (cause := self._causes.get(duty.task)) is not None:
+                is_tried = (cause.commitment, cause.phase) == (duty.commitment, duty.phase)
+                if is_tried or self._planner.has_sealed(duty, self._outcomes[duty.task]):
+                    continue
+                # A restarted node may have run the task again before it learnt of its own seal.
+                del self._outcomes[duty.task], self._causes[duty.task]
+            lost.append(duty)
+        self._recalls.drop_others(lost)
+        for duty in lost:
+            self._recalls.start(nursery, duty, self._run_capability, self._keep)
+
     def _keep(self, duty: Duty, outcome: Outcome) -> None:
-        self._outcomes[duty.task], self._rounds[duty.task] = outcome, duty.round
+        self._outcomes[duty.task], self._causes[duty.task] = outcome, duty
 
     def _note_run_ended(self) -> None:
         self._run_ended.set()
@@ -231,11 +253,7 @@ class Agent(Woken):
         node = self._node
         if duty.commitment is not None:  # after a restart: a long run would not end in time again
             blobs = node.blobs.store.store.list_newest(BLOBS_SEARCHED_MAX)
-            if duty.items > 1:
-                found = await find_sealed_pack(node.blobs.store, self._planner, duty, blobs)
-            else:
-                found = await trio.to_thread.run_sync(self._planner.find_sealed, duty, blobs)
-            if found is not None:
+            if found := await recall_sealed(node.blobs.store, self._planner, duty, blobs):
                 return found, False
         holders = [key for key in self._place.committee.members if key != node.key.public]
         try:
@@ -245,6 +263,8 @@ class Agent(Woken):
             with self._outputs.expect():
                 ran = await self._run_input(duty, data, key, blob)
             if isinstance(ran, Failed):
+                if ran.rejection is not None and duty.under_v5:
+                    await self._outputs.keep(encode_rejection(ran.rejection))
                 return _report_failure(duty, ran)
             wall_ms = round(1_000 * (trio.current_time() - began_s))
             ended = about("capability_ended", task=duty.task, round=duty.round, wall_ms=wall_ms)

@@ -36,6 +36,7 @@ from protocols.auction.commit_reveal import (
     compute_work_commitment,
 )
 from protocols.committee import Committee
+from protocols.economy.duties import make_duty
 from protocols.economy.model import Duty, Task
 from protocols.economy.operations.operation import (
     ITEMS_MAX,
@@ -337,8 +338,11 @@ class Planner:
         outputs = (Output(*blob) for blob in blobs)
         return next((each for each in outputs if self.has_sealed(duty, each)), None)
 
-    def has_sealed(self, duty: Duty, output: Output) -> bool:
-        return self._compute_work_seal(duty, output) == duty.commitment
+    def has_sealed(self, duty: Duty, outcome: Outcome) -> bool:
+        """Whether the outcome opens the duty's seal."""
+        if isinstance(outcome, Failure):
+            return False
+        return self._compute_work_seal(duty, outcome) == duty.commitment
 
     def _open(self, duty: Duty, outcome: Outcome | None) -> WorkOpening | None:
         if not isinstance(outcome, Output | Rejection):
@@ -563,6 +567,17 @@ def list_work(state: EconomyState, me: bytes, outcomes: Outcomes) -> list[Duty]:
         duty
         for duty in state.duties(me)
         if duty.kind in ("work", "reveal_work", "deliver") and duty.task not in outcomes
+    ]
+
+
+def list_sealed_work(state: EconomyState, me: bytes) -> list[Duty]:
+    """The duties to open the results that `me` has sealed, also those that are not due yet because
+    verifiers are still at work."""
+    return [
+        make_duty(state.parameters, state.time_ms, task, "reveal_work", me)
+        for task in state.books.tasks.values()
+        if (work := task.works.get(me)) and work.commitment and work.output is None
+        if me == task.executor or (task.verification == "exact" and not task.is_spot)
     ]
 
 

@@ -57,7 +57,12 @@ def compute_work_commitment(
 
 def compute_rejection_digest(code: str) -> bytes:
     """The digest that is sealed, with size 0, instead of a result when the input was rejected."""
-    return hashlib.sha256(cbor.encode(["econode/rejection", code])).digest()
+    return hashlib.sha256(encode_rejection(code)).digest()
+
+
+def encode_rejection(code: str) -> bytes:
+    """The bytes whose SHA-256 is a rejection's digest."""
+    return cbor.encode(["econode/rejection", code])
 
 
 def compute_pack_digest(output: bytes, pack: PackRoot) -> bytes:
