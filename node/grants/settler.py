@@ -235,7 +235,7 @@ class Settler:
 
 def _is_bound(view: AuctionView, me: bytes) -> bool:
     """True while a bidder's credits are aside: until another bid is better, or others have won."""
-    if view.stage == "auction_bid":
+    if view.stage in ("auction_bid", "auction_accept"):
         return view.standing == me
     if view.stage in ("auction_delivery", "auction_acceptance"):
         return any(agreement.award.winner == me for agreement in view.agreements)

@@ -6,6 +6,7 @@ import pytest
 
 from crdt.facts import Rejected
 from crdt.facts.auctions import AuctionEnded, BidPlaced
+from node.grants.settler import _is_bound
 from protocols.agents.plan_auctions import make_acceptance
 from protocols.auction.verify import verify_auction
 from protocols.economy.auctions.bids import CLOSING_MS
@@ -93,3 +94,11 @@ def test_a_node_signs_the_price_of_the_moment_or_the_one_that_beats_its_rival():
     for name in ("m2", "m3", "m4"):
         standing = sale.state.get_auction(sale.id).price
         assert sale.accept(name, sign(name)).price in (standing, standing + 10)
+
+
+def test_a_token_gets_back_what_it_held_for_an_acceptance_that_was_beaten():
+    sale = Sale()
+    sale.accept("m1", 75, 3_000)
+    sale.accept("m2", 85)
+    view = sale.state.get_auction(sale.id)
+    assert [_is_bound(view, sale.keys[name]) for name in ("m1", "m2")] == [False, True]
