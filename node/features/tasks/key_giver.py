@@ -51,8 +51,9 @@ class KeyGiver(Woken):
             wanted = list_wanted_keys(place.chain.state, me, pending)
             found = [await self._box(each) for each in wanted[:ITEMS_MAX]]
             keys = tuple(key for key in found if key is not None)
-            if keys:
-                place.account.try_submit(GiveKeys(keys))
+            is_sent = keys and place.account.try_submit(GiveKeys(keys))
+            if is_sent and len(wanted) > ITEMS_MAX:
+                self._news.set()
 
     async def _box(self, wanted: WantedKey) -> TaskKey | None:
         node = self._place.node
