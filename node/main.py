@@ -58,7 +58,7 @@ async def _run(home: Home, config: Config, key: PrivateKey, genesis: Genesis) ->
             with stop.start:
                 async with open_node(home, config, key, genesis) as node:
                     stop.has_started = True
-                    await _serve(home, config, node, stop.asked, listener, watched)
+                    await _serve(home, config, node, stop, listener, watched)
             nursery.cancel_scope.cancel()
     except BaseExceptionGroup as group:
         raise pick_error(group) from None
@@ -95,7 +95,7 @@ class _Stop:
     def __init__(self) -> None:
         self.asked = trio.Event()
         self.start = trio.CancelScope()
-        self.has_started = False
+        self.has_started = self.is_attended = False
 
     async def watch(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         heard = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
@@ -107,6 +107,7 @@ class _Stop:
                     logger.info("SIGHUP: node.log is opened anew", extra=about("log_reopened"))
                     continue
                 signal.signal(signal.SIGINT, end_at_once)
+                self.is_attended = number == signal.SIGINT
                 self.asked.set()
                 if not self.has_started:
                     self.start.cancel()
@@ -116,11 +117,11 @@ async def _serve(
     home: Home,
     config: Config,
     node: Node,
-    stop: trio.Event,
+    stop: _Stop,
     listener: socket.socket,
     watched: socket.socket | None,
 ) -> None:
-    service = NodeService(node, stop)
+    service = NodeService(node, stop.asked)
     hosts = Hosts(config.api.remote, frozenset(config.api.hosts))
     per_s = config.api.requests_per_s
     limits = Limits(config.api.requests_under_way_max, per_s, 2 * per_s)
@@ -140,7 +141,7 @@ async def _serve(
         )
         home.write_info(info)
         home.write_port(port)
-        nursery.start_soon(_run_with_api, node, service, stop)
+        nursery.start_soon(_run_with_api, node, service, stop.asked)
         logger.info(
             "ready: API on %s:%d, peers on %s",
             config.api.address,
@@ -149,7 +150,8 @@ async def _serve(
             extra=about("ready"),
         )
         try:
-            await stop.wait()
+            await stop.asked.wait()
+            node.is_stop_attended = stop.is_attended
             await node.withdraw()
             await node.driver.resign()
         finally:

@@ -85,6 +85,8 @@ class NodeContext:
         """Members of committees that this node may join, which it dials for their round trips."""
         self.follow: Callable[[bytes], None] = lambda _: None
         """Has the node follow a formed committee, by id; the opener sets it."""
+        self.is_stop_attended = False
+        """Whether Ctrl-C stops the node. No supervisor then ends it by force, and its owner can."""
         self.started_ms = read_timer_ms()
         self.ledger = ledger
         self.transport = Transport(

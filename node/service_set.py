@@ -39,7 +39,8 @@ class ServiceSet:
         """Like `runs`, but started with the `NodeService` once the API answers. Only a node's set
         has them."""
         self.leaves: list[Job] = []
-        """`leave`: awaited before the node stops in order; must end within seconds."""
+        """`leave`: awaited before the node stops in order; must end within seconds, unless
+        `NodeContext.is_stop_attended`."""
         self.alarms: list[Callable[[], Iterable[str]]] = []
         """`list_alarms`: problems that the owner must know at once."""
         self.warnings: list[Callable[[], Iterable[str]]] = []

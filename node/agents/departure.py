@@ -19,14 +19,14 @@ FINISH_SECONDS = 0.7
 DEPARTURE_SECONDS_MAX = 2.0
 SEALED_SECONDS_MAX = 30.0
 """The longest stop where a seal waits to be opened. It cannot be handed back, and silence is fined.
-Whatever ends a node by force must wait longer."""
+Whatever ends a node by force must wait longer. After Ctrl-C the owner decides that."""
 _POLL_SECONDS, _OPENED_POLL_SECONDS = 0.02, 0.1
 
 
 async def depart(offers: Offers, agents: Sequence[tuple[Place, Agent]]) -> None:
     """Returns once no committee waits for this node, or after DEPARTURE_SECONDS_MAX; with a seal
-    to open, after SEALED_SECONDS_MAX. A committee without a quorum is told nothing: it would order
-    that only after the next start."""
+    to open, after SEALED_SECONDS_MAX, unless the stop is attended. A committee without a quorum is
+    told nothing: it would order that only after the next start."""
     reached = [(place, agent) for place, agent in agents if _can_order(place)]
     if not reached:
         return
@@ -38,7 +38,16 @@ async def depart(offers: Offers, agents: Sequence[tuple[Place, Agent]]) -> None:
         agent.give_up()
     with trio.move_on_at(began_s + DEPARTURE_SECONDS_MAX):
         await _wait_released(places)
-    if count := _count_sealed(places):
+    count = _count_sealed(places)
+    if count and places[0].node.is_stop_attended:
+        logger.warning(
+            "this node stops once verifiers are done and it has revealed %d results or bids; "
+            "another Ctrl-C ends it now, but it may then be fined",
+            count,
+            extra=about("stop_waits_for_checks"),
+        )
+        await _wait_opened(places)
+    elif count:
         logger.warning(
             "this node stops once it has revealed %d results or bids, in %d s at most",
             count,

@@ -17,13 +17,14 @@ from tests.economy.town import Town
 class _Stopping:
     """The place, the offers and the agent of a seller in a town."""
 
-    def __init__(self, town, name, *, is_behind=False):
+    def __init__(self, town, name, *, is_behind=False, is_attended=False):
         self.town, self.name, self.has_given_up = town, name, False
         links = [SimpleNamespace(peer=key, connected=True) for key in town.committee.members]
         self.chain, self.committee = town, town.committee
         self.node = SimpleNamespace(
             key=SimpleNamespace(public=town.keys[name]),
             transport=SimpleNamespace(links=lambda: links),
+            is_stop_attended=is_attended,
         )
         catch_up = SimpleNamespace(is_behind=lambda: is_behind)
         self.seat = SimpleNamespace(is_halted=False, catch_up=catch_up)
@@ -87,6 +88,14 @@ async def test_a_long_check_holds_up_a_stop_for_a_bounded_time(autojump_clock, c
     took_s = await _stop_executor(town)
     assert took_s == pytest.approx(departure.SEALED_SECONDS_MAX, abs=0.1)
     assert "stops with 1 results or bids that it has not revealed" in caplog.text
+
+
+async def test_after_ctrl_c_an_executor_stays_for_a_long_check(autojump_clock):
+    town = Town(run_ms=100_000)
+    town.submit()
+    town.until(facts.VerifiersDrawn, 1_000)
+    assert 100 < await _stop_executor(town, is_attended=True) < 105
+    assert ([fact.price for fact in town.of(facts.Settled)], town.burned()) == ([10], 0)
 
 
 async def test_a_run_that_is_not_sealed_holds_up_no_stop(autojump_clock):

@@ -17,6 +17,7 @@ async def test_a_node_ends_when_it_is_told_to(nursery, number):
     os.kill(os.getpid(), number)
     with trio.fail_after(5):
         await stop.asked.wait()
+    assert stop.is_attended == (number == signal.SIGINT)
 
 
 @pytest.mark.parametrize("has_terminal", [True, False])

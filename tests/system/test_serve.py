@@ -9,7 +9,7 @@ import pytest
 
 from node.agents.offers import LEASE_SECONDS
 from node.schemas.service import TaskRequest
-from tests.system.network import Network, make_environment, wait_until
+from tests.system.network import WAIT_S_MAX, Network, make_environment, wait_until
 
 WORDS = '''
 """Functions of somebody who knows nothing of Econode."""
@@ -30,6 +30,10 @@ def hold(data):
 def fail(data):
     raise ValueError("never \\x1b[31m works")
 '''
+WAITING_LINES = {
+    signal.SIGTERM: "stops once it has revealed 1",
+    signal.SIGINT: "stops once verifiers are done and it has revealed 1",
+}
 
 
 class Serving:
@@ -231,13 +235,15 @@ def test_a_node_that_stops_hands_back_its_work_and_loses_nothing(network, folder
         assert serving.end() == 0
 
 
-def test_a_node_that_stops_reveals_its_result_once_it_is_checked(network, folder):
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT, signal.SIGKILL])
+def test_a_node_that_stops_reveals_its_result_once_it_is_checked(network, folder, number):
+    checked = f"checked-{number.value}"  # a new seller would first repeat an earlier task
     buyer, sellers = network.nodes[0].client, network.nodes[1:3]
     for name in ("executor", "verifier"):
         (folder / name).mkdir()
         (folder / name / "words.py").write_text(WORDS)
     (folder / "executor" / "go").touch()
-    serve = ("words:hold", "--name", "checked", "--verification", "exact", "--price")
+    serve = ("words:hold", "--name", checked, "--verification", "exact", "--price")
     with (
         Serving(sellers[0], folder / "executor", *serve, "1") as executor,
         Serving(sellers[1], folder / "verifier", *serve, "5") as verifier,
@@ -245,14 +251,21 @@ def test_a_node_that_stops_reveals_its_result_once_it_is_checked(network, folder
         for serving in (executor, verifier):
             serving.wait_for("Ctrl-C withdraws it")
         start = buyer.status().position + 1
-        task = submit(network, "checked", b"wait")
+        task = submit(network, checked, b"wait")
         wait_until((folder / "verifier" / "begun").exists, "a check that has begun")
-        sellers[0].process.send_signal(signal.SIGTERM)
-        log = sellers[0].home.path / "node.log"
-        wait_until(lambda: "stops once it has revealed 1" in log.read_text(), "a stop that waits")
+        if number == signal.SIGKILL:
+            sellers[0].kill()
+            (folder / "executor" / "go").unlink()  # another run would never end
+            sellers[0].start()
+        else:
+            sellers[0].process.send_signal(number)
+            log, line = sellers[0].home.path / "node.log", WAITING_LINES[number]
+            wait_until(lambda: line in log.read_text(), "a stop that waits")
         (folder / "verifier" / "go").touch()
-        assert sellers[0].stop() == 0
+        if number != signal.SIGKILL:
+            assert sellers[0].process.wait(WAIT_S_MAX) == 0
+            sellers[0].forget()
+            sellers[0].start()
         wait_until(lambda: buyer.task(task).state == "settled", "a settled task")
-        sellers[0].start()
         facts = [fact for entry in buyer.facts(start, 256).entries for fact in entry.facts]
         assert "paused" not in {fact["kind"] for fact in facts}
