@@ -2,7 +2,7 @@
 
 import hashlib
 import random
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, get_args
@@ -93,6 +93,11 @@ class PartyPlanner(Planner):
 
     def _decide(self, duty: Duty) -> int | None:
         return self.price(duty, self.costs)
+
+    def _guess_bids(self, duty: Duty) -> Iterator[int]:
+        """Prices never change here. A seal that a cheat has copied or made up is not searched."""
+        if (price := self._decide(duty)) is not None:
+            yield price
 
 
 class Party:
