@@ -16,10 +16,10 @@ from devnet.byzantine.extras import LOT, SALES
 from identity.keys import PrivateKey
 from node.agents.agent import compute_agent_secret
 from node.cli import main
+from node.committee_services import CommitteeServices
 from node.consensus.account import Account
 from node.consensus.listeners import Woken
 from node.place import Place
-from node.staff import Staff
 from protocols.agents.plan_auctions import Trader
 from protocols.economy.operations.auctions import (
     CommitAuctionBid,
@@ -42,13 +42,13 @@ TERMS = AuctionTerms(
 PURSE = 10 * CAP
 """What the second account gets: a sealed bid locks the cap."""
 
-Run = Callable[[Staff], Awaitable[None]]
+Run = Callable[[CommitteeServices], Awaitable[None]]
 
 
 def sell_beside(honest: Run) -> Run:
-    """Replaces `Staff.run`."""
+    """Replaces `CommitteeServices.run`."""
 
-    async def run(staff: Staff) -> None:
+    async def run(staff: CommitteeServices) -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(honest, staff)
             nursery.start_soon(Stall(staff.place).run)
@@ -124,5 +124,5 @@ def list_offers(sale: AuctionEnded, me: bytes) -> Sequence[int]:
 
 
 if __name__ == "__main__":
-    setattr(Staff, "run", sell_beside(Staff.run))  # noqa: B010 - replaced on purpose
+    setattr(CommitteeServices, "run", sell_beside(CommitteeServices.run))  # noqa: B010
     main()

@@ -9,8 +9,8 @@ from collections.abc import Awaitable, Callable
 import trio
 
 from node.cli import main
+from node.committee_services import CommitteeServices
 from node.place import Place
-from node.staff import Staff
 from protocols.economy.operations.operation import Transfer
 from protocols.router import encode_frame
 from protocols.submitter import IN_FLIGHT_MAX, pack_submits
@@ -23,13 +23,13 @@ JUNK = b"\xa0"
 """An empty map: a frame, and no message."""
 JUNK_FRAMES = 10
 
-Run = Callable[[Staff], Awaitable[None]]
+Run = Callable[[CommitteeServices], Awaitable[None]]
 
 
 def flood_beside(honest: Run) -> Run:
-    """Replaces `Staff.run`."""
+    """Replaces `CommitteeServices.run`."""
 
-    async def run(staff: Staff) -> None:
+    async def run(staff: CommitteeServices) -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(honest, staff)
             nursery.start_soon(flood, staff.place)
@@ -55,5 +55,5 @@ async def flood(place: Place) -> None:
 
 
 if __name__ == "__main__":
-    setattr(Staff, "run", flood_beside(Staff.run))  # noqa: B010 - replaced on purpose
+    setattr(CommitteeServices, "run", flood_beside(CommitteeServices.run))  # noqa: B010
     main()
