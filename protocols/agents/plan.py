@@ -36,6 +36,7 @@ from protocols.auction.commit_reveal import (
     compute_work_commitment,
 )
 from protocols.committee import Committee
+from protocols.economy.duties import make_duty
 from protocols.economy.model import Duty, Task
 from protocols.economy.operations.operation import (
     ITEMS_MAX,
@@ -72,6 +73,9 @@ from protocols.economy.tasks.strikes import drop_struck, is_struck
 from protocols.votes.sealing import derive_salt
 
 T = TypeVar("T")
+
+PRICES_TRIED_MAX = 10_000
+"""Prices of one item that an agent tries on its own seal, after its costs have changed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -276,7 +280,8 @@ class Planner:
             if price is not None and fit == "fits" and duty.capability not in findings.away:
                 free -= duty.deposit
                 open_bids[duty.capability] += 1
-                commitment = self._compute_bid_seal(duty, price)
+                salt = self.derive_salt(duty.task, duty.round, "bid")
+                commitment = self._compute_bid_seal(duty, price, salt)
             is_told = price is not None and duty.under_v5
             slots = limit_slots(load, state.parameters) if load and is_told else UNSET
             items.append(BidCommitment(duty.task, duty.round, commitment, slots))
@@ -285,15 +290,21 @@ class Planner:
     def _open_bid(self, duty: Duty) -> BidOpening | None:
         if duty.kind != "reveal_bid":
             return None
-        price = self._decide(duty)
-        if price is None or self._compute_bid_seal(duty, price) != duty.commitment:
-            return None  # the agent's costs have changed since: opening would be refused
-        return BidOpening(
-            duty.task, duty.round, price, self.derive_salt(duty.task, duty.round, "bid")
-        )
-
-    def _compute_bid_seal(self, duty: Duty, price: int) -> bytes:
         salt = self.derive_salt(duty.task, duty.round, "bid")
+        for price in self._guess_bids(duty):
+            if self._compute_bid_seal(duty, price, salt) == duty.commitment:
+                return BidOpening(duty.task, duty.round, price, salt)
+        return None
+
+    def _guess_bids(self, duty: Duty) -> Iterator[int]:
+        """The prices that the agent may have sealed, the likeliest first. Its owner may have
+        changed the costs since; from version 5 on the duty's budget is the former quote."""
+        if (price := self._decide(duty)) is not None:
+            yield price
+        yield duty.budget
+        yield from range(duty.items, duty.budget, duty.items)[:PRICES_TRIED_MAX]
+
+    def _compute_bid_seal(self, duty: Duty, price: int, salt: bytes) -> bytes:
         committee = self.committee
         return compute_bid_commitment(
             committee.network, committee.id, duty.task, duty.round, self.me, price, salt
@@ -327,8 +338,11 @@ class Planner:
         outputs = (Output(*blob) for blob in blobs)
         return next((each for each in outputs if self.has_sealed(duty, each)), None)
 
-    def has_sealed(self, duty: Duty, output: Output) -> bool:
-        return self._compute_work_seal(duty, output) == duty.commitment
+    def has_sealed(self, duty: Duty, outcome: Outcome) -> bool:
+        """Whether the outcome opens the duty's seal."""
+        if isinstance(outcome, Failure):
+            return False
+        return self._compute_work_seal(duty, outcome) == duty.commitment
 
     def _open(self, duty: Duty, outcome: Outcome | None) -> WorkOpening | None:
         if not isinstance(outcome, Output | Rejection):
@@ -553,6 +567,17 @@ def list_work(state: EconomyState, me: bytes, outcomes: Outcomes) -> list[Duty]:
         duty
         for duty in state.duties(me)
         if duty.kind in ("work", "reveal_work", "deliver") and duty.task not in outcomes
+    ]
+
+
+def list_sealed_work(state: EconomyState, me: bytes) -> list[Duty]:
+    """The duties to open the results that `me` has sealed, also those that are not due yet because
+    verifiers are still at work."""
+    return [
+        make_duty(state.parameters, state.time_ms, task, "reveal_work", me)
+        for task in state.books.tasks.values()
+        if (work := task.works.get(me)) and work.commitment and work.output is None
+        if me == task.executor or (task.verification == "exact" and not task.is_spot)
     ]
 
 
