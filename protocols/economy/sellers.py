@@ -25,7 +25,7 @@ Status = Literal["paused", "full", "claimed", "free"]
 ELIGIBLE: tuple[Status, ...] = ("free", "claimed", "full", "paused")
 PRESENT: tuple[Status, ...] = ("free", "claimed", "full")
 MISSES_MAX = 128
-"""A draw gives up after so many sellers that it cannot take; the next batch draws anew."""
+"""A draw gives up after so many sellers that it cannot take; its other seats stay empty."""
 
 
 class Seller(NamedTuple):
