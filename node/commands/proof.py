@@ -117,9 +117,9 @@ def verify(
             "--result", metavar="FILE", help="Also check that this file is the proven result."
         ),
     ] = None,
-    committees: _TrustOption = None,
     home: HomeOption = None,
     json: JsonOption = False,
+    committees: _TrustOption = None,
 ) -> None:
     """Verify a saved proof of a record, or the receipt for a graph of dependent tasks, offline.
 
