@@ -46,10 +46,10 @@ def check_proof(
     import msgspec
 
     from identity.errors import EconodeError
+    from node.audit.formed_proofs import check_document
     from node.audit.light_files import read_anchor
     from node.audit.proven import Trust
     from node.home.folder import read_genesis
-    from node.services.formed_proofs import check_document
     from protocols.light import make_anchor
 
     named = {trust} if isinstance(trust, str) else set(trust)

@@ -2,25 +2,28 @@
 `node/audit/proven.py`."""
 
 import hashlib
+from collections.abc import Collection
 from pathlib import Path
 
+from node.audit.formed_proofs import check_document
 from node.audit.light_files import explain_unproven
-from node.audit.proven import DOCUMENT_BYTES_MAX, Proven, Trust, check_document
+from node.audit.proven import DOCUMENT_BYTES_MAX, Proven, Trust
 from node.machine.files import read_bounded
 from node.problem import Problem
 from node.text.files import decode_text, explain_binary, read_text
 from protocols.economy.operations.operation import BLOB_BYTES_MAX
 
 
-def verify_document(path: Path, trust: Trust, now_ms: int) -> Proven:
-    """What the answer at `path` says, every byte of it proven. Raises Problem otherwise."""
+def verify_document(path: Path, trust: Trust, now_ms: int, trusted: Collection[str] = ()) -> Proven:
+    """The API response saved at `path`, with every byte proven. `trusted` names the formed
+    committees whose proofs count. Raises Problem."""
     remedy = (
         "get it again (econode proof get, or ?proof=1), and check it against the genesis of its"
         " network"
     )
     with explain_unproven(path, remedy):
         text = read_text(path, DOCUMENT_BYTES_MAX)
-        return check_document(text.encode(), trust, now_ms)
+        return check_document(text.encode(), trust, now_ms, trusted)
 
 
 def check_result(path: Path, proven: Proven) -> None:

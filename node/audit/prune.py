@@ -42,6 +42,16 @@ _ACCOUNTS = (
 _AUCTION_ENDING = ("auction_cancelled", "auction_ended", "delivery_ended")
 """Kinds of facts of which an auction's last one ends it (`crdt.auctions.fold_auction`)."""
 _LOG_TABLES = ("records", "entries", "batches")
+_GUARD_BY_GAPS = (
+    "DROP TRIGGER {0}_delete",
+    (
+        "CREATE TRIGGER {0}_delete BEFORE DELETE ON {0} WHEN NOT EXISTS "
+        "(SELECT 1 FROM excerpt_gaps WHERE OLD.position BETWEEN first AND last) "
+        "BEGIN SELECT RAISE(ABORT, '{0} is append-only'); END"
+    ),
+)
+"""The schema permits a deletion only below a certified state. A light node has none, so its ledger
+permits one only within a recorded gap."""
 
 __all__ = [
     "PRUNE_POSITIONS",
@@ -170,11 +180,10 @@ async def prune_excerpts(ledger: Ledger, committee: bytes, until_ms: int) -> Non
         return
     await ledger.change(
         [
-            # These triggers permit a deletion only below a certified state; a light node has none.
-            *((f"DROP TRIGGER IF EXISTS {table}_delete", [()]) for table in _LOG_TABLES),
-            *_build_slice(committee, 0, position, position),
+            *((sql.format(table), [()]) for table in _LOG_TABLES for sql in _GUARD_BY_GAPS),
             ("DELETE FROM excerpt_gaps WHERE last <= ?", [(position,)]),
             ("INSERT INTO excerpt_gaps VALUES (1, ?)", [(position,)]),
+            *_build_slice(committee, 0, position, position),
         ]
     )
 

@@ -136,11 +136,10 @@ def verify(
     import time
 
     from node.audit.light_files import read_anchor
-    from node.audit.proof_files import check_result
+    from node.audit.proof_files import check_result, verify_document
     from node.audit.proven import Trust
     from node.features.graphs.receipts import describe_receipt, read_receipt, verify_receipt
     from node.home.folder import read_genesis
-    from node.services.formed_proofs import verify_document
     from protocols.light import make_anchor
 
     found = open_home(home).load_genesis() if genesis is None else read_genesis(genesis)

@@ -9,11 +9,11 @@ import trio
 
 from identity.errors import EconodeError
 from node.audit import prove as ledger_prove
+from node.audit.formed_proofs import prove_formed
 from node.audit.light_files import describe
 from node.audit.proven import About, Proven, ProvenItem, Trust, make_document
 from node.problem import Problem
 from node.schemas.proofs import ProofChecked
-from node.services.formed_proofs import prove_formed
 from protocols.genesis import Genesis
 from protocols.light import decode_bundle, encode_bundle, make_anchor, verify_bundle
 

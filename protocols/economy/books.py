@@ -364,6 +364,11 @@ class Books(Stages):
         offers = ((key, self.agents[key].capabilities) for key in keys)
         return [key for key, all_ in offers if any(c.packs for c in all_ if c.id == capability)]
 
+    def has_verifiers(self, capability: bytes, requester: bytes, terms: TaskTerms) -> bool:
+        """Whether t members could run a task with such terms, so that they can agree on it."""
+        members = self.list_eligible_members(capability, requester)
+        return len(self.select_able(members, capability, terms)) >= self.agreeing_min
+
     def is_offered_otherwise(self, capability: bytes, verification: Verification) -> bool:
         """True when somebody offers the capability, but with another verification."""
         return any(kind != verification for kind in self._offering.get(capability, {}).values())

@@ -43,11 +43,8 @@ def read_queue(
 def has_verifiers(state: EconomyState, buyer: bytes, capability: bytes, items: int = 0) -> bool:
     """Whether enough members offer a capability to verify its results by running it again; with
     `items`, those of such a pack."""
-    books = state.books
-    members = books.list_eligible_members(capability, buyer)
-    if items:
-        members = books.select_able(members, capability, TaskTerms(items=items))
-    return len(members) >= books.agreeing_min
+    terms = TaskTerms(items=items) if items else TaskTerms()
+    return state.books.has_verifiers(capability, buyer, terms)
 
 
 def choose_queue(

@@ -1,5 +1,10 @@
 """A light node's ledger: entries with spaces between them, a restart, and the retention."""
 
+import sqlite3
+from contextlib import closing
+
+import pytest
+
 from devnet.sim.market.crowd import Crowd
 from node.audit.prune import prune_excerpts
 from node.ledger.excerpts import ExcerptStore
@@ -47,7 +52,8 @@ async def test_it_lists_each_entry_once_and_forgets_those_beyond_the_retention(
             store.put(update, [])
         assert await list_positions(ledger) == [header.position for header in headers]
         before = await ledger.read_tasks(committee.id, count_max=100)
-        await prune_excerpts(ledger, committee.id, cut.time_ms)
+        for until_ms in (headers[1].time_ms, cut.time_ms):
+            await prune_excerpts(ledger, committee.id, until_ms)
     async with Ledger.open(path, committee.network) as ledger:
         brief = await ExcerptStore(ledger, committee.id).load()
         assert (brief.position, len(brief.tasks)) == (headers[-1].position, 1)
@@ -57,3 +63,7 @@ async def test_it_lists_each_entry_once_and_forgets_those_beyond_the_retention(
         kept = [row for row in before if row.ended_ms is None or row.ended_ms > cut.time_ms]
         assert await ledger.read_tasks(committee.id, count_max=100) == kept
         assert (len(before), len(kept)) == (9, 5)
+    with closing(sqlite3.connect(path)) as connection:
+        for table in ("batches", "entries", "records"):
+            with pytest.raises(sqlite3.IntegrityError, match=f"{table} is append-only"):
+                connection.execute(f"DELETE FROM {table}")

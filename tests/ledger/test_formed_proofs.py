@@ -10,11 +10,11 @@ from msgspec.structs import replace
 
 from identity.errors import EconodeError
 from node.audit import proven
+from node.audit.formed_proofs import check_document, prove_formed
 from node.audit.prove import prove_about
 from node.audit.proven import Trust
 from node.ledger.ledger import Ledger
 from node.problem import Problem
-from node.services.formed_proofs import check_document, prove_formed
 from protocols.economy.operations.operation import Transfer
 from protocols.light import make_anchor
 from protocols.light_formed import decode_formed_proof, encode_formed_proof

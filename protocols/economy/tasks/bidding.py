@@ -125,9 +125,7 @@ def _check_spec(books: Books, requester: bytes, spec: TaskSpec) -> Verification:
     if not eligible and books.is_offered_otherwise(spec.capability, verification):
         raise Refused("offered_otherwise")
     if verification == "exact":
-        members = books.list_eligible_members(spec.capability, requester)
-        members = books.select_able(members, spec.capability, terms)
-        if len(members) >= books.agreeing_min or terms.checks:
+        if books.has_verifiers(spec.capability, requester, terms) or terms.checks:
             bond_min = compute_bond_min(rules, terms, spec.budget)
             if not count("exact", 1, bond_min):
                 raise Refused("bonds_too_small_to_sample")

@@ -122,8 +122,7 @@ def can_be_checked(books: Books, task: Task) -> bool:
     if task.verification in ("accepted", "votes"):
         return True
     if task.verification == "exact" and not task.is_checked_by_workers:
-        members = books.list_eligible_members(task.capability, task.requester)
-        return len(books.select_able(members, task.capability, task.terms)) >= books.agreeing_min
+        return books.has_verifiers(task.capability, task.requester, task.terms)
     checkers = 1 if task.is_checked_by_workers else task.terms.panel // 2 + 1
     wanted = (task.capability, task.requester, task.terms.verification, checkers + 1)
     return count_eligible(books, *wanted, packs=task.items > 1) > checkers

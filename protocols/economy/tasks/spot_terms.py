@@ -13,8 +13,7 @@ def choose_checks(
     books: Books, capability: bytes, requester: bytes, terms: TaskTerms
 ) -> SpotChecks | None:
     """The spot checks that a task would get now; None if fewer than two agents offer its work."""
-    members = books.list_eligible_members(capability, requester)
-    if len(books.select_able(members, capability, terms)) >= books.agreeing_min:
+    if books.has_verifiers(capability, requester, terms):
         return "spot"
     able = count_eligible(books, capability, requester, "exact", 2, packs=bool(terms.items))
     return "spot_by_workers" if able > 1 else None

@@ -15,6 +15,7 @@ from node.commands.common import hint, render_table, shorten, show
 from node.text.shell import repeat_command
 
 if TYPE_CHECKING:
+    from econode.batches import Absence
     from node.client.client import NodeClient
     from node.features.crossings.schemas import Funding
     from node.features.tasks.commands.verdicts import Terms
@@ -139,6 +140,7 @@ class Sent:
     fundings: "list[Funding]" = field(default_factory=list)
     stopped: "Problem | KeyboardInterrupt | None" = None
     has_waited: bool = False
+    absence: "Absence | None" = None
     ended: "list[Task]" = field(default_factory=list)
     elsewhere: dict[str, str] = field(default_factory=dict)
     """The committee of each task that the node sent to another one than the command's."""
@@ -171,7 +173,7 @@ def open_paced(
     from econode.batches import AWAY_RETRY_S, MUST_WAIT, Absence
     from node.problem import Problem
 
-    absence = Absence()
+    absence = sent.absence = sent.absence or Absence()
     while requests:
         try:
             done = client.submit_tasks(

@@ -14,14 +14,13 @@ from msgspec.structs import replace
 
 from crdt.facts import CommitteeFormed, decode_fact
 from identity.errors import EconodeError, InvalidSchema
-from node.audit import proof_files, proven
-from node.audit.light_files import explain_unproven
+from node.audit import proven
 from node.audit.prove import ProofReader, prove_about
-from node.audit.proven import DOCUMENT_BYTES_MAX, About, Proven, ProvenItem, Trust
+from node.audit.proven import About, Proven, ProvenItem, Trust
 from node.audit.verify import make_chain
 from node.ledger.file import open_readonly
 from node.problem import Problem
-from node.text.files import parse_json, read_text
+from node.text.files import parse_json
 from protocols.light import Anchor, decode_bundle, encode_bundle, verify_bundle
 from protocols.light_formed import (
     FormedProof,
@@ -102,17 +101,8 @@ def check_document(data: bytes, trust: Trust, now_ms: int, trusted: Collection[s
     return replace(made, proof=_spell(whole))
 
 
-def verify_document(path: Path, trust: Trust, now_ms: int, trusted: Collection[str]) -> Proven:
-    """`check_document` for the file at `path`. Raises Problem."""
-    with explain_unproven(path, "get it again (econode proof get), and check it soon"):
-        data = read_text(path, DOCUMENT_BYTES_MAX).encode()
-        if _find_formed_proof(data) is not None:
-            return check_document(data, trust, now_ms, trusted)
-    return proof_files.verify_document(path, trust, now_ms)
-
-
 def _find_formed_proof(document: bytes) -> bytes | None:
-    """None for the founding committee's documents, and for whatever is no document."""
+    """The proof in a saved API response, if it is from a formed committee; else None."""
     try:
         told = msgspec.json.decode(document, type=Proven).proof
         proof = base64.b64decode(told, validate=True)
