@@ -52,11 +52,12 @@ class Absence:
 
     @property
     def is_pausing(self) -> bool:
-        """Whether it is too early for another request, whose refusal would cost a fee."""
+        """Whether the batch should still wait before it submits again: each refusal costs a fee."""
         return time.monotonic() < self._retry_s
 
     def may_pass(self, refusal: str) -> bool:
-        """Note a refusal of this type, and say whether to wait and try again."""
+        """Record that the node refused tasks with this error type. Returns whether the batch
+        should wait and submit them again."""
         if refusal not in ("not-offered", "too-few-verifiers", "too-few-judges"):
             return False
         now_s = time.monotonic()
@@ -68,7 +69,7 @@ class Absence:
         return True
 
     def end(self) -> None:
-        """Note that tasks were opened."""
+        """Record that tasks were opened, so the wait for absent sellers is over."""
         self._since_s = None
 
 
@@ -142,7 +143,7 @@ class Feeder(Generic[T]):
         self._again += (inputs[start : start + size] for start in range(0, len(inputs), size))
 
     async def advance(self, room: Room) -> list[Parcel[T]] | None:
-        """Submit further tasks of the batch, and return the parcels that were submitted or failed.
+        """Submit further tasks of the batch. Returns their inputs, each with its task or error.
 
         Returns None if the next task must wait for credits or sellers. Raises Error for a failure
         that would affect every input.

@@ -58,7 +58,10 @@ class ServiceSet:
         service with only some of a listener's methods."""
         missing = [name for name in _LISTENER if not hasattr(service, name)]
         if 0 < len(missing) < len(_LISTENER):
-            raise TypeError(f"the listener {type(service).__name__} lacks {' and '.join(missing)}")
+            raise TypeError(
+                f"the service {type(service).__name__} lacks {' and '.join(missing)}; a service"
+                " that follows the log must define these methods, too"
+            )
         if not missing:
             self.listeners.append(cast(Listener, service))
         hooks: dict[str, list[Any]] = {

@@ -127,7 +127,7 @@ def _read_members(proof: bytes, committee: bytes, trust: Trust, now_ms: int) -> 
     chain.load_state(bundle.state, state.position, state.head)
     formed, border = chain.state.books.formed.get(committee), chain.state.get_border(committee)
     if formed is None or border is None:
-        raise InvalidSchema("its certified state does not have the committee")
+        raise InvalidSchema("the state of `main` in the proof does not list the task's committee")
     if border.frozen:
         raise InvalidSchema(f"committee {formed.name} was caught signing two conflicting logs")
     now = border.epochs[-1]

@@ -118,7 +118,7 @@ def _show_version(wanted: bool) -> None:
 
 app = App(
     cls=_Root,
-    help="A peer-to-peer node: ordered transfers, auctions, verified work, a local ledger.",
+    help="Run a node that buys and sells computing tasks for credits, with no central server.",
     no_args_is_help=True,
     rich_markup_mode=None,
     pretty_exceptions_enable=False,

@@ -82,12 +82,16 @@ class SpreadService:
             except Problem as problem:  # each says that nothing was opened
                 self._note_refusal(place, problem)
                 if once.is_repeated():  # the request's key belongs to the refused operation
-                    raise _wait(f"committee {place.name} refused the tasks") from None
+                    raise _wait(
+                        f"committee {place.name} refused the tasks, and opened none"
+                    ) from None
         try:
             return await self._open(main, wanted)
         except Problem as problem:
             if problem.type == "insufficient-credits" and self._is_coming_back(most):
-                raise _wait("the credits for the next task are in other committees") from None
+                raise _wait(
+                    "the credits for the next task have not returned to `main` yet"
+                ) from None
             raise
 
     def choose_pack_size(self, like: Sequence[bytes], left: int | None) -> PackSize:
