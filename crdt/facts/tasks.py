@@ -14,6 +14,7 @@ from crdt.moves import Fact
 from crdt.subjects import ROUND_MAX as ROUND_MAX
 from crdt.subjects import Round as Round
 from crdt.subjects import RoundFact
+from econode.file_list import FILES_MAX
 from econode.pack_format import PACK_ITEMS_MAX
 from identity.schema import Amount, Digest, Key, Name, TimeMs
 
@@ -36,6 +37,16 @@ Mechanism = Literal["vickrey", "first_price"]
 SpotChecks = Literal["spot", "spot_by_workers"]
 """Verifiers run a sample of a task's items. They are members, or else bonded workers, whose results
 fine nobody."""
+
+
+class FileRef(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """A file that a task reads: the Merkle root over its chunks, and its size in bytes."""
+
+    root: Digest
+    size: Amount
+
+
+FileRefs = Annotated[tuple[FileRef, ...], msgspec.Meta(min_length=1, max_length=FILES_MAX)]
 
 
 class TaskTerms(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
@@ -68,6 +79,7 @@ class TaskTerms(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only
     - `checks`: verifiers of an `exact` task run only a sample of its items, and each gets the share
       of the check fee for its runs; from version 5 on. Left out, they run all. Whichever value a
       requester names, the committee sets the one that fits the agents that offer the work.
+    - `files`: the files that the input may name, from version 5 on; left out if there are none.
     """
 
     verification: Verification = "exact"
@@ -85,6 +97,7 @@ class TaskTerms(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only
     check_fee: Amount | msgspec.UnsetType = msgspec.UNSET
     items: Items | msgspec.UnsetType = msgspec.UNSET
     checks: SpotChecks | msgspec.UnsetType = msgspec.UNSET
+    files: FileRefs | msgspec.UnsetType = msgspec.UNSET
 
 
 class PackRoot(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

@@ -18,6 +18,7 @@ from crdt import facts
 from identity.errors import InvalidSeal
 from identity.keys import PrivateKey
 from identity.sealing import agree, seal_result
+from node.agents.contexts import make_context
 from node.agents.findings import Finder, refuse_unreadable
 from node.agents.offers import LEASE_SECONDS, Offers
 from node.agents.offers import list_capabilities as list_capabilities
@@ -289,10 +290,10 @@ class Agent(Woken):
         self, duty: Duty, data: bytes, key: bytes | None, blob: bytes
     ) -> tuple[bytes, Output] | Failed:
         """The bytes of the result and their digest. `key` has opened `data` from `blob`."""
-        executor = self._node.executor
+        executor, context = self._node.executor, make_context(self._place, duty)
         if duty.items > 1:
-            return await run_pack(executor, duty, data)
-        outcome = await executor.execute(duty.capability, data, duty.task, duty.lease_ms)
+            return await run_pack(executor, duty, data, context)
+        outcome = await executor.execute(duty.capability, data, duty.task, duty.lease_ms, context)
         if isinstance(outcome, Failed):
             return outcome
         output = outcome.output if key is None else seal_result(key, blob, outcome.output)

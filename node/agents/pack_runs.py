@@ -16,6 +16,7 @@ from econode.pack_format import (
 )
 from node.replication.async_blob_store import AsyncBlobStore
 from node.replication.blob_store import BlobAbsent
+from node.work.context import NO_TASK, RunContext
 from node.work.executor import Executor, Failed, Reason, convert_failure
 from protocols.agents.packs import finish_pack
 from protocols.agents.plan import Output, Planner
@@ -25,13 +26,15 @@ NOT_A_PACK = "InvalidPack"
 """The code with which an input is rejected that is not the pack that its task announces."""
 
 
-async def run_pack(executor: Executor, duty: Duty, data: bytes) -> tuple[bytes, Output] | Failed:
+async def run_pack(
+    executor: Executor, duty: Duty, data: bytes, context: RunContext = NO_TASK
+) -> tuple[bytes, Output] | Failed:
     """The bytes of the pack's result with their digest and root, unless no item has a result."""
     try:
         items = decode_items(data, duty.items)
     except InvalidPack as error:
         return Failed(Reason.REFUSED, str(error), rejection=NOT_A_PACK)
-    done = await executor.execute_items(duty.capability, items, duty.task, duty.lease_ms)
+    done = await executor.execute_items(duty.capability, items, duty.task, duty.lease_ms, context)
     if isinstance(done, Failed):
         return done
     results = done.results

@@ -18,6 +18,7 @@ from econode.pack_format import (
     decode_items,
     decode_results,
 )
+from node.agents.contexts import make_context
 from node.agents.runs import Runs
 from node.logger.lines import about
 from node.monitoring.spans import TellRun
@@ -128,10 +129,11 @@ class SpotChecker:
 
     async def _run(self, duty: Duty, items: list[bytes]) -> list[ItemResult] | Failed:
         executor = self._place.node.executor
+        of_task = (duty.task, duty.lease_ms, make_context(self._place, duty))
         if duty.items > 1:
-            done = await executor.execute_items(duty.capability, items, duty.task, duty.lease_ms)
+            done = await executor.execute_items(duty.capability, items, *of_task)
             return done if isinstance(done, Failed) else done.results
-        outcome = await executor.execute(duty.capability, items[0], duty.task, duty.lease_ms)
+        outcome = await executor.execute(duty.capability, items[0], *of_task)
         if not isinstance(outcome, Failed):
             return [(OUTPUT, outcome.output)]
         return outcome if outcome.rejection is None else [(REJECTED, outcome.rejection.encode())]

@@ -110,6 +110,13 @@ class Capability(Section, frozen=True, kw_only=True, forbid_unknown_fields=True)
             " it."
         ),
     ] = None
+    buyers: Annotated[
+        Annotated[tuple[str, ...], Meta(min_length=1, max_length=64)] | None,
+        Meta(
+            description="The PeerIds of the only accounts whose tasks this node runs or checks, or"
+            ' ["all"]. If omitted, all are served; native requires this key.'
+        ),
+    ] = None
 
 
 class Want(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -49,6 +49,7 @@ from node.scripts.forms import FUELLED, compute_sold_s, refuse_unpaid
 from node.scripts.python import ENDED_BY_SANDBOX
 from node.text.json_text import can_be_seen
 from node.work import worker
+from node.work.context import NO_TASK, RunContext
 from node.work.health import Health
 from node.work.idle import IdleWorkers
 from node.work.items import ItemsRun, Ran, run_items
@@ -133,6 +134,7 @@ class _Run:
     log: RunLog
     limits: Limits
     wall_s: float
+    context: RunContext
     told: httpx.Headers = field(default_factory=httpx.Headers)
     """The headers of a hosted program's responses."""
 
@@ -269,7 +271,12 @@ class Executor:
         return int(min(max(percent, 0.0), 100.0) * 10_000) if percent == percent else 0
 
     async def execute(
-        self, capability_id: bytes, data: bytes, name: bytes | None = None, lease_ms: int = 0
+        self,
+        capability_id: bytes,
+        data: bytes,
+        name: bytes | None = None,
+        lease_ms: int = 0,
+        context: RunContext = NO_TASK,
     ) -> Outcome:
         """Run one capability on `data` when a worker is free. The wait does not count as time.
         While it runs, `name` finds its progress; `logs` has its standard error, and its failure.
@@ -278,7 +285,7 @@ class Executor:
         Cancelling kills the run. Raises ExecutorClosed when `run` does not run (any more).
         """
         with self.logs.open(name) as log:
-            outcome = await self._execute(capability_id, data, name, lease_ms, log)
+            outcome = await self._execute(capability_id, data, name, lease_ms, log, context)
             if isinstance(outcome, Failed):
                 log.failure, log.limit = outcome.detail, outcome.limit or ""
             return outcome
@@ -289,25 +296,32 @@ class Executor:
         items: Sequence[bytes],
         name: bytes | None = None,
         lease_ms: int = 0,
+        context: RunContext = NO_TASK,
     ) -> ItemsRun | Failed:
         """`execute` for each of `items` in turn, on one worker. Limits hold for each item alone.
         Failed: the capability could not be run at all."""
         with self.logs.open(name) as log:
-            work = partial(self._execute_items, items, name, lease_ms, log)
+            work = partial(self._execute_items, items, name, lease_ms, log, context)
             outcome = await self._hold_worker(capability_id, work)
             if isinstance(outcome, Failed):
                 log.failure, log.limit = outcome.detail, outcome.limit or ""
             return outcome
 
     async def _execute(
-        self, capability_id: bytes, data: bytes, name: bytes | None, lease_ms: int, log: RunLog
+        self,
+        capability_id: bytes,
+        data: bytes,
+        name: bytes | None,
+        lease_ms: int,
+        log: RunLog,
+        context: RunContext,
     ) -> Outcome:
         spec = self._specs.get(capability_id)
         if spec is not None and (refusal := self._refuse(spec, data, lease_ms)) is not None:
             return _make_outcome(refusal)
 
         async def work(spec: CapabilitySpec, client: httpx.AsyncClient) -> Outcome:
-            run = self._make_run(spec, name, lease_ms, log)
+            run = self._make_run(spec, name, lease_ms, log, context)
             return _make_outcome(await self._run_one(spec, run, client, data))
 
         try:
@@ -321,10 +335,11 @@ class Executor:
         name: bytes | None,
         lease_ms: int,
         log: RunLog,
+        context: RunContext,
         spec: CapabilitySpec,
         client: httpx.AsyncClient,
     ) -> ItemsRun | Failed:
-        run = self._make_run(spec, None if spec.kind != "http" else name, lease_ms, log)
+        run = self._make_run(spec, None if spec.kind != "http" else name, lease_ms, log, context)
 
         async def run_one(data: bytes) -> Ran:
             refusal = self._refuse(spec, data, lease_ms)
@@ -352,10 +367,17 @@ class Executor:
         return None
 
     def _make_run(
-        self, spec: CapabilitySpec, name: bytes | None, lease_ms: int, log: RunLog
+        self,
+        spec: CapabilitySpec,
+        name: bytes | None,
+        lease_ms: int,
+        log: RunLog,
+        context: RunContext,
     ) -> _Run:
         limits = self.get_limits(spec.id)
-        return _Run(name, log, limits, limits.wall_s + compute_sold_s(spec.target, lease_ms))
+        return _Run(
+            name, log, limits, limits.wall_s + compute_sold_s(spec.target, lease_ms), context
+        )
 
     async def _hold_worker(
         self,

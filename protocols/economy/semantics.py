@@ -156,6 +156,8 @@ def _find_work_field(body: msgspec.Struct) -> str | None:
             return "items"
         case OpenTasks(tasks) if any(task.terms.checks for task in tasks):
             return "checks"
+        case OpenTasks(tasks) if any(task.terms.files for task in tasks):
+            return "files"
         case Offer(capabilities) if any(each.packs for each in capabilities):
             return "packs"
         case CommitWork(seals) if any(seal.run_us is not msgspec.UNSET for seal in seals):

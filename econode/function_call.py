@@ -1,0 +1,82 @@
+"""Calls a buyer's pickled function. It runs only in the sandbox, or on the buyer's own machine.
+
+An input of the capability `native` is a list of files (`file_list.py`): the environment's lock, the
+pickled function, and the files that the call reads. Its body is the pickle of the positional and
+the keyword arguments. The function finds each file at `locate(file)`, below its working folder.
+
+The result is a list of the files that the function returned. Its body is a value of
+`econode.values`: `(RETURNED, value)` or `(RAISED, module, type, message, traceback)`. The module
+needs only the standard library.
+"""
+
+import pickle
+import traceback
+from collections.abc import Callable
+from pathlib import Path, PurePath
+from typing import Any
+
+from econode import values
+from econode.file_list import FILES_MAX, NamedFile, check_name
+
+CAPABILITY = "native"
+RETURNED, RAISED = "returned", "raised"
+SHARED_FOLDER = ".shared"
+_TEXT_CHARS_MAX = 20_000
+
+
+def locate(file: NamedFile) -> Path:
+    """Return the path at which a function reads a shared file. It is the same on every machine."""
+    return Path(SHARED_FOLDER, file.root.hex()[:32], file.name)
+
+
+class Function:
+    """A pickled function, which is unpickled once and called often. Unpickling runs its code."""
+
+    def __init__(self, pickled: bytes) -> None:
+        self._function: Callable[..., Any] | None = None
+        self._failure = b""
+        try:
+            self._function = pickle.loads(pickled)
+        except MemoryError:
+            raise
+        except BaseException as error:
+            self._failure = _encode_error(error)
+
+    def call(self, arguments: bytes) -> tuple[bytes, list[Path]]:
+        """Call the function in the present working folder. Returns the body of the result, and the
+        files that it names, relative to that folder. Raises only MemoryError, which is the
+        machine's answer and not the function's."""
+        if self._function is None:
+            return self._failure, []
+        folder, files = Path.cwd(), list[Path]()
+
+        def attach(path: PurePath) -> int:
+            found = Path(path).resolve()
+            if not found.is_relative_to(folder) or not found.is_file() or len(files) == FILES_MAX:
+                raise values.Unsendable(
+                    f"a result may hold the paths of up to {FILES_MAX} files that the function"
+                    f" wrote in its working folder, got {str(path)!r}; for a mere name return a str"
+                )
+            check_name(found.name)
+            files.append(found.relative_to(folder))
+            return len(files) - 1
+
+        try:
+            positional, keywords = pickle.loads(arguments)
+            return values.encode((RETURNED, self._function(*positional, **keywords)), attach), files
+        except MemoryError:
+            raise
+        except BaseException as error:
+            return _encode_error(error), []
+
+
+def _encode_error(error: BaseException) -> bytes:
+    """Messages and tracebacks may hold a machine's paths and addresses, so checks skip them."""
+    kind, frames = type(error), error.__traceback__
+    lines = traceback.format_exception(kind, error, frames and frames.tb_next)
+    try:
+        message = str(error)
+    except Exception:
+        message = ""
+    texts = message[:_TEXT_CHARS_MAX], "".join(lines)[-_TEXT_CHARS_MAX:]
+    return values.encode((RAISED, kind.__module__, kind.__name__, *map(values.Unchecked, texts)))

@@ -1,0 +1,22 @@
+"""Python values as bytes that are safe to read, for the results of functions that others ran.
+
+Reading builds only the kinds of a closed list: builtins, times, numpy arrays and pandas tables. It
+imports numpy or pandas only if the value holds their kinds. The package needs only the standard
+library, since it also runs inside the sandbox.
+"""
+
+from econode.values.closeness import compare_numbers, find_difference
+from econode.values.reading import decode
+from econode.values.tree import LABEL, InvalidValue, Unchecked, Unsendable
+from econode.values.writing import encode
+
+__all__ = [
+    "LABEL",
+    "InvalidValue",
+    "Unchecked",
+    "Unsendable",
+    "compare_numbers",
+    "decode",
+    "encode",
+    "find_difference",
+]

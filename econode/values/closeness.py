@@ -1,0 +1,91 @@
+"""Compares two values within a tolerance, without building them and without numpy.
+
+Structure, integers, text and the places of NaN and infinity must be equal. Floats may differ by the
+tolerance times the largest magnitude in the reference's array, column, or list of floats.
+"""
+
+import math
+import struct
+from collections.abc import Sequence
+from operator import sub
+
+from econode.values.tree import InvalidValue, Tree, read_tree
+
+_FLOATS = {
+    "<f2": ("e", 1e-2),
+    "<f4": ("f", 1e-4),
+    "<c8": ("f", 1e-4),
+    "<f8": ("d", 0.0),
+    "<c16": ("d", 0.0),
+}
+"""By an array's type: the format of its numbers, and the least tolerance above 0 that fits them."""
+
+
+def find_difference(reference: bytes, other: bytes, tolerance: float) -> str | None:
+    """Describe where two encoded values differ by more than `tolerance`; None if nowhere. Parts
+    that both mark as `Unchecked` are skipped. Raises InvalidValue."""
+    try:
+        return _compare(read_tree(reference), read_tree(other), tolerance)
+    except (RecursionError, struct.error) as error:
+        raise InvalidValue(f"the value's parts do not fit together: {error}") from None
+
+
+def compare_numbers(
+    reference: Sequence[float], other: Sequence[float], tolerance: float
+) -> str | None:
+    """Describe how two rows of floats differ by more than `tolerance`; None if they do not."""
+    if len(reference) != len(other):
+        return f"{len(reference)} numbers against {len(other)}"
+    if not (all(map(math.isfinite, reference)) and all(map(math.isfinite, other))):
+        pairs = list(zip(reference, other, strict=True))
+        for first, second in pairs:
+            if not (math.isfinite(first) and math.isfinite(second)) and str(first) != str(second):
+                return f"{first} against {second}"
+        finite = [pair for pair in pairs if math.isfinite(pair[0])]
+        reference, other = [pair[0] for pair in finite], [pair[1] for pair in finite]
+    allowed = tolerance * max(map(abs, reference), default=0.0)
+    gap = max(map(abs, map(sub, reference, other)), default=0.0)
+    return f"numbers differ by {gap:.3g}, where {allowed:.3g} is allowed" if gap > allowed else None
+
+
+def _compare(reference: Tree, other: Tree, tolerance: float) -> str | None:
+    if type(reference) is not type(other):
+        return f"{_name(reference)} against {_name(other)}"
+    if type(reference) is float:
+        return compare_numbers((reference,), (other,), tolerance)
+    if type(reference) is not list:
+        return None if reference == other else f"{_name(reference)} against {_name(other)}"
+    if len(reference) != len(other) or reference[:1] != other[:1]:
+        return f"{_name(reference)} against {_name(other)}"
+    match reference, other:
+        case ["unchecked", _], _:
+            return None
+        case (
+            ["array" | "scalar", str(dtype), shape, memoryview() as first],
+            [_, other_dtype, other_shape, memoryview() as second],
+        ) if dtype in _FLOATS and (dtype, shape) == (other_dtype, other_shape):
+            return (
+                None
+                if bytes(first) == bytes(second)
+                else _compare_floats(dtype, first, second, tolerance)
+            )
+    if all(type(part) is float for part in (*reference[1:], *other[1:])):
+        return compare_numbers(reference[1:], other[1:], tolerance)
+    for pair in zip(reference[1:], other[1:], strict=True):
+        if found := _compare(*pair, tolerance):
+            return found
+    return None
+
+
+def _compare_floats(
+    dtype: str, first: memoryview, second: memoryview, tolerance: float
+) -> str | None:
+    code, least = _FLOATS[dtype]
+    rows = [struct.unpack(f"<{len(x) // struct.calcsize(code)}{code}", x) for x in (first, second)]
+    return compare_numbers(rows[0], rows[1], tolerance and max(tolerance, least))
+
+
+def _name(node: Tree) -> str:
+    if type(node) is list:
+        return f"a {node[0]!s:.20} of {len(node) - 1} parts" if node else "nothing"
+    return f"{len(node)} bytes" if type(node) is memoryview else f"{node!r:.60}"

@@ -1,0 +1,76 @@
+"""The bytes of a value: `LABEL`, the size of a JSON text (32 bits, big-endian), the text, buffers.
+
+In the text, null, booleans, numbers and strings stand for themselves. `{"b": N}` stands for the
+next N bytes of the buffers. An array holds the name of a kind, and then the parts of such a value.
+"""
+
+import json
+import re
+from dataclasses import dataclass
+from typing import Any
+
+LABEL = b"econode/value/1\n"
+DTYPE = re.compile(
+    r"\|b1|\|[iu]1|<[iu][248]|<f[248]|<c(8|16)|(<U|\|S)[1-9][0-9]{0,6}"
+    r"|<[Mm]8(\[[0-9]{0,6}(Y|M|W|D|h|m|s|ms|us|ns)\])?"
+)
+"""The types of the numpy arrays that travel as buffers."""
+
+Tree = Any
+"""None, a bool, an int, a float, a str, a buffer, or a list of a kind's name and further trees."""
+
+
+class InvalidValue(ValueError):
+    """Raised for bytes that are not a value."""
+
+
+class Unsendable(TypeError):
+    """Raised for a value of a type that cannot travel safely."""
+
+
+@dataclass(frozen=True, slots=True)
+class Unchecked:
+    """Marks a part of a function's result that differs from run to run, such as a timing. Checks
+    skip it, and the caller gets `value` itself.
+
+    Attributes:
+        value: The part of the result.
+    """
+
+    value: Any
+
+
+def write_tree(tree: Tree) -> bytes:
+    """Turn a tree into the bytes of a value."""
+    buffers: list[bytes] = []
+
+    def set_aside(buffer: bytes) -> dict[str, int]:
+        buffers.append(buffer)
+        return {"b": len(buffer)}
+
+    text = json.dumps(tree, separators=(",", ":"), default=set_aside).encode()
+    return b"".join([LABEL, len(text).to_bytes(4), text, *buffers])
+
+
+def read_tree(data: bytes) -> Tree:
+    """Turn the bytes of a value into a tree, whose buffers are views. Raises InvalidValue."""
+    if not data.startswith(LABEL):
+        raise InvalidValue(f"expected the label {LABEL!r} first, got {data[: len(LABEL)]!r}")
+    first, view = len(LABEL) + 4, memoryview(data)
+    end = last = first + int.from_bytes(data[len(LABEL) : first])
+
+    def take(entry: dict[str, Any]) -> memoryview:
+        nonlocal end
+        size = entry.get("b")
+        if len(entry) != 1 or type(size) is not int or not 0 <= size <= len(data) - end:
+            raise ValueError("a buffer is not within the bytes")
+        end += size
+        return view[end - size : end]
+
+    try:
+        tree = json.loads(data[first:last].decode("ascii"), object_hook=take)
+    except (ValueError, RecursionError) as error:
+        raise InvalidValue(f"the value's text is damaged: {error}") from None
+    if end != len(data):
+        raise InvalidValue(f"expected a value of {end} bytes, got {len(data)}")
+    return tree

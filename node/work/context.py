@@ -1,0 +1,35 @@
+"""What a run knows beside its input: its buyer, its task's terms, and how to reach files."""
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from crdt.facts.tasks import TaskTerms
+from econode.calling import RunFailed
+from econode.file_list import NamedFile
+
+
+async def _refuse_fetch(file: NamedFile) -> Path:
+    raise RunFailed("refused", f"this run belongs to no task, so it cannot get {file.name}")
+
+
+async def _refuse_keep(path: Path) -> NamedFile:
+    raise RunFailed("refused", f"this run belongs to no task, so it cannot return {path.name}")
+
+
+@dataclass(frozen=True, slots=True)
+class RunContext:
+    """The task that a run belongs to.
+
+    `fetch` returns the path of a read-only copy of a file that the task names; it stays until the
+    task has ended. `keep` stores a file that the run wrote, and may move it away. Both raise
+    RunFailed.
+    """
+
+    buyer: bytes = b""
+    terms: TaskTerms = field(default_factory=TaskTerms)
+    fetch: Callable[[NamedFile], Awaitable[Path]] = _refuse_fetch
+    keep: Callable[[Path], Awaitable[NamedFile]] = _refuse_keep
+
+
+NO_TASK = RunContext()
