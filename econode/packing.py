@@ -19,8 +19,8 @@ FIRST_TASKS = 16
 LIKE_MAX = 16
 """The most tasks that a request for the size of a pack may name."""
 MEASURE_S_MAX, LOOK_S = 2.0, 0.05
-"""How long a batch waits for a first run time before it goes on without packs, and how often it
-asks for one."""
+"""How long a batch waits for a first run time before it opens a single task for each of the
+sellers' slots, and how often it asks for one."""
 GROWTH = 16
 """A batch has at most so many times its finished inputs in progress: whoever stops reading the
 results pays for those."""
@@ -58,7 +58,7 @@ class Packer:
         self._like: deque[str] = deque(maxlen=LIKE_MAX)
         self._ended = self._slots = 0
         self._items = 1
-        self._has_waited = False
+        self._has_waited = self._is_measuring = False
 
     def note_opened(self, task: str) -> None:
         """Record that the batch opened a task."""
@@ -74,7 +74,7 @@ class Packer:
     async def find_room(self, tasks: int, items: int, read: int) -> Room | None:
         """Compute what to open, given the `tasks` in progress, their inputs (`items`), and the
         inputs that were `read` so far. Returns None while a request would not be worth it."""
-        if tasks and not self._fit(tasks, items):
+        if tasks and not self._is_measuring and not self._fit(tasks, items):
             return None
         if self._may_pack and not self._like:
             first = AHEAD if self._total is None else FIRST_TASKS
@@ -91,6 +91,9 @@ class Packer:
         if size < PACK_ITEMS_MIN:
             ahead = AHEAD * self.committees if self._ahead is None else self._ahead
             busy = tasks if self._ahead is None else items
+            if self._is_measuring:  # keep the sellers busy, and the other inputs for packs
+                free = min(ahead - busy, max(FIRST_TASKS, self._slots) - tasks)
+                return Room(free) if free > 0 else None
             return Room(max(1, ahead - busy)) if busy <= ahead // 2 else None
         if self._ahead is None and size < self._items and tasks > packs // 2:
             return None  # these end soon, and the packs after them may be far larger
@@ -110,6 +113,7 @@ class Packer:
                 self._may_pack = False  # a node of a release without packs
                 return
             self._items, self._slots = size["items"], size["slots"]
+            self._is_measuring = size["measuring"] and self._items == 1
             if not size["measuring"] or time.monotonic() >= until_s:
                 return
             await self._caller.sleep(LOOK_S)

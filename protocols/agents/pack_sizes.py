@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from crdt.facts import TaskOpened, TaskTerms
 from econode.pack_format import PACK_BYTES_MAX, PACK_ITEMS_MAX, PACK_ITEMS_MIN, compute_item_bytes
-from protocols.economy.sampling import count_items_min
+from protocols.economy.sampling import compute_bond_at_risk, count_items_min
 from protocols.economy.semantics import WORK_SINCE
 from protocols.economy.state import EconomyState
 from protocols.economy.task_terms import compute_escrow
@@ -27,6 +27,9 @@ then run longer than this."""
 SPOT_RUN_US_MIN = 4_000_000
 """A pack with spot checks aims at SPOT_RUN_US_MAX, and falls to this: it takes more batches than
 another, and only one run."""
+LONG_ITEMS, LONG_RUN_US = 8, 32_000_000
+"""With spot checks, long items share a pack, too: up to so many, and so much work. The least bond
+covers one such task at a time, so its seller idles during each auction and each check."""
 
 
 @dataclass(slots=True)
@@ -72,19 +75,22 @@ def choose_pack_size(
         is_checked = len(able) > 1
     if not able or (terms.verification == "exact" and not is_checked):
         return PackSize(1, 0, "too few agents run packs")
-    slots = sum(
-        min(books.agents[key].slots.get(opened.capability, 1), books.count_awards_max(key))
+    held = {
+        key: min(books.agents[key].slots.get(opened.capability, 1), books.count_awards_max(key))
         for key in able
-    )
-    timed = [each for each in earlier if each.run_us]
+    }
+    slots, timed = sum(held.values()), [each for each in earlier if each.run_us]
     if not timed:
         return PackSize(1, slots, "no run time is known yet", is_measuring=True)
     escrow = compute_escrow(state.parameters, state.committee.n, opened.budget, terms)
-    fewest = 1
+    fewest, covered = 1, slots
     if terms.checks == "spot":
-        bond = min(map(books.get_standing_bond, able)) // SPOT_PACKS_HELD
-        fewest = count_items_min(state.parameters, -(-opened.budget // last.items), bond)
-    bounds = _list_bounds(timed, left, slots, fewest)
+        rules, budget = state.parameters, -(-opened.budget // last.items)
+        bonds = {key: books.get_standing_bond(key) for key in able}
+        fewest = count_items_min(rules, budget, min(bonds.values()) // SPOT_PACKS_HELD)
+        at_risk = max(1, compute_bond_at_risk(rules, budget * LONG_ITEMS, LONG_ITEMS))
+        covered = sum(min(held[key], max(1, bonds[key] // at_risk)) for key in able)
+    bounds = _list_bounds(timed, left, slots, fewest, covered)
     bounds["the free credits"] = credits * last.items // max(1, escrow) // min(slots, 2 * len(able))
     why = min(bounds, key=bounds.__getitem__)
     items = bounds[why] if bounds[why] >= PACK_ITEMS_MIN else 1
@@ -92,9 +98,10 @@ def choose_pack_size(
 
 
 def _list_bounds(
-    timed: Sequence[Measured], left: int | None, slots: int, fewest: int
+    timed: Sequence[Measured], left: int | None, slots: int, fewest: int, covered: int
 ) -> dict[str, int]:
-    """`fewest`: smaller packs need larger bonds than some sellers have."""
+    """`fewest`: smaller packs need larger bonds than some sellers have. `covered`: how many
+    smaller packs the sellers' bonds cover at once."""
     count = sum(each.items for each in timed)
     is_spot = bool(timed[-1].opened.terms.checks)
     run_us, run_us_min = (SPOT_RUN_US_MAX, SPOT_RUN_US_MIN) if is_spot else (RUN_US, RUN_US_MIN)
@@ -103,17 +110,21 @@ def _list_bounds(
         compute_item_bytes(max(each.opened.input_bytes, each.output_bytes), each.items)
         for each in timed
     )
+    long_items = min(LONG_ITEMS, LONG_RUN_US // item_us) if is_spot else 0
     bounds = {
-        "the run time": run_us // item_us,
+        "the run time": max(run_us // item_us, long_items),
         "the few runs that were measured": GROWTH * count,
         "the size of inputs and outputs": PACK_BYTES_MAX // max(1, item_bytes),
         "the deadline": 1_000 * timed[-1].duration_ms // DEADLINE_PARTS // item_us,
         "the largest pack": PACK_ITEMS_MAX,
     }
     if left is not None:
-        bounds["the inputs that are left"] = max(-(-left // slots), run_us_min // item_us)
         if fewest * item_us <= SPOT_RUN_US_MAX:
-            bounds["the inputs that are left"] = max(bounds["the inputs that are left"], fewest)
+            share = max(-(-left // slots), fewest)
+        else:  # once packs fill the queue, single tasks would not end the job sooner
+            is_packed = is_spot and any(each.items > 1 for each in timed)
+            share = max(-(-left // covered), PACK_ITEMS_MIN * is_packed)
+        bounds["the inputs that are left"] = max(share, run_us_min // item_us)
     return bounds
 
 

@@ -24,6 +24,7 @@ from crdt.facts import (
     Unsold,
     Verification,
 )
+from econode.pack_format import compute_item_bytes
 from identity.errors import InvalidBytes
 from protocols.auction import mechanisms
 from protocols.auction.commit_reveal import compute_bid_commitment
@@ -207,19 +208,34 @@ def open_bidding(books: Books) -> None:
     for capability in sorted(books.queue):
         if prices.is_halted(books, capability):
             continue
-        blocked = 0
+        blocked, waiting = 0, set[object]()
         while blocked < BLOCKED_MAX and (tasks := books.queue.get(capability)):
             if len(books.facts) >= facts_max and books.semantics >= WORK_SINCE:
                 return
             task = next(iter(tasks.values()))
-            outcome = (_open_round_by_room if task.under_v5 else _open_round)(books, task)
+            likeness, open_round = (
+                _liken(task),
+                _open_round_by_room if task.under_v5 else _open_round,
+            )
+            outcome = "blocked" if likeness in waiting else open_round(books, task)
             if outcome == "full":
                 break
             if outcome == "blocked":
                 blocked += 1
+                if task.under_v5:
+                    waiting.add(likeness)
                 if blocked >= len(tasks):
                     break
                 tasks.move_to_end(task.number)
+
+
+def _liken(task: Task) -> object:
+    """Equal for queued tasks that the same agents can take. Where one of them finds no bidder, a
+    draw for the next would be in vain."""
+    if task.excluded or task.declined or not task.under_v5:
+        return task.id
+    kib = -(-compute_item_bytes(task.input_bytes, task.items) // 1_024)
+    return task.requester, task.budget, kib, task.verification, task.terms
 
 
 def _open_round(books: Books, task: Task) -> Literal["left", "blocked", "full"]:
