@@ -1,7 +1,7 @@
 # Everything a person or CI does with Econode; `make` lists it. Needs Python 3.11 to 3.14 with venv.
 .SUFFIXES:
 .NOTPARALLEL:
-.PHONY: help setup setup-dev setup-market setup-mcp setup-a2a setup-otel setup-dask setup-scripts example examples-test guest test test-full lint types api-test browser-test check devnet jobs soak chaos bench sim-nightly market-nightly fuzz fuzz-nightly lock debian-test image-test install-test clean alerts-check deploy-check
+.PHONY: help setup setup-dev setup-market setup-mcp setup-a2a setup-otel setup-dask setup-scripts setup-native example examples-test guest test test-full lint types api-test browser-test check devnet jobs soak chaos bench sim-nightly market-nightly fuzz fuzz-nightly lock debian-test image-test install-test clean alerts-check deploy-check
 
 BIN = .venv/bin
 ARGS =
@@ -12,7 +12,7 @@ WORKERS = 3
 PYTEST = $(BIN)/python -m pytest -n $(WORKERS) --dist loadfile
 
 # The extras that .venv has: `make setup` lifts them with the rest, and puts them into a new .venv.
-EXTRAS := $(wildcard $(patsubst %,.venv/%.stamp,market mcp a2a otel dask scripts))
+EXTRAS := $(wildcard $(patsubst %,.venv/%.stamp,market mcp a2a otel dask scripts native))
 
 # What was made by a Python that has gone, or in another folder, is made anew.
 ifneq ($(wildcard .venv/run.stamp),)
@@ -27,7 +27,7 @@ help: ## List these targets
 setup: .venv/project.stamp $(EXTRAS) ## Make .venv with the locked dependencies and the command econode
 	@:
 
-setup-dev: .venv/project.stamp .venv/dev.stamp .venv/mcp.stamp .venv/a2a.stamp .venv/otel.stamp .venv/dask.stamp .venv/scripts.stamp ## The same, with the tools for tests and checks
+setup-dev: .venv/project.stamp .venv/dev.stamp .venv/mcp.stamp .venv/a2a.stamp .venv/otel.stamp .venv/dask.stamp .venv/scripts.stamp .venv/native.stamp ## The same, with the tools for tests and checks
 	@:
 
 setup-market: .venv/project.stamp .venv/market.stamp ## The same as setup, with the solver CP-SAT for auctions of bundles
@@ -46,6 +46,9 @@ setup-dask: .venv/project.stamp .venv/dask.stamp ## The same as setup, with what
 	@:
 
 setup-scripts: .venv/project.stamp .venv/scripts.stamp ## The same as setup, with what runs scripts that come with tasks
+	@:
+
+setup-native: .venv/project.stamp .venv/native.stamp ## The same as setup, with what sends and runs functions with their libraries
 	@:
 
 # Each stamp is written last: an interrupted step leaves none and is done anew.
@@ -82,6 +85,14 @@ setup-scripts: .venv/project.stamp .venv/scripts.stamp ## The same as setup, wit
 	@$(BIN)/python -m node.scripts.prepare
 	@touch $@
 
+.venv/native.stamp: .venv/run.stamp requirements/requirements-native.lock
+	@sh requirements/install.sh native
+	@touch $@
+
+.venv/functions.stamp: .venv/native.stamp requirements/requirements-functions.lock
+	@sh requirements/install.sh functions
+	@touch $@
+
 .venv/examples.stamp: .venv/scripts.stamp requirements/requirements-examples.lock
 	@sh requirements/install.sh examples
 	@touch $@
@@ -103,11 +114,11 @@ test: setup-dev ## Run the quick tests; ARGS="-k word" chooses
 
 .PHONY: test-networks
 test-networks: WORKERS = 2
-test-networks: setup-dev .venv/browser.stamp ## Run the tests of real and simulated networks, the dashboard and the benchmarks
+test-networks: setup-dev .venv/browser.stamp .venv/functions.stamp ## Run the tests of real and simulated networks, the dashboard and the benchmarks
 	@$(PYTEST) -m "not full and networks" $(ARGS)
 
 test-full: WORKERS = 2
-test-full: setup-dev ## Run the tests, the long ones too
+test-full: setup-dev .venv/functions.stamp ## Run the tests, the long ones too
 	@$(PYTEST) $(ARGS)
 
 .PHONY: generate
@@ -143,7 +154,7 @@ example: .venv/examples.stamp ## Run a program of docs/examples on a network of 
 examples-test: setup-dev .venv/examples.stamp ## Test the README's examples, with scikit-learn and Optuna
 	@$(BIN)/python -m pytest tests/system/test_examples.py $(ARGS)
 
-jobs: setup ## Run real jobs on real nodes with defaults alone; ARGS="batch --full"
+jobs: setup .venv/functions.stamp ## Run real jobs on real nodes with defaults alone; ARGS="batch --full"
 	@$(BIN)/econode bench jobs $(ARGS)
 
 soak: setup ## Let real nodes live through an hour of everything; ARGS="--minutes 120"

@@ -41,6 +41,8 @@ compile requirements-docs "$@"
 compile requirements-dask "$@"
 compile build "$@"
 compile lock-tool "$@"
+compile requirements-native "$@"
+compile requirements-functions "$@"
 compile installers "$@"
 
 # pipx refuses an environment that lacks any package which libp2p declares, and pip takes no source

@@ -205,7 +205,7 @@ def test_the_build_is_pinned_as_in_the_input_file():
     assert _pins("build.in") == set(_pyproject()["build-system"]["requires"])
 
 
-@pytest.mark.parametrize("extra", [None, "market", "mcp", "a2a", "otel", "dask"])
+@pytest.mark.parametrize("extra", [None, "market", "mcp", "a2a", "otel", "dask", "native"])
 def test_locked_versions_lie_within_the_ranges(extra):
     project = _pyproject()["project"]
     ranges = project["optional-dependencies"][extra] if extra else project["dependencies"]

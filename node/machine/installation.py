@@ -18,6 +18,7 @@ EXTRAS = {
     "otel": ["opentelemetry-sdk>=1.45,<2", "opentelemetry-exporter-otlp-proto-http>=1.45,<2"],
     "dask": ["distributed>=2026.11,<2028"],
     "scripts": ["wasmtime==51.0.0"],
+    "native": ["uv>=0.13,<1", "cloudpickle>=3.1,<4"],
 }
 """As in pyproject.toml, which an installation does not have; a test compares them."""
 _COMPARE = {">=": operator.ge, "<": operator.lt, "==": operator.eq}

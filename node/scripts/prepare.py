@@ -14,6 +14,8 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from econode.cache_folder import CACHE_VARIABLE as CACHE_VARIABLE
+from econode.cache_folder import find_cache as find_cache
 from node.logger.lines import about
 from node.machine.installation import check_extra, make_command
 from node.problem import Problem
@@ -26,21 +28,11 @@ if TYPE_CHECKING:
 logger = logging.getLogger("econode.agent")
 
 COMPILE_S_MAX = 600
-CACHE_VARIABLE = "ECONODE_CACHE"
-"""Tells a worker, whose home is a folder of its own, where this user's cache is."""
 PREFIX = "guest-"
 """Earlier releases call their files `python-*`, and remove all others of that name."""
 _CANNOT = "cannot-run-scripts"
 _in_use: dict[Path, int] = {}
 """Shared locks, held until this process ends: other releases leave such files alone."""
-
-
-def find_cache() -> Path:
-    """What can be made anew, for all nodes of this user. Not absolute where the system knows of no
-    home, as in some containers: then there is no such place."""
-    if told := os.environ.get(CACHE_VARIABLE):
-        return Path(told)
-    return Path(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")) / "econode"
 
 
 def get_compiled_path() -> Path:

@@ -1,0 +1,107 @@
+"""Makes commands for `uv` that use this machine's package index and take only wheels.
+
+uv reads its own settings. If they name no index, those of pip are passed on to it.
+"""
+
+import configparser
+import os
+import platform
+import sys
+import tomllib
+from contextlib import suppress
+from pathlib import Path
+
+from econode.errors import Error
+
+PYTHON = "{}.{}".format(*sys.version_info)
+MACHINE = {"arm64": "aarch64"}.get(platform.machine(), platform.machine())
+GLIBC_MIN = (2, 28)
+"""Wheels are chosen for this C library, so that all machines choose the same ones."""
+FOLDER = "/"
+"""uv runs here: it would obey a `uv.toml` in its working folder or above."""
+
+_UV_KEYS = ("index", "default-index", "index-url", "extra-index-url", "find-links", "no-index")
+_FROM_PIP = {
+    "index-url": "UV_DEFAULT_INDEX",
+    "extra-index-url": "UV_INDEX",
+    "find-links": "UV_FIND_LINKS",
+    "trusted-host": "UV_INSECURE_HOST",
+}
+_NOT_PASSED = frozenset(
+    {
+        *("UV_CONSTRAINT", "UV_OVERRIDE", "UV_EXCLUDE", "UV_COMPILE_BYTECODE", "UV_PYTHON"),
+        *("UV_REQUIRE_HASHES", "UV_NO_VERIFY_HASHES", "UV_WORKING_DIR", "UV_PROJECT"),
+    }
+)
+"""Settings for the user's own projects, which would change what is locked or installed."""
+
+
+def make_command(verb: str) -> tuple[list[str], dict[str, str]]:
+    """The start of the command `uv pip VERB`, and its environment. Raises Error without uv."""
+    try:
+        from uv import find_uv_bin
+
+        program = find_uv_bin()
+    except (ImportError, FileNotFoundError):
+        raise Error(
+            "not-installed",
+            "the extra `native` is not installed: functions that travel with their packages need"
+            " uv and cloudpickle",
+            remedy="make setup-native, or: pip install uv cloudpickle",
+        ) from None
+    command = [program, "pip", verb, "--quiet", "--color=never", "--no-python-downloads"]
+    command += ["--only-binary=:all:", "--no-sources", f"--python={sys.executable}"]
+    command += [f"--python-version={PYTHON}"]
+    command += ["--python-platform={}-manylinux_{}_{}".format(MACHINE, *GLIBC_MIN)]
+    environment = {key: value for key, value in os.environ.items() if key not in _NOT_PASSED}
+    pip = _read_pip_settings()
+    if "cert" in pip:
+        environment.setdefault("SSL_CERT_FILE", pip["cert"])
+    if not _has_own_index():
+        environment.setdefault("UV_INDEX_STRATEGY", "unsafe-best-match")  # as pip chooses
+        for key in _FROM_PIP.keys() & pip.keys():
+            separator = "," if key == "find-links" else " "
+            environment.setdefault(_FROM_PIP[key], separator.join(pip[key].split()))
+        if pip.get("no-index", "").lower() in ("1", "true", "yes", "on"):
+            command.append("--no-index")
+    return command, environment
+
+
+def _list_config_folders() -> list[Path]:
+    """The system's and the user's, of which later ones take precedence."""
+    shared = (os.environ.get("XDG_CONFIG_DIRS") or "/etc/xdg").split(":")
+    own = os.environ.get("XDG_CONFIG_HOME") or os.path.expanduser("~/.config")
+    return [*map(Path, shared), Path("/etc"), Path(own)]
+
+
+def _has_own_index() -> bool:
+    if any(os.environ.get(f"UV_{key.upper().replace('-', '_')}") for key in _UV_KEYS):
+        return True
+    paths = [folder / "uv" / "uv.toml" for folder in _list_config_folders()]
+    if told := os.environ.get("UV_CONFIG_FILE"):
+        paths = [Path(told)]
+    for path in paths:
+        with suppress(OSError, ValueError):  # uv itself reports a damaged file
+            settings = tomllib.loads(path.read_text())
+            if {*settings, *settings.get("pip", ())}.intersection(_UV_KEYS):
+                return True
+    return False
+
+
+def _read_pip_settings() -> dict[str, str]:
+    *system, own = _list_config_folders()
+    paths = [*(each / "pip" / "pip.conf" for each in system), Path("/etc/pip.conf")]
+    paths += [Path(os.path.expanduser("~/.pip/pip.conf")), own / "pip" / "pip.conf"]
+    paths += [Path(sys.prefix, "pip.conf")]
+    if told := os.environ.get("PIP_CONFIG_FILE"):
+        paths = [] if told == os.devnull else [*paths, Path(told)]
+    parser = configparser.RawConfigParser()
+    try:
+        parser.read(paths)
+    except (configparser.Error, UnicodeError) as error:
+        detail = f"pip's settings cannot be read: {str(error).splitlines()[0]}"
+        raise Error("invalid-config", detail, remedy="see `pip config debug`") from None
+    sections = filter(parser.has_section, ("global", "install"))
+    pairs = [pair for section in sections for pair in parser.items(section)]
+    pairs += [(key[4:], value) for key, value in os.environ.items() if key.startswith("PIP_")]
+    return {key.lower().replace("_", "-"): value for key, value in pairs if value}
