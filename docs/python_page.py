@@ -41,6 +41,7 @@ each, and the [API reference](reference-api.md) lists their keys.
 SECTIONS = {
     "Connecting": ["econode.connect", "econode.connection.Connection"],
     "The client": ["econode.async_node.AsyncNode", "econode.node.Node"],
+    "Running your own functions": ["econode.Executor", "econode.Unchecked"],
     "Offering functions": ["econode.capability", "econode.offering.Capability", "econode.progress"],
     "Actors": ["econode.Actor", "econode.actor.ActorRef", "econode.actor.ActorMethod"],
     "Proofs": ["econode.check_proof"],
@@ -52,13 +53,14 @@ SECTIONS = {
         "econode.Refused",
         "econode.TaskFailed",
         "econode.InputRejected",
+        "econode.FunctionFailed",
         "econode.GraphFailed",
         "econode.ActorFailed",
         "econode.LeaseLost",
     ],
 }
 INTERNAL = {
-    "Connection": {"asker"},
+    "Connection": {"asker", "copy"},
     "Lease": {"pause_s", "take", "renew", "conclude", "release"},
 }
 """Members of public classes that only the client itself uses."""

@@ -12,12 +12,14 @@ public API; everything else in this package is internal.
 
 import os
 import sys
+from importlib import import_module
 from typing import TYPE_CHECKING
 
 from econode.actor import Actor
 from econode.errors import (
     ActorFailed,
     Error,
+    FunctionFailed,
     GraphFailed,
     InputRejected,
     LeaseLost,
@@ -34,11 +36,18 @@ if TYPE_CHECKING:
 
     from econode.connection import Connection
     from econode.offering import capability
+    from econode.pool.executor import Executor
+    from econode.values import Unchecked
+
+_LAZY = {"capability": "offering", "Executor": "pool.executor", "Unchecked": "values"}
+"""The modules of the names that are imported on first use, so that `import econode` stays fast."""
 
 __all__ = [
     "Actor",
     "ActorFailed",
     "Error",
+    "Executor",
+    "FunctionFailed",
     "GraphFailed",
     "InputRejected",
     "LeaseLost",
@@ -46,6 +55,7 @@ __all__ = [
     "NotRunning",
     "Refused",
     "TaskFailed",
+    "Unchecked",
     "capability",
     "check_proof",
     "connect",
@@ -87,12 +97,9 @@ def connect(
 
 
 def __getattr__(name: str) -> object:
-    """Import `capability` on first use, so that `import econode` stays fast."""
-    if name == "capability":
-        from econode.offering import capability
-
-        return capability
-    raise AttributeError(f"module 'econode' has no attribute {name!r}")
+    if name not in _LAZY:
+        raise AttributeError(f"module 'econode' has no attribute {name!r}")
+    return getattr(import_module(f"econode.{_LAZY[name]}"), name)
 
 
 class _FormerGateways:

@@ -129,12 +129,20 @@ class Feeder(Generic[T]):
         """The log position at which the first tasks were opened; their events come after it."""
         self.starts: dict[str, int] = {}
         """That position in each committee that has tasks; "" is the connection's committee."""
+        self.reserve_max: int | None = None
+        """The most credits that the next request may reserve."""
+        self.opened: Any = None
+        """The node's response to the last request that opened tasks."""
         self.is_split = False
         """Whether the node has left tasks of the last request for another committee."""
 
     @property
     def has_more(self) -> bool:
         return bool(self._stored or self._again) or not self._is_read
+
+    def read_on(self) -> None:
+        """Ask the inputs' iterator again, although it has ended before."""
+        self._is_read = False
 
     def put_back(self, inputs: Sequence[Item[T]]) -> None:
         """Queue inputs again whose shared task (a pack) was refused or gave them no result. They go
@@ -156,7 +164,7 @@ class Feeder(Generic[T]):
                 return faulty
         part, self.is_split = list(self._stored)[: room.tasks], False
         try:
-            done = await self._open(part)
+            done = self.opened = await self._open(part)
         except Refused as refused:
             return self._note_refusal(refused, part)
         self._absence.end()
@@ -242,6 +250,8 @@ class Feeder(Generic[T]):
             for parcel in part
         ]
         body = {**self._request, "tasks": tasks, "paced": True}
+        if self.reserve_max is not None:
+            body["reserve_max"] = self.reserve_max
         key = None if self._key is None else f"{self._key}.{part[0].inputs[0].number}"
         try:
             return await self._caller.ask_json(

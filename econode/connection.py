@@ -3,6 +3,7 @@
 import hashlib
 import os
 from collections.abc import Generator
+from copy import copy
 from functools import cached_property
 from ssl import SSLContext
 from typing import Any
@@ -57,6 +58,14 @@ class Connection(Node):
         """A hash of the API token passed to `connect`. It identifies the user of this connection
         without exposing the token."""
         return hashlib.sha256((self._place.token or "").encode()).digest()
+
+    def copy(self) -> "Connection":
+        """Return a client of the same node that shares no HTTP connections with this one."""
+        other = copy(self)
+        other._entered = []
+        for cached in ("_caller", "_node"):
+            vars(other).pop(cached, None)
+        return other
 
     def close(self) -> None:
         """Close the HTTP connections opened by calls outside a `with` block."""

@@ -103,6 +103,18 @@ class InputRejected(TaskFailed):
         self.code = code
 
 
+class FunctionFailed(Error):
+    """A function that an `Executor` ran has raised an exception that is no builtin one, or gave no
+    result that can be read. The traceback is the exception's `__cause__`.
+
+    Args:
+        detail: The exception's type and message, or the reason why there is no result.
+    """
+
+    def __init__(self, detail: str) -> None:
+        super().__init__("function-failed", detail)
+
+
 class LeaseLost(Error):
     """A program lost its lease (the expiring claim on a lock, a leadership or a one-time job) while
     it was still working.

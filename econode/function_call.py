@@ -5,8 +5,8 @@ pickled function, and the files that the call reads. Its body is the pickle of t
 the keyword arguments. The function finds each file at `locate(file)`, below its working folder.
 
 The result is a list of the files that the function returned. Its body is a value of
-`econode.values`: `(RETURNED, value)` or `(RAISED, module, type, message, traceback)`. The module
-needs only the standard library.
+`econode.values`: `(RETURNED, value)` or `(RAISED, type, builtin base type, message, traceback)`.
+The module needs only the standard library.
 """
 
 import pickle
@@ -19,6 +19,8 @@ from econode import values
 from econode.file_list import FILES_MAX, NamedFile, check_name
 
 CAPABILITY = "native"
+TOLERANCE = 1e-9
+"""The default share by which the floats of two runs may differ."""
 RETURNED, RAISED = "returned", "raised"
 SHARED_FOLDER = ".shared"
 _TEXT_CHARS_MAX = 20_000
@@ -79,4 +81,5 @@ def _encode_error(error: BaseException) -> bytes:
     except Exception:
         message = ""
     texts = message[:_TEXT_CHARS_MAX], "".join(lines)[-_TEXT_CHARS_MAX:]
-    return values.encode((RAISED, kind.__module__, kind.__name__, *map(values.Unchecked, texts)))
+    base = next(each.__name__ for each in kind.__mro__ if each.__module__ == "builtins")
+    return values.encode((RAISED, kind.__name__, base, *map(values.Unchecked, texts)))

@@ -215,6 +215,7 @@ class TaskBatch(Answer, frozen=True, forbid_unknown_fields=True):
 
     A request opens all of its tasks or none. If it is `paced`, it opens as many of the first ones
     as the free credits cover; the problem must-wait means that running tasks must end first.
+    `reserve_max` limits what those tasks and their fees reserve together.
     """
 
     tasks: Annotated[
@@ -224,6 +225,7 @@ class TaskBatch(Answer, frozen=True, forbid_unknown_fields=True):
     duration_ms: Positive | None = None
     options: TaskOptions = PLAIN
     paced: bool = False
+    reserve_max: Annotated[int, msgspec.Meta(ge=0, le=U63_MAX)] | None = None
 
 
 class TasksSubmitted(Answer, frozen=True):
@@ -231,12 +233,15 @@ class TasksSubmitted(Answer, frozen=True):
 
     The tasks end in log entries after `position`. `notes` explain which capability was chosen if
     several have the same name. `committee` names that of the tasks if the node chose among several.
+    `reserved` is the most that each task can cost; `fees` for the request and its keys come on top.
     """
 
     tasks: tuple[str, ...]
     position: int
     notes: tuple[str, ...] = ()
     committee: str | None = None
+    reserved: tuple[int, ...] = ()
+    fees: int = 0
 
 
 class BlobStored(Answer, frozen=True):
@@ -298,7 +303,8 @@ class Task(Answer, frozen=True):
     waiting_until_ms: int | None = None
     """When the wait ends, if known."""
     paid: int | None = None
-    """The total cost of an ended task, including verification; set by the history routes."""
+    """The total cost of an ended task, including verification; set by the history routes, or
+    if `paid` is asked for."""
     checked: bool | None = None
     """Whether anybody other than the executor has verified the result; None until there is a
     result."""

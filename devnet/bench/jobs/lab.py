@@ -38,8 +38,9 @@ class Lab:
         self.sellers: dict[str, NodeProcess] = {}
         self.peer_ids: dict[str, str] = {}
 
-    def found(self) -> None:
-        """Make the homes and the genesis, and start the nodes. Raises Problem."""
+    def found(self, configure: "Callable[[Lab], None] | None" = None) -> None:
+        """Make the homes and the genesis, `configure` the homes, and start the nodes. Raises
+        Problem."""
         founder, *others = self.names
         lines = {}
         for name, port in zip(self.names, choose_ports(len(self.names)), strict=True):
@@ -51,6 +52,8 @@ class Lab:
             self.type(founder, "genesis", "add", lines[name])
         for name in others:
             self.type(name, "init", "--genesis", str(self.folder / founder / "genesis.json"))
+        if configure is not None:
+            configure(self)
         for name in self.names:
             self.start(name)
         for name in self.names:
@@ -148,11 +151,13 @@ class Lab:
 
 
 @contextlib.contextmanager
-def open_lab(names: Sequence[str], directory: Path | None) -> Iterator[Lab]:
+def open_lab(
+    names: Sequence[str], directory: Path | None, configure: Callable[[Lab], None] | None = None
+) -> Iterator[Lab]:
     """A running network in a temporary folder. Raises Problem."""
     with (
         tempfile.TemporaryDirectory(prefix="econode-jobs-", dir=directory) as folder,
         contextlib.closing(Lab(Path(folder), names)) as lab,
     ):
-        lab.found()
+        lab.found(configure)
         yield lab

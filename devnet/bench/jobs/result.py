@@ -23,6 +23,10 @@ class Part(msgspec.Struct, frozen=True, kw_only=True):
     burned: int
     faults: tuple[str, ...] = ()
 
+    def retime(self, name: str, seconds: float) -> "Part":
+        """The same work, as another system did it."""
+        return msgspec.structs.replace(self, name=name, seconds=seconds, cost=0, faults=())
+
     def add_fault(self, fault: str) -> "Part":
         return msgspec.structs.replace(self, faults=(*self.faults, fault))
 

@@ -11,7 +11,7 @@ import os
 import runpy
 import sys
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from pathlib import Path
 from statistics import median
@@ -108,11 +108,18 @@ def _measure_ray(scale: float) -> dict[str, float]:
     return _measure(lambda work, inputs: ray.get([remote.remote(work, x) for x in inputs]), scale)
 
 
-def _measure_dask(scale: float) -> dict[str, float]:
+@contextlib.contextmanager
+def open_dask() -> Iterator[Map]:
+    """A Dask cluster on this machine, with a worker for each core."""
     distributed = importlib.import_module("distributed")
     settings = {"host": "127.0.0.1", "dashboard_address": None, "threads_per_worker": 1}
     with distributed.LocalCluster(**settings) as cluster, distributed.Client(cluster) as client:
-        return _measure(lambda work, xs: client.gather(client.map(work, xs, pure=False)), scale)
+        yield lambda work, inputs: client.gather(client.map(work, inputs, pure=False))
+
+
+def _measure_dask(scale: float) -> dict[str, float]:
+    with open_dask() as run:
+        return _measure(run, scale)
 
 
 if __name__ == "__main__":

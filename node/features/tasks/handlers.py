@@ -63,7 +63,11 @@ class TaskHandlers(Handlers):
 
     @handles(routes.SHOW)
     async def _show(
-        self, prefix: TaskName, proof: Proof = False, committee: CommitteeName = MAIN_COMMITTEE
+        self,
+        prefix: TaskName,
+        proof: Proof = False,
+        committee: CommitteeName = MAIN_COMMITTEE,
+        paid: Annotated[bool, Query(description="Whether to say what an ended task cost.")] = False,
     ) -> Response:
         """Get the state and details of one task.
 
@@ -72,6 +76,8 @@ class TaskHandlers(Handlers):
         found = await self._node.spreading.locate(committee, prefix)
         node = self._node.at(found)
         task = await node.task(prefix.lower())
+        if paid:
+            task = replace(task, paid=await node.read_cost(prefix.lower()))
         if proof:
             return answer(
                 await self._node.proofs.prove(node.get_id(), "task", split_id(task.id)[0])

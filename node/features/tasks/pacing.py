@@ -10,6 +10,7 @@ from node.grants.costs import compute_task_most
 from node.grants.purse import ASKER, Asker
 from node.place import Place
 from node.problem import Problem
+from node.schemas.service import TaskBatch
 from protocols.agents.keys import sum_key_fees
 from protocols.economy.operations.operation import TaskSpec
 
@@ -67,6 +68,19 @@ def take_affordable(
             break
         taken.append(spec)
     return taken
+
+
+def take_reservable(place: Place, specs: Sequence[TaskSpec], wanted: TaskBatch) -> list[TaskSpec]:
+    """The first tasks that the request's `reserve_max` covers; all of them unless it is paced.
+    Problem: limit-reached."""
+    most, fee = wanted.reserve_max or 0, place.chain.state.parameters.operation_fee
+    first = fee + wanted.options.pool
+    sums = list(accumulate((compute_task_most(place, spec) for spec in specs), initial=first))[1:]
+    needed = sums[0] if wanted.paced and not wanted.options.pool else sums[-1]
+    if needed > most:
+        detail = f"the next work reserves {needed} credits, and {most} are left of the job's budget"
+        raise Problem("limit-reached", detail, remedy="raise the budget", status=409)
+    return [spec for spec, total in zip(specs, sums, strict=True) if total <= most]
 
 
 def check_key_fees(

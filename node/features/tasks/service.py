@@ -12,12 +12,19 @@ from node.features.tasks.descriptions import describe_task, explain_no_result
 from node.features.tasks.failures import Failures
 from node.features.tasks.items import Items, check_number, split_id
 from node.features.tasks.logs import read_task_log
-from node.features.tasks.pacing import Promise, check_key_fees, promising, take_affordable
+from node.features.tasks.pacing import (
+    Promise,
+    check_key_fees,
+    promising,
+    take_affordable,
+    take_reservable,
+)
 from node.features.tasks.run_times import RunTimes
 from node.features.tasks.schemas import PackSize, Rejections, TaskLog
 from node.features.tasks.specs import list_cuts, list_notes, make_specs
 from node.features.tasks.waits import Waits
 from node.ledger.file import explain_absence
+from node.ledger.history import read_cost
 from node.place import Place
 from node.problem import Problem
 from node.replication.blob_store import BlobAbsent, StoreFull
@@ -28,6 +35,7 @@ from node.schemas.refusals import explain_reason
 from node.schemas.task_options import TaskState
 from node.services import once
 from node.services.orders import order
+from protocols.agents.keys import compute_key_fees
 from protocols.economy.model import Task, compute_task_id
 from protocols.economy.operations.operation import (
     OpenTasks,
@@ -61,6 +69,8 @@ class TaskService:
         too-dear, insufficient-credits, must-wait; then none of them was opened."""
         notes = list_notes(self._place, wanted)
         specs = await make_specs(self._place, wanted)
+        if wanted.reserve_max is not None:
+            specs = take_reservable(self._place, specs, wanted)
         if not once.is_repeated():
             if wanted.paced and not wanted.options.pool:
                 specs = take_affordable(self._place, specs, self._promises)
@@ -92,9 +102,13 @@ class TaskService:
             compute_task_id(node.network, place.id, node.key.public, nonce, i).hex()
             for i in range(len(wanted.tasks))
         ]
-        opened = {f.task.hex() for f in ordered.facts if isinstance(f, facts.TaskOpened)}
+        found = {f.task.hex(): f for f in ordered.facts if isinstance(f, facts.TaskOpened)}
+        opened, state = [found[task] for task in ids if task in found], place.chain.state
         return service.TasksSubmitted(
-            tasks=tuple(task for task in ids if task in opened),
+            tasks=tuple(each.task.hex() for each in opened),
+            reserved=tuple(sum(move.amount for move in each.moves) for each in opened),
+            fees=state.parameters.operation_fee
+            + sum(compute_key_fees(state, x.terms) for x in opened),
             position=ordered.position,
             notes=notes,
         )
@@ -121,6 +135,13 @@ class TaskService:
         await self._failures.explain(row)
         task = describe_task(row, self._waits)
         return task if number is None else await self._items.describe(row, task, number)
+
+    async def read_cost(self, prefix: str) -> int | None:
+        """What a task that has ended cost its requester; for an item, what its pack did."""
+        row, path = await self._find_task(prefix), self._node.home.ledger_path
+        if row.ended_ms is None:
+            return None
+        return await trio.to_thread.run_sync(read_cost, path, self._committee, row)
 
     async def list_items(self, prefix: str) -> list[service.Task]:
         """Problems: not-found, ambiguous, and those of fetching a result."""

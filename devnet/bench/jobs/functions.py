@@ -1,0 +1,171 @@
+"""The jobs `data` and `search`: three owners offer `native`, and a fourth runs its own functions,
+with pandas and scikit-learn, through `econode.Executor`."""
+
+import importlib
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Any
+
+import econode
+from devnet.bench.jobs.batch import NAMES, SELLERS, Progress, read_free
+from devnet.bench.jobs.lab import Lab, open_lab
+from devnet.bench.jobs.result import Part
+from devnet.bench.work import others
+from econode import values
+from econode.function_call import CAPABILITY, TOLERANCE
+from node.machine.size import count_cores
+from node.problem import Problem
+
+DASK_RATIO_MAX = 1.3 * 1.15
+"""The time for short calls over Dask's, in the full form: the goal, and the noise of a machine."""
+_ROW_BYTES = 16
+
+
+def station_mean(table: Path, station: int) -> Any:
+    import pandas
+
+    readings = pandas.read_parquet(table, filters=[("station", "==", station)])
+    return readings.groupby(readings["time"].dt.hour)["celsius"].agg(["mean", "std"])
+
+
+def run_data(full: bool, directory: Path | None, progress: Progress) -> Iterator[Part]:
+    """Raises Problem where the network does not come up."""
+    with _open_lab(directory, progress, "pandas", "pyarrow") as lab:
+        stations, size = (200, 500_000_000) if full else (60, 30_000_000)
+        progress(f"data: writing {size // 1_000_000} MB, and running {stations} calls here alone")
+        path = _write_readings(lab.folder / "readings.parquet", stations, size)
+        expected, alone_s = _time(lambda: [station_mean(path, each) for each in range(stations)])
+
+        def on_network(pool: econode.Executor) -> list[Any]:
+            table = pool.share(path)
+            return list(pool.map(station_mean, [table] * stations, range(stations)))
+
+        progress(f"data: {stations} calls")
+        least_s = alone_s / count_cores()
+        yield _run(lab, "data", "pandas", on_network, expected, least_s, packages=["pandas"])
+        yield from _run_short(lab, full, progress)
+
+
+def _run_short(lab: Lab, full: bool, progress: Progress) -> Iterator[Part]:
+    """What a call costs beside its work, without the own machine."""
+    count = others.BUSY_ITEMS if full else others.BUSY_ITEMS // 20
+    for name, size in (("cold start", 1), ("warm start", 1), ("short calls", count)):
+        progress(f"data, {name}: {size} calls of {others.BUSY_S} s")
+        inputs, least_s = others.make_inputs(size), others.BUSY_S * max(1, size / count_cores())
+
+        def on_network(pool: econode.Executor, inputs: list[bytes] = inputs) -> list[Any]:
+            return list(pool.map(others.busy, inputs))
+
+        part = _run(lab, "data", name, on_network, inputs, least_s, local=0)
+        if full and size > 1:
+            dask_s = _time_dask(inputs)
+            if part.seconds > DASK_RATIO_MAX * dask_s:
+                part = part.add_fault(f"{part.seconds / dask_s:.2f} times as long as on Dask")
+            yield part.retime("the same on Dask", dask_s)
+        yield part
+
+
+def run_search(full: bool, directory: Path | None, progress: Progress) -> Iterator[Part]:
+    """Raises Problem where the network does not come up."""
+    with _open_lab(directory, progress, "sklearn") as lab:
+        digits = importlib.import_module("sklearn.datasets").load_digits(return_X_y=True)
+        steps = 8 if full else 3
+        grid = {"C": [2.0**n for n in range(steps)], "gamma": [4.0**-n / 200 for n in range(steps)]}
+
+        def search(n_jobs: int | None) -> list[Any]:
+            model = importlib.import_module("sklearn.svm").SVC()
+            selection = importlib.import_module("sklearn.model_selection")
+            found = selection.GridSearchCV(model, grid, n_jobs=n_jobs).fit(*digits).cv_results_
+            return [score for fold in range(5) for score in found[f"split{fold}_test_score"]]
+
+        def on_network(pool: econode.Executor) -> list[Any]:
+            with pool.joblib():
+                return search(-1)
+
+        progress(f"search: {5 * steps**2} fits, here alone and then on the network")
+        expected, alone_s = _time(lambda: search(None))
+        yield _run(lab, "search", "digits", on_network, expected, alone_s / count_cores())
+
+
+@contextmanager
+def _open_lab(directory: Path | None, progress: Progress, *modules: str) -> Iterator[Lab]:
+    if missing := [name for name in ("cloudpickle", "uv", *modules) if not find_spec(name)]:
+        remedy = "run `make jobs` in a clone, or install them"
+        raise Problem("bench-jobs", f"this job needs {', '.join(missing)}", remedy=remedy)
+    progress("founding a network of four")
+
+    def offer(lab: Lab) -> None:
+        for name in SELLERS:
+            lab.type(name, "config", "offer", CAPABILITY, "--buyers", lab.peer_ids[NAMES[0]])
+
+    with open_lab(NAMES, directory, offer) as lab:
+        lab.wait_offers(len(SELLERS))
+        yield lab
+
+
+def _run(
+    lab: Lab,
+    job: str,
+    name: str,
+    work: Callable[[econode.Executor], list[Any]],
+    expected: Sequence[Any],
+    least_s: float,
+    **options: Any,
+) -> Part:
+    """The results must equal the `expected` ones within the default tolerance."""
+    burned, node = lab.count_burned(), lab.connect()
+    free, began_s = read_free(lab, node), time.monotonic()
+    with econode.Executor(node=node, **options) as pool:
+        found = work(pool)
+    seconds, cost = time.monotonic() - began_s, free - read_free(lab, node)
+    node.close()
+    pairs = (map(values.encode, pair) for pair in zip(expected, found, strict=True))
+    differences = (values.find_difference(first, second, TOLERANCE) for first, second in pairs)
+    wrong = [f"result {at}: {text}" for at, text in enumerate(differences) if text]
+    faults, burned = wrong[:3], lab.count_burned() - burned
+    if burned:
+        faults.append(f"{burned} credits burned")
+    if not pool.spent:
+        faults.append("the network ran none of the calls")
+    return Part(
+        job=job,
+        name=name,
+        tasks=len(found),
+        seconds=seconds,
+        least_s=least_s,
+        cost=cost,
+        price_max=0,
+        rejected=0,
+        failed=len(wrong),
+        burned=burned,
+        faults=tuple(faults),
+    )
+
+
+def _write_readings(path: Path, stations: int, size_bytes: int) -> Path:
+    """Random readings, with a row group for each station."""
+    numpy, arrow = importlib.import_module("numpy"), importlib.import_module("pyarrow")
+    rows, random = size_bytes // stations // _ROW_BYTES, numpy.random.default_rng(1)
+    schema = arrow.schema({"station": "int32", "time": "timestamp[ns]", "celsius": "float64"})
+    with importlib.import_module("pyarrow.parquet").ParquetWriter(path, schema) as writer:
+        for station in range(stations):
+            times = random.integers(1 << 60, size=rows).astype("datetime64[ns]")
+            columns = [numpy.full(rows, station, "int32"), times, random.normal(12, 8, rows)]
+            writer.write_table(arrow.table(columns, schema=schema))
+    return path
+
+
+def _time_dask(inputs: Sequence[bytes]) -> float:
+    if not find_spec("distributed"):
+        raise Problem("bench-jobs", "the full job needs Dask", remedy="run `make setup-dask`")
+    with others.open_dask() as run:
+        run(others.busy, others.make_inputs(16))  # starts the workers
+        return _time(lambda: run(others.busy, inputs))[1]
+
+
+def _time(work: Callable[[], Any]) -> tuple[Any, float]:
+    began_s = time.monotonic()
+    return work(), time.monotonic() - began_s

@@ -1,0 +1,116 @@
+"""Keeps this user's earlier results of functions, and the tasks that are still working on some.
+
+The key of a call is the digest of its input, which names the environment, the code and the files.
+"""
+
+import hashlib
+import json
+import shutil
+import sqlite3
+import threading
+import time
+from pathlib import Path
+from typing import NamedTuple
+
+from econode.errors import Error
+from econode.pool.calls import OWN, Call, Outcome
+
+UNUSED_SECONDS_MAX = 30 * 86_400
+STRENGTHS = {"spot": 1, "all": 2, OWN: 3}
+"""A result is used again only if its checks were at least as strong as those that are asked for."""
+_SCHEMA = """
+PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL;
+CREATE TABLE IF NOT EXISTS calls (
+    key BLOB PRIMARY KEY, checks TEXT NOT NULL, tolerance REAL NOT NULL, used_s INTEGER NOT NULL,
+    task TEXT NOT NULL, number INTEGER NOT NULL, count INTEGER NOT NULL, files TEXT, body BLOB
+);
+"""
+
+
+class Placed(NamedTuple):
+    """The task that holds a call, the call's number in it, and the number of its calls."""
+
+    task: str
+    number: int
+    count: int  # type: ignore[assignment]
+
+
+class Cache:
+    """The cache in `folder`, for an Executor that asks for these `checks` and this `tolerance`."""
+
+    def __init__(self, folder: Path, checks: str, tolerance: float) -> None:
+        self._folder, self._checks, self._tolerance = folder, checks, tolerance
+        self._lock = threading.Lock()
+        try:
+            folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+            self._db = sqlite3.connect(
+                folder / "calls.sqlite3", 60, isolation_level=None, check_same_thread=False
+            )
+            self._db.executescript(_SCHEMA)
+            oldest_s = time.time() - UNUSED_SECONDS_MAX
+            for (key,) in self._ask(
+                "SELECT key FROM calls WHERE used_s < ? AND files != '[]'", oldest_s
+            ):
+                shutil.rmtree(folder / key.hex(), ignore_errors=True)
+            self._ask("DELETE FROM calls WHERE used_s < ?", oldest_s)
+        except (OSError, sqlite3.Error) as error:
+            detail = f"the cache of results cannot be opened: {error}"
+            raise Error("cache-unusable", detail, str(folder), "delete the folder") from None
+
+    def find(self, call: Call) -> Outcome | Placed | None:
+        """Return the call's earlier outcome, or else the task that was opened for it. The files of
+        the outcome are the cache's own."""
+        key = _make_key(call)
+        columns = "checks, tolerance, task, number, count, files, body"
+        rows = self._ask(f"SELECT {columns} FROM calls WHERE key = ?", key)
+        for checks, tolerance, task, number, count, names, body in rows:
+            is_weaker = STRENGTHS.get(checks, 0) < STRENGTHS[self._checks]
+            if is_weaker or (checks != OWN and tolerance > self._tolerance):
+                return None
+            if body is None:
+                return Placed(task, number, count)
+            files = [self._locate(key, *each) for each in enumerate(json.loads(names))]
+            if all(each.is_file() for each in files):
+                self._ask("UPDATE calls SET used_s = ? WHERE key = ?", int(time.time()), key)
+                return Outcome(body, files, checks, task)
+        return None
+
+    def note_placed(self, call: Call, placed: Placed) -> None:
+        """Record the task that is paid for the call, in case this program ends before it."""
+        self._write(call, self._checks, placed, None, None)
+
+    def keep(self, call: Call, outcome: Outcome) -> None:
+        """Record a call's outcome, with copies of its files."""
+        for number, path in enumerate(outcome.files):
+            copy = self._locate(_make_key(call), number, path.name)
+            copy.parent.mkdir(parents=True, exist_ok=True)
+            shutil.copyfile(path, copy)
+        names = json.dumps([path.name for path in outcome.files])
+        checks = OWN if outcome.checks == OWN else self._checks
+        self._write(call, checks, Placed(outcome.task, 0, 0), names, outcome.body)
+
+    def forget(self, call: Call) -> None:
+        """Drop all that is known of a call."""
+        self._ask("DELETE FROM calls WHERE key = ?", _make_key(call))
+        shutil.rmtree(self._folder / _make_key(call).hex(), ignore_errors=True)
+
+    def close(self) -> None:
+        with self._lock:
+            self._db.close()
+
+    def _write(
+        self, call: Call, checks: str, placed: Placed, names: str | None, body: bytes | None
+    ) -> None:
+        row = (_make_key(call), checks, self._tolerance, int(time.time()), *placed, names, body)
+        self._ask("INSERT OR REPLACE INTO calls VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)", *row)
+
+    def _locate(self, key: bytes, number: int, name: str) -> Path:
+        return self._folder / key.hex() / str(number) / name
+
+    def _ask(self, query: str, *parameters: object) -> list[sqlite3.Row]:
+        with self._lock:
+            return self._db.execute(query, parameters).fetchall()
+
+
+def _make_key(call: Call) -> bytes:
+    return hashlib.sha256(call.data).digest()

@@ -1,0 +1,148 @@
+"""The calls of an Executor's functions, and the queue from which the own machine and the network
+take them."""
+
+import threading
+import time
+from collections import deque
+from collections.abc import Mapping, Sequence
+from concurrent.futures import Future
+from dataclasses import dataclass, field
+from math import inf
+from pathlib import Path
+from typing import Any
+
+from econode.file_list import NamedFile
+
+OWN = "own"
+"""Stands for the checks of a result that this machine computed."""
+ALONE_SECONDS = 2.0
+"""Work that the own machine does in so long is not worth a task."""
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Program:
+    """A pickled function with its environment. `runs_here`: this machine has its packages.
+    `sources` are the files that its code came from."""
+
+    lock: NamedFile
+    code: NamedFile
+    runs_here: bool
+    sources: frozenset[str]
+
+
+@dataclass(slots=True, eq=False)
+class Call:
+    """One call of a program. `data` is its input for the capability `native`, and `paths` are this
+    machine's copies of the files that the input names."""
+
+    program: Program
+    data: bytes
+    paths: Mapping[NamedFile, Path]
+    future: "Future[Any]" = field(default_factory=Future)
+
+    def __bytes__(self) -> bytes:
+        return self.data
+
+    def begin(self) -> bool:
+        """Mark the call as running. Returns False if it was cancelled."""
+        return self.future.running() or self.future.set_running_or_notify_cancel()
+
+
+@dataclass(frozen=True, slots=True)
+class Outcome:
+    """What a call gave: the body of its result, the returned files on this machine, and the checks
+    that it had. `task` is empty if this machine ran the call."""
+
+    body: bytes
+    files: Sequence[Path] = ()
+    checks: str = OWN
+    task: str = ""
+
+
+class Queue:
+    """The calls that wait, by program. The own machine has so many `workers`. `changed` guards the
+    queue, and is notified of all that a taker waits for."""
+
+    def __init__(self, workers: int) -> None:
+        self.changed = threading.Condition()
+        self.is_closed = self._has_ended = False
+        self.puts = 0
+        self._workers, self._idle = workers, 0
+        self._first_s: dict[Program, float] = {}
+        self._run_s: dict[Program, float] = {}
+        self._waiting: dict[Program, deque[Call]] = {}
+
+    def put(self, call: Call, *, is_first: bool = False) -> None:
+        with self.changed:
+            calls = self._waiting.setdefault(call.program, deque())
+            (calls.appendleft if is_first else calls.append)(call)
+            self.puts += 1
+            self._first_s.setdefault(call.program, time.monotonic())
+            if len(calls) <= self._idle + 1:  # else all who could take it know of the others
+                self.changed.notify_all()
+
+    def list_programs(self) -> list[Program]:
+        with self.changed:
+            return list(self._waiting)
+
+    def count_spare(self, program: Program) -> int:
+        """Count the program's calls that the own machine will not do in a moment."""
+        with self.changed:
+            count = len(self._waiting.get(program, ()))
+            if not (count and program.runs_here):
+                return count
+            is_new = time.monotonic() < self._first_s[program] + ALONE_SECONDS
+            run_s = self._run_s.get(program, 0.0 if is_new else inf)
+            if count * run_s < self._workers * ALONE_SECONDS:
+                return 0
+            return max(0, count - self._idle)
+
+    def note_run(self, program: Program, seconds: float) -> None:
+        """Record how long a call took on the own machine."""
+        with self.changed:
+            self._run_s[program] = (seconds + self._run_s.get(program, 0.0)) / 2
+
+    def take(self, program: Program) -> Call | None:
+        """Take the program's next call that was not cancelled."""
+        with self.changed:
+            while calls := self._waiting.get(program):
+                call = calls.popleft()
+                if not calls:
+                    del self._waiting[program]
+                    self.changed.notify_all()
+                if call.begin():
+                    return call
+            return None
+
+    def await_own(self) -> Call | None:
+        """Wait for a call that this machine can run; None after `end`."""
+        with self.changed:
+            while True:
+                for program in [each for each in self._waiting if each.runs_here]:
+                    if call := self.take(program):
+                        return call
+                if self._has_ended:
+                    return None
+                self._idle += 1
+                self.changed.wait()
+                self._idle -= 1
+
+    def take_all(self) -> list[Call]:
+        """Empty the queue, and begin none of its calls."""
+        with self.changed:
+            calls = [call for each in self._waiting.values() for call in each]
+            self._waiting.clear()
+            self.changed.notify_all()
+            return calls
+
+    def close(self) -> None:
+        """Record that no new calls will come. The network may still put some back."""
+        with self.changed:
+            self.is_closed = True
+            self.changed.notify_all()
+
+    def end(self) -> None:
+        """Record that the network has ended."""
+        with self.changed:
+            self._has_ended = True
+            self.changed.notify_all()

@@ -1,0 +1,298 @@
+"""`econode.Executor`: runs a program's own functions, with their libraries, on the network."""
+
+import atexit
+import concurrent.futures
+import os
+import shutil
+import tempfile
+import threading
+import time
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import Future
+from contextlib import AbstractContextManager, ExitStack
+from functools import partial
+from itertools import islice
+from pathlib import Path
+from typing import Any, Literal, ParamSpec, TypeVar
+
+from econode.cache_folder import find_cache
+from econode.connection import Connection
+from econode.function_call import TOLERANCE
+from econode.pool import setup
+from econode.pool.cache import Cache, Placed
+from econode.pool.calls import Call, Queue
+from econode.pool.endings import Endings
+from econode.pool.network import Network
+from econode.pool.own_machine import OwnWorker
+from econode.pool.pickling import Seen, Shared
+from econode.pool.programs import Programs
+from econode.pool.progress import Progress, is_watched
+from econode.pool.purse import Purse
+from econode.transport import finish
+
+P = ParamSpec("P")
+T = TypeVar("T")
+_DASK_TASKS = 256
+"""Dask submits as many tasks at once as an executor's `_max_workers` says."""
+
+
+class Executor(concurrent.futures.Executor):
+    """Runs your functions in other nodes' sandboxes, and on this machine. It is a
+    `concurrent.futures.Executor`, and needs the extra `native`.
+
+    Functions and arguments are pickled. Results are never unpickled: they may hold builtins, times,
+    numpy arrays, pandas tables, and the paths of files that the function wrote. A dataclass comes
+    back as a dict. If the `with` block ends by an exception, all calls are cancelled.
+
+    Args:
+        packages: The packages that the functions need, such as `["pandas>=3"]`, or the path of a
+            requirements file. Installed packages that a function or its arguments name are added.
+            Default: only those.
+        needs: What each call needs of a machine, as in `Terms`. Default: nothing.
+        budget: The most credits for all calls together, including checks and fees. Default: no
+            limit.
+        checks: Whether other nodes run a `"spot"` sample of the calls again, or `"all"` of them.
+            Default: `"spot"`.
+        tolerance: How far floats may differ between two runs, as a share of the largest in their
+            array. Default: 1e-9.
+        cache: Whether to use this user's earlier results of the same calls, and to save new ones.
+            Default: False.
+        local: The number of this machine's processes that run calls, at no cost. Default: one for
+            each core, as far as `needs` allows.
+        sealed: Whether to encrypt functions, files and results for all but the nodes that run or
+            check them. Each call is then a task, and all are checked. Default: False.
+        progress: Whether to show a progress bar on standard error. Default: in a terminal or a
+            notebook.
+        folder: The folder for the files that functions return. Default: `econode-results`.
+        node: The node to buy through, from `econode.connect`. Default: `econode.connect()`.
+
+    Raises:
+        Error: A package cannot be locked, or too few nodes offer to run such calls.
+    """
+
+    def __init__(
+        self,
+        packages: Sequence[str] | str | os.PathLike[str] = (),
+        *,
+        needs: Mapping[str, Any] | None = None,
+        budget: int | None = None,
+        checks: Literal["spot", "all"] = "spot",
+        tolerance: float = TOLERANCE,
+        cache: bool = False,
+        local: int | None = None,
+        sealed: bool = False,
+        progress: bool | None = None,
+        folder: str | os.PathLike[str] = "econode-results",
+        node: Connection | None = None,
+    ) -> None:
+        checks = "all" if sealed else checks
+        terms = setup.make_terms(needs, checks, tolerance, sealed)
+        setup.check_counts(budget=budget, local=local)
+        with ExitStack() as stack:
+            client = stack.enter_context((node or Connection(None, None, None, None)).copy())
+            caller = client._caller
+            capability = finish(setup.find_capability(caller, terms))
+            requirements = setup.read_packages(packages)
+            scratch = Path(tempfile.mkdtemp(prefix="econode-pool-"))
+            stack.callback(shutil.rmtree, scratch, ignore_errors=True)
+            kept = Cache(find_cache() / "results", checks, tolerance) if cache else None
+            if kept is not None:
+                stack.callback(kept.close)
+            self._cleanup = stack.pop_all()
+        count = setup.count_own_workers(needs) if local is None else local
+        put = partial(client.files.put, sealed=sealed)
+        self._programs = Programs(requirements, put, scratch, works_along=count > 0)
+        self._queue, self._purse = Queue(count), Purse(budget)
+        self._endings = Endings(Path(folder).absolute(), kept)
+        is_shown = is_watched() if progress is None else progress
+        self._progress = Progress((lambda: f"{self.spent} credits") if is_shown else None)
+        self._network = Network(caller, capability, terms, self._queue, self._endings, self._purse)
+        self._workers = [OwnWorker(scratch) for _ in range(count)]
+        self._max_workers = _DASK_TASKS
+        self._closing = threading.Thread(target=self._work, name="econode-pool", daemon=True)
+        self._closing.start()
+        atexit.register(self.shutdown)
+
+    @property
+    def spent(self) -> int:
+        """The credits that the ended tasks have cost, including checks and fees."""
+        return self._purse.spent
+
+    def share(self, data: Any) -> Shared:
+        """Have a file or a value travel to each worker once, however many calls use it.
+
+        Args:
+            data: The path of a file, as a string or a `pathlib.Path`; or any other value. The file
+                must not change until the Executor has ended.
+
+        Returns:
+            A handle to pass as an argument. The function gets the file's read-only path, or the
+            value.
+        """
+        self._check_open()
+        return self._programs.share(data)
+
+    def submit(self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
+        """Call a function once, without waiting. A future can be cancelled until a process or a
+        task has taken its call.
+
+        Args:
+            fn: The function. Those of your script, notebook and own modules travel with it.
+            *args: Its arguments.
+            **kwargs: Its keyword arguments.
+
+        Returns:
+            The future of the result. An exception of the function is raised again as its nearest
+            builtin type, or as `FunctionFailed`, with the traceback as its `__cause__`.
+        """
+        return self._submit(fn, args, kwargs, {})
+
+    def map(
+        self,
+        fn: Callable[..., T],
+        *iterables: Iterable[Any],
+        timeout: float | None = None,
+        chunksize: int = 1,
+        buffersize: int | None = None,
+    ) -> Iterator[T]:
+        """Call a function for each set of arguments, as the builtin `map` does.
+
+        Args:
+            fn: The function.
+            *iterables: One iterable for each of its arguments.
+            timeout: The most seconds from now until the last result. Default: no limit.
+            chunksize: Ignored: calls are packed by their measured run time.
+            buffersize: The most calls that are submitted and not yet yielded. Default: all.
+
+        Returns:
+            The results, in the order of the arguments. If one raises, or the iterator is closed,
+            the calls that have not begun are cancelled.
+        """
+        self._check_open()
+        if buffersize is not None and buffersize < 1:
+            raise ValueError(f"expected a buffersize of at least 1, got {buffersize}")
+        until_s = None if timeout is None else time.monotonic() + timeout
+        make_call = self._programs.bind(fn, {})
+        coming = (self._begin(make_call(args, {})) for args in zip(*iterables, strict=False))
+        return _yield_in_order(_take_or_cancel(islice(coming, buffersize)), coming, until_s)
+
+    def joblib(self) -> AbstractContextManager[Any]:
+        """Have joblib run its calls here, within a `with` block. Give scikit-learn's search or
+        cross-validation `n_jobs=-1`.
+
+        Returns:
+            The context manager of `joblib.parallel_config`.
+        """
+        from joblib import parallel_config
+
+        from econode.pool.joblib_backend import Backend
+
+        config: AbstractContextManager[Any] = parallel_config(Backend(self._submit))
+        return config
+
+    def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
+        """Take no further calls, and free all resources once the submitted ones have ended.
+
+        Args:
+            wait: Whether to return only then. Default: True.
+            cancel_futures: Whether to cancel the calls that have not begun. Default: False.
+        """
+        self._queue.close()
+        for call in self._queue.take_all() if cancel_futures else ():
+            if call.future.cancel():
+                call.future.set_running_or_notify_cancel()
+            else:
+                self._endings.fail(call, concurrent.futures.CancelledError())
+        if wait:
+            self._closing.join()
+
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> Literal[False]:
+        try:
+            if kind is None:
+                self.shutdown()
+        finally:
+            if self._closing.is_alive():  # nobody will read the results, and they cost credits
+                self.shutdown(wait=False, cancel_futures=True)
+                self._network.stop()
+                for worker in self._workers:
+                    worker.stop()
+                self._closing.join()
+        return False
+
+    def _check_open(self) -> None:
+        if self._queue.is_closed:
+            raise RuntimeError("cannot schedule new futures after shutdown")
+
+    def _submit(
+        self,
+        function: Callable[..., Any],
+        args: tuple[Any, ...],
+        kwargs: dict[str, Any],
+        seen: Seen,
+    ) -> Future[Any]:
+        self._check_open()
+        return self._begin(self._programs.bind(function, seen)(args, kwargs))
+
+    def _begin(self, call: Call) -> Future[Any]:
+        cache = self._endings.cache
+        found = cache and cache.find(call)
+        with self._queue.changed:
+            self._check_open()
+            self._progress.note_submitted()
+            call.future.add_done_callback(self._progress.note_ended)
+            if isinstance(found, Placed):
+                self._network.adopt(call, found)
+            elif found is None:
+                self._queue.put(call)
+        if found and not isinstance(found, Placed) and call.begin():
+            self._endings.end(call, partial(self._endings.copy_out, found), is_new=False)
+        return call.future
+
+    def _work(self) -> None:
+        threads = [
+            threading.Thread(target=self._work_along, args=(x,), daemon=True) for x in self._workers
+        ]
+        with self._cleanup:
+            for thread in threads:
+                thread.start()
+            try:
+                finish(self._network.run())
+            finally:
+                self._queue.end()
+                for thread in threads:
+                    thread.join()
+        atexit.unregister(self.shutdown)
+
+    def _work_along(self, worker: OwnWorker) -> None:
+        while call := self._queue.await_own():
+            began_s, run = time.monotonic(), partial(worker.run, call, self._endings.make_path)
+            self._endings.end(call, run)
+            self._queue.note_run(call.program, time.monotonic() - began_s)
+        worker.close()
+
+
+def _take_or_cancel(coming: Iterable[Future[T]]) -> deque[Future[T]]:
+    """Submit calls. If one cannot be submitted, nobody gets the others' results."""
+    futures: deque[Future[T]] = deque()
+    try:
+        for future in coming:
+            futures.append(future)
+    except BaseException:
+        for future in futures:
+            future.cancel()
+        raise
+    return futures
+
+
+def _yield_in_order(
+    futures: deque[Future[T]], coming: Iterator[Future[T]], until_s: float | None
+) -> Iterator[T]:
+    try:
+        while futures:
+            futures[0].exception(None if until_s is None else until_s - time.monotonic())
+            futures.extend(islice(coming, 1))
+            yield futures.popleft().result()
+    finally:
+        for future in futures:
+            future.cancel()

@@ -1,0 +1,68 @@
+"""Counts an Executor's calls, and shows them as a progress bar."""
+
+import shutil
+import sys
+import threading
+import time
+from collections.abc import Callable
+from concurrent.futures import Future
+from contextlib import suppress
+from typing import Any
+
+_DRAW_SECONDS = 0.5
+_BAR_CHARS = 20
+
+
+def is_watched() -> bool:
+    """Whether a person is likely to see standard error: it is a terminal or a notebook's cell."""
+    return "ipykernel" in sys.modules or (sys.stderr is not None and sys.stderr.isatty())
+
+
+class Progress:
+    """The numbers of an Executor's calls. `describe` says more about the job; None shows no bar."""
+
+    def __init__(self, describe: Callable[[], str] | None) -> None:
+        self._describe = describe
+        self._changed = threading.Condition()
+        self._submitted = self._ended = self._failed = 0
+        self._began_s, self._ended_before, self._width = 0.0, 0, 0
+
+    def note_submitted(self) -> None:
+        with self._changed:
+            if self._ended == self._submitted:
+                self._began_s, self._ended_before = time.monotonic(), self._ended
+                if self._describe is not None:
+                    threading.Thread(target=self._draw, args=(self._began_s,), daemon=True).start()
+            self._submitted += 1
+
+    def note_ended(self, future: Future[Any]) -> None:
+        has_failed = not future.cancelled() and future.exception() is not None
+        with self._changed:
+            self._ended, self._failed = self._ended + 1, self._failed + has_failed
+            if self._ended == self._submitted:
+                if self._width:
+                    self._write("\n")
+                self._changed.notify_all()
+
+    def _draw(self, began_s: float) -> None:
+        with self._changed:
+            while not self._changed.wait_for(
+                lambda: self._ended == self._submitted or self._began_s != began_s, _DRAW_SECONDS
+            ):
+                self._write("")
+
+    def _write(self, end: str) -> None:
+        assert self._describe is not None
+        done, total = self._ended - self._ended_before, self._submitted - self._ended_before
+        seconds, filled = time.monotonic() - self._began_s, _BAR_CHARS * done // total
+        parts = [f"[{'#' * filled:<{_BAR_CHARS}}] {done}/{total}", f"{seconds:.0f} s"]
+        if 0 < done < total:
+            parts.append(f"about {seconds * (total - done) / done:.0f} s left")
+        if self._failed:
+            parts.append(f"{self._failed} failed")
+        line = ", ".join([*parts, self._describe()])[
+            : shutil.get_terminal_size((120, 1)).columns - 1
+        ]
+        with suppress(OSError, ValueError):  # a closed terminal must not end the job
+            print(f"\r{line:<{self._width}}", end=end, file=sys.stderr, flush=True)
+        self._width = 0 if end else len(line)

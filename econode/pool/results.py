@@ -1,0 +1,75 @@
+"""Turns the outcome of a call into its future's value or exception. The bytes may be a stranger's:
+nothing in them is run, and their text stays text."""
+
+import builtins
+import linecache
+import re
+from collections.abc import Collection
+from typing import Any
+
+from econode import values
+from econode.errors import FunctionFailed
+from econode.function_call import RAISED, RETURNED
+from econode.pool.calls import Call, Outcome
+
+_FRAME = re.compile(r'^  File "(.*)", line ([0-9]{1,9}), in .*\n(?!    )', re.M)
+
+
+class RemoteTraceback(Exception):
+    """The traceback of an exception that a function raised in another process."""
+
+
+class _Text(str):
+    """KeyError shows the `repr` of its argument, and the message has its quotes already."""
+
+    __slots__ = ()
+
+    def __repr__(self) -> str:
+        return str(self)
+
+
+def read_result(call: Call, outcome: Outcome) -> tuple[Any, BaseException | None]:
+    """Return the call's value and None, or None and its exception."""
+    try:
+        result = values.decode(outcome.body, outcome.files)
+    except ImportError as error:
+        return None, error
+    except values.InvalidValue as error:
+        return None, _refuse(outcome, str(error))
+    if type(result) is tuple and result and type(result[0]) is str:
+        if result[0] == RETURNED and len(result) == 2:
+            return result[1], None
+        if result[0] == RAISED and [type(each) for each in result] == [str] * 5:
+            return None, _rebuild(*map(_clean, result[1:]), call.program.sources, outcome.task)
+    return None, _refuse(outcome, "expected a returned value or an exception")
+
+
+def _refuse(outcome: Outcome, why: str) -> FunctionFailed:
+    return FunctionFailed(f"the result of task {outcome.task} cannot be read: {_clean(why)}")
+
+
+def _rebuild(  # type: ignore[misc]
+    name: str, base: str, message: str, lines: str, sources: Collection[str], task: str
+) -> Exception:
+    kind = vars(builtins).get(base)
+    error: Exception = FunctionFailed(f"{name}: {message}")
+    if isinstance(kind, type) and issubclass(kind, Exception):
+        # Some types, such as UnicodeDecodeError, take more than a message; their bases do not.
+        for each in kind.__mro__[: kind.__mro__.index(Exception) + (name == "Exception")]:
+            try:
+                error = each(_Text(message if name == each.__name__ else f"{name}: {message}"))
+                break
+            except TypeError:
+                continue
+
+    def add_source(frame: re.Match[str]) -> str:
+        line = linecache.getline(frame[1], int(frame[2])).strip() if frame[1] in sources else ""
+        return frame[0] + (line and f"    {line}\n")
+
+    place = f"in task {task[:16]}{task[64:]}" if task else "on this machine"
+    error.__cause__ = RemoteTraceback(f"{place}\n{_FRAME.sub(add_source, lines).rstrip()}")
+    return error
+
+
+def _clean(text: str) -> str:
+    return "".join(each if each.isprintable() or each in "\n\t" else "?" for each in text)

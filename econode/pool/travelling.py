@@ -1,0 +1,84 @@
+"""The functions that an Executor sends along with the user's. They are pickled by value, so they
+may use only the standard library and `econode.values`."""
+
+import contextlib
+import importlib
+import io
+import os
+import sys
+import traceback
+import types
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from econode.values import Unchecked
+
+_TIMINGS = ("fit_time", "score_time", "fit_error")
+"""The keys of scikit-learn's results that differ from run to run."""
+
+
+def prepare(function: Callable[..., Any], modules: Sequence[str]) -> Callable[..., Any]:
+    """Import `modules` once for all calls. Returns a callable that takes another function or None
+    first, and calls that or else `function`."""
+    for name in modules:
+        with contextlib.suppress(ImportError):  # the call that needs it says so
+            importlib.import_module(name)
+
+    def call(other: Callable[..., Any] | None, /, *args: Any, **kwargs: Any) -> Any:
+        return (function if other is None else other)(*args, **kwargs)
+
+    return call
+
+
+def run_batch(batch: Callable[[], list[Any]]) -> list[Any]:
+    """Run joblib's calls, and keep scikit-learn's timings out of the checks."""
+    return [
+        {key: Unchecked(part) if key in _TIMINGS else part for key, part in each.items()}
+        if type(each) is dict
+        else each
+        for each in batch()
+    ]
+
+
+def run_script(
+    source: str, argv: list[str], given: Path, files: Mapping[str, Path]
+) -> tuple[int, bytes, Unchecked, dict[str, Path]]:
+    """Run a script with `files` in its folder and the file `given` as its standard input. Returns
+    its exit code, its output, its errors, and the files that it wrote."""
+    for name, path in files.items():
+        os.symlink(path, name)
+    output, errors = io.BytesIO(), io.StringIO()
+    stdout = io.TextIOWrapper(output, "utf-8", write_through=True)
+    folder = Path.cwd()
+    with given.open(encoding="utf-8") as stdin, contextlib.redirect_stderr(errors):
+        sys.stdin, sys.argv = stdin, argv
+        with contextlib.redirect_stdout(stdout):
+            code = _execute(source, argv[0])
+    os.chdir(folder)
+    found = (each for each in sorted(Path().rglob("*")) if each.is_file() and not each.is_symlink())
+    written = {str(each): each for each in found if not any(x[0] == "." for x in each.parts)}
+    return code, output.getvalue(), Unchecked(errors.getvalue()), written
+
+
+def _execute(source: str, name: str) -> int:
+    import linecache
+
+    linecache.cache[name] = (len(source), None, source.splitlines(keepends=True), name)
+    module = sys.modules["__main__"] = types.ModuleType("__main__")
+    module.__file__, sys.dont_write_bytecode = name, True
+    sys.path.insert(0, os.getcwd())
+    try:
+        exec(compile(source, name, "exec"), vars(module))
+    except SystemExit as ended:
+        if ended.code is None or isinstance(ended.code, int):
+            return (ended.code or 0) & 0xFF
+        print(ended.code, file=sys.stderr)
+        return 1
+    except MemoryError:
+        raise
+    except Exception as error:
+        frames = error.__traceback__
+        traceback.print_exception(type(error), error, frames and frames.tb_next)
+        return 1
+    return 0
