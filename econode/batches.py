@@ -39,6 +39,10 @@ TOO_MUCH = (
 """Refusals of a pack that smaller tasks may not meet. Each says that nothing was opened."""
 AWAY_S_MAX, AWAY_RETRY_S = 120.0, 5.0
 """How long a batch that has begun waits for sellers that withdrew, and how often it tries again."""
+_ABSENT = (
+    *("not-offered", "too-few-verifiers", "too-few-judges"),
+    *("not-served", "needs-not-met", "too-few-fit"),
+)
 T = TypeVar("T")
 
 
@@ -58,7 +62,7 @@ class Absence:
     def may_pass(self, refusal: str) -> bool:
         """Record that the node refused tasks with this error type. Returns whether the batch
         should wait and submit them again."""
-        if refusal not in ("not-offered", "too-few-verifiers", "too-few-judges"):
+        if refusal not in _ABSENT:
             return False
         now_s = time.monotonic()
         if self._since_s is None:

@@ -82,6 +82,9 @@ class Terms(TypedDict, total=False):
         checks: Whether the verifiers of an `"exact"` result run `"all"` inputs again, or each a
             `"spot"` sample of one in 32. Spot checks make a lie a loss, but prove no single result.
             Default: `"all"`.
+        needs: What a machine must have free to run or check the task, such as `{"memory": "4GB",
+            "cores": 2, "gpus": 1, "labels": ["eu"]}`. Default: nothing.
+        avoid: The PeerIds of up to 16 accounts that neither run nor check the task. Default: none.
     """
 
     budget: int | None
@@ -106,6 +109,8 @@ class Terms(TypedDict, total=False):
     pool: int
     check_fee: int
     checks: Literal["all", "spot"]
+    needs: Mapping[str, int | str | Sequence[str]]
+    avoid: Sequence[str]
 
 
 def name_limits(budget: int | None, seconds: float | None) -> dict[str, int]:

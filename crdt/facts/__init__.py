@@ -54,6 +54,7 @@ from crdt.facts.market import VariableOpened as VariableOpened
 from crdt.facts.market import VariableSet as VariableSet
 from crdt.facts.members import AccountSucceeded as AccountSucceeded
 from crdt.facts.members import MemberVoted as MemberVoted
+from crdt.facts.resources import Resources, ServedList
 from crdt.facts.samples import ItemsDisputed as ItemsDisputed
 from crdt.facts.samples import RecheckOpened as RecheckOpened
 from crdt.facts.samples import SampleOpened as SampleOpened
@@ -143,11 +144,13 @@ class Rejected(Fact, frozen=True, tag="rejected"):
 
 class Offered(Fact, frozen=True, tag="offered"):
     """Records the kinds of task that an agent now offers to run. This replaces the agent's earlier
-    offer, and its `quotes`."""
+    offer, and its `quotes`, `resources` and `buyers`."""
 
     agent: Key
     capabilities: tuple[OfferedCapability, ...]
     quotes: tuple[OfferedQuote, ...] | msgspec.UnsetType = msgspec.UNSET
+    resources: Resources | msgspec.UnsetType = msgspec.UNSET
+    buyers: ServedList | msgspec.UnsetType = msgspec.UNSET
 
 
 class Paused(Fact, frozen=True, tag="paused"):

@@ -9,6 +9,7 @@ from typing import Annotated, Literal
 
 import msgspec
 
+from crdt.facts.resources import Avoided, Needs
 from crdt.facts.votes import AnswerForm, VoteTerms
 from crdt.moves import Fact
 from crdt.subjects import ROUND_MAX as ROUND_MAX
@@ -80,6 +81,8 @@ class TaskTerms(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only
       of the check fee for its runs; from version 5 on. Left out, they run all. Whichever value a
       requester names, the committee sets the one that fits the agents that offer the work.
     - `files`: the files that the input may name, from version 5 on; left out if there are none.
+    - `needs`: what a machine must have to run or check the task. `avoid`: accounts that do neither.
+      Both are from version 5 on, and left out otherwise.
     """
 
     verification: Verification = "exact"
@@ -98,6 +101,8 @@ class TaskTerms(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only
     items: Items | msgspec.UnsetType = msgspec.UNSET
     checks: SpotChecks | msgspec.UnsetType = msgspec.UNSET
     files: FileRefs | msgspec.UnsetType = msgspec.UNSET
+    needs: Needs | msgspec.UnsetType = msgspec.UNSET
+    avoid: Avoided | msgspec.UnsetType = msgspec.UNSET
 
 
 class PackRoot(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

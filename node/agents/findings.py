@@ -12,6 +12,7 @@ import trio
 
 from identity.errors import InvalidSeal
 from identity.sealing import unseal
+from node.agents.contexts import make_context
 from node.agents.runs import Runs
 from node.logger.lines import about
 from node.monitoring.spans import TellRun
@@ -219,7 +220,8 @@ class Finder:
             except InvalidSeal:
                 return 0, False  # the requester could not read it either
         judge = self._judges.get(duty.capability)
-        score = await run_judge(node.executor, duty.capability, judge, given, output)
+        context = make_context(self._place, duty)
+        score = await run_judge(node.executor, duty.capability, judge, given, output, context)
         if isinstance(score, Failed):
             logger.warning(
                 "the program that scores the result of task %s failed: %s: %s",
@@ -239,7 +241,8 @@ class Finder:
         members = [key for key in self._place.committee.members if key != node.key.public]
         try:
             given = await node.blobs.fetch(duty.input, duty.input_bytes, members)
-            outcome = await node.executor.execute(duty.capability, given, duty.task)
+            context = make_context(self._place, duty)
+            outcome = await node.executor.execute(duty.capability, given, duty.task, 0, context)
             if isinstance(outcome, Failed):
                 _warn(duty, f"{outcome.reason}: {outcome.detail}")
                 return Failure(outcome.reason.value), outcome.is_passing

@@ -261,6 +261,41 @@ class Agent(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
             " process, started on demand. 0: one per core.",
         ),
     ] = 0
+    memory_bytes: Annotated[
+        int,
+        Meta(
+            ge=0,
+            le=1 << 46,
+            description="Memory that tasks with needs may take together; one of them gets at most"
+            " memory_bytes of [limits]. 0: the machine's or container's memory.",
+        ),
+    ] = 0
+    cores: Annotated[
+        int,
+        Meta(
+            ge=0,
+            le=65_536,
+            description="Cores that tasks with needs may take together. 0: all that the node may"
+            " use.",
+        ),
+    ] = 0
+    gpus: Annotated[
+        int,
+        Meta(
+            ge=-1,
+            le=1_024,
+            description="GPUs that tasks with needs may take together. -1: the NVIDIA devices that"
+            " the node may use.",
+        ),
+    ] = -1
+    labels: Annotated[
+        tuple[Annotated[str, Meta(pattern=r"^[a-z0-9][a-z0-9._-]{0,31}$")], ...],
+        Meta(
+            max_length=16,
+            description='Words that tasks may ask for, such as "eu": 1 to 32 of a-z 0-9 . _ -'
+            " each. They are public, and nobody checks them.",
+        ),
+    ] = ()
 
 
 class Limits(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -290,7 +325,8 @@ class Limits(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
             ge=0,
             le=1 << 46,
             description="Memory of each process of a run, at least 16 MiB. Address space that is"
-            " only reserved does not count. 0: half of the machine's memory, at least 512 MiB.",
+            " only reserved does not count. 0: memory_bytes of [agent], or else half of the"
+            " machine's memory and at least 512 MiB.",
         ),
     ] = 0
     input_bytes_max: Annotated[

@@ -10,6 +10,7 @@ from pathlib import Path
 from identity import keys
 from identity.errors import EconodeError
 from node.home.addresses import has_any_port
+from node.home.buyers import read_buyers
 from node.home.config import MEMORY_BYTES_MIN, ApiSection, Capability, Config, Sell, Want
 from node.machine.installation import check_extra
 from node.machine.programs import find_flaw
@@ -53,13 +54,7 @@ def check_config(config: Config, place: Place) -> None:
         _check_peer_id(peer, ("network", "peers", peer), place, remedy)
     _check_api(config.api, place)
     _check_growth(config, place)
-    if 0 < config.limits.memory_bytes < MEMORY_BYTES_MIN:
-        raise Problem(
-            "invalid-config",
-            f"limits.memory_bytes: expected 0 or at least 16 MiB, got {config.limits.memory_bytes}",
-            where=place(("limits", "memory_bytes")),
-            remedy='give a size with its unit, such as "2 GiB"',
-        )
+    _check_resources(config, place)
     _check_light(config, place)
     _check_trades("want", config.want, place)
     _check_trades("sell", config.sell, place)
@@ -121,6 +116,23 @@ def _check_peer_id(peer: str, trail: tuple[str, str, str | int], place: Place, r
     except EconodeError as error:
         detail = f"{trail[0]}.{trail[1]}: {error}"
         raise Problem("invalid-config", detail, where=place(trail), remedy=remedy) from None
+
+
+def _check_resources(config: Config, place: Place) -> None:
+    """Refuse sizes of memory that lack their unit, and invalid buyers."""
+    for name, section in (("limits", config.limits), ("agent", config.agent)):
+        if 0 < section.memory_bytes < MEMORY_BYTES_MIN:
+            raise Problem(
+                "invalid-config",
+                f"{name}.memory_bytes: expected 0 or at least 16 MiB, got {section.memory_bytes}",
+                where=place((name, "memory_bytes")),
+                remedy='give a size with its unit, such as "2 GiB"',
+            )
+    served = 0
+    for number, item in enumerate(config.capability):
+        if item.buyers is not None:
+            where = place(("capability", number, "buyers"))
+            served += len(read_buyers(item.buyers, where, served, "invalid-config") or ())
 
 
 def _check_growth(config: Config, place: Place) -> None:

@@ -17,6 +17,7 @@ from crdt.facts.votes import (
 )
 from identity.schema import U63_MAX
 from node.schemas.answer import Answer
+from node.schemas.needs import Written, read_avoided, read_needs
 from protocols.votes.fold import CHANCE_SINCE
 
 TaskState = Literal[
@@ -52,6 +53,9 @@ class TaskOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_on
     reputation. The outcome is unclear if less than `sure_ppm` of the total weight supports the
     answers. `voters` invites nodes by their PeerIds: nobody else votes, and without `votes` all of
     them do.
+
+    `needs` may have the keys `memory` (bytes, or a size such as "4GB"), `cores`, `gpus` and
+    `labels`. `avoid` has up to 16 PeerIds of accounts that neither run nor check the task.
     """
 
     verification: Verification | None = None
@@ -73,6 +77,8 @@ class TaskOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_on
     voters: Annotated[tuple[str, ...], msgspec.Meta(max_length=SEATS_MAX)] = ()
     check_fee: _Amount | None = None
     checks: Literal["all", "spot"] = "all"
+    needs: dict[str, Written] | None = None
+    avoid: tuple[str, ...] = ()
 
     def get_verification(self) -> Verification | None:
         return self.verification or ("votes" if self.votes or self.voters else None)
@@ -108,6 +114,8 @@ class TaskOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_on
             votes=votes or msgspec.UNSET,
             check_fee=msgspec.UNSET if self.check_fee is None else self.check_fee,
             checks="spot" if self.checks == "spot" else msgspec.UNSET,
+            needs=read_needs(self.needs),
+            avoid=read_avoided(self.avoid),
         )
 
 

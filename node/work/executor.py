@@ -43,12 +43,14 @@ from econode.serving import ITEMS_HEADER
 from identity.errors import EconodeError
 from node.home.capability import CapabilitySpec, InvalidCapability
 from node.machine import open_files
+from node.machine.gpus import GIVEN_GPUS
 from node.machine.programs import resolve_program
 from node.machine.size import count_cores
 from node.scripts.forms import FUELLED, compute_sold_s, refuse_unpaid
 from node.scripts.python import ENDED_BY_SANDBOX
 from node.text.json_text import can_be_seen
 from node.work import worker
+from node.work.admission import Admission
 from node.work.context import NO_TASK, RunContext
 from node.work.health import Health
 from node.work.idle import IdleWorkers
@@ -172,6 +174,7 @@ class Executor:
         self._folder = (folder or Path.cwd()).absolute()
         self.health = Health(self._specs.values(), self._folder)
         self._pace = Pace()
+        self.admission = Admission()
         self._idle = IdleWorkers()
         self._folders: dict[bytes, Path] = {}
         """Working folders of runs that go by a name."""
@@ -244,7 +247,8 @@ class Executor:
         """The runs that a capability's workers hold, and how long its last runs took."""
         pool = self._lent_slots.get(capability_id, self._slots)
         bytes_max = self.get_limits(capability_id).input_bytes_max
-        return self._pace.get_load(capability_id, pool, bytes_max)
+        load = self._pace.get_load(capability_id, pool, bytes_max)
+        return replace(load, whole=self.admission.resources.amounts, left=self.admission.get_left())
 
     def get_limits(self, capability_id: bytes) -> Limits:
         """The limits that hold for a run of this capability."""
@@ -302,7 +306,7 @@ class Executor:
         Failed: the capability could not be run at all."""
         with self.logs.open(name) as log:
             work = partial(self._execute_items, items, name, lease_ms, log, context)
-            outcome = await self._hold_worker(capability_id, work)
+            outcome = await self._hold_worker(capability_id, work, context)
             if isinstance(outcome, Failed):
                 log.failure, log.limit = outcome.detail, outcome.limit or ""
             return outcome
@@ -325,7 +329,7 @@ class Executor:
             return _make_outcome(await self._run_one(spec, run, client, data))
 
         try:
-            return await self._hold_worker(capability_id, work)
+            return await self._hold_worker(capability_id, work, context)
         finally:
             self._folders.pop(name or b"", None)
 
@@ -383,11 +387,14 @@ class Executor:
         self,
         capability_id: bytes,
         work: Callable[[CapabilitySpec, httpx.AsyncClient], Awaitable[Timed | Failed]],
+        context: RunContext,
     ) -> Timed | Failed:
-        """Do `work` once a worker is free, and time it."""
+        """Do `work` once a worker and the task's needs are free, and time it."""
         spec = self._specs.get(capability_id)
         if spec is None:
             return Failed(Reason.REFUSED, f"no capability {capability_id.hex()[:64]} here")
+        if refusal := self.admission.find_refusal(capability_id, context):
+            return Failed(Reason.REFUSED, refusal)
         slots = self._lent_slots.get(capability_id, self._slots)
         if slots.statistics().tasks_waiting >= WAITING_MAX:
             return Failed(Reason.REFUSED, f"{WAITING_MAX} calls are waiting already")
@@ -397,7 +404,7 @@ class Executor:
         self._calls.add(scope)
         try:
             with scope, self._pace.hold(capability_id, slots) as paced:
-                async with slots:
+                async with self.admission.hold(context.terms.needs), slots:
                     await open_files.wait_for_room()
                     paced.began_s = trio.current_time()
                     outcome = await work(spec, self._client)
@@ -512,6 +519,7 @@ class Executor:
 
     async def _release(self, process: WorkerProcess, is_sandbox: bool, is_sound: bool) -> None:
         """Keep a Python worker for the next call, or end it."""
+        is_sound = is_sound and not GIVEN_GPUS.get()  # it would hold on to the GPUs' memory
         if is_sound and await process.empty_folder() and self._client is not None:
             self._idle.put(process, is_sandbox)
         else:

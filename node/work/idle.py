@@ -3,6 +3,7 @@
 import trio
 
 from node.machine.beat import await_beat
+from node.machine.gpus import GIVEN_GPUS
 from node.work.worker_process import WorkerProcess
 
 IDLE_SECONDS_MAX = 60.0
@@ -20,9 +21,10 @@ class IdleWorkers:
         self._waiting[is_sandbox].append((trio.current_time(), process))
 
     def take(self, is_sandbox: bool) -> WorkerProcess | None:
-        """The one that worked last, so that the others grow old when there is little to do."""
+        """The one that worked last, so that the others grow old when there is little to do.
+        None for a run that was given GPUs: a process chooses its devices only once."""
         waiting = self._waiting[is_sandbox]
-        return waiting.pop()[1] if waiting else None
+        return waiting.pop()[1] if waiting and not GIVEN_GPUS.get() else None
 
     async def run(self) -> None:
         """End workers that are not needed, until cancelled."""

@@ -10,6 +10,7 @@ import json
 import re
 
 from crdt.facts.tasks import SCORE_MAX
+from node.work.context import NO_TASK, RunContext
 from node.work.executor import Completed, Executor, Failed, Outcome, Reason
 
 SCORE_BYTES_MAX = 16
@@ -33,16 +34,21 @@ def parse_score(answer: bytes) -> int | None:
 
 
 async def run_judge(
-    executor: Executor, capability: bytes, judge: bytes | None, given: bytes, output: bytes
+    executor: Executor,
+    capability: bytes,
+    judge: bytes | None,
+    given: bytes,
+    output: bytes,
+    context: RunContext = NO_TASK,
 ) -> int | Failed:
     """Score `output`. Cancelling kills the run. Raises ExecutorClosed."""
     outcome: Outcome
     if judge is None:
-        outcome = await executor.execute(capability, given)
+        outcome = await executor.execute(capability, given, context=context)
         if isinstance(outcome, Completed):
             return SCORE_MAX if outcome.output == output else 0
         return outcome
-    outcome = await executor.execute(judge, encode_case(given, output))
+    outcome = await executor.execute(judge, encode_case(given, output), context=context)
     if isinstance(outcome, Failed):
         return outcome
     score = parse_score(outcome.output)

@@ -42,8 +42,10 @@ def read_limits(settings: Config, own: Mapping[str, float] | None = None) -> Lim
     found |= own or {}
     found["wall_s"] = found["wall_s"] or TASK_SECONDS
     found["cpu_s"] = found["cpu_s"] or NO_CPU_LIMIT
-    found["memory_bytes"] = found["memory_bytes"] or max(
-        read_memory_bytes() // 2, AUTOMATIC_BYTES_MIN
+    found["memory_bytes"] = (
+        found["memory_bytes"]
+        or settings.agent.memory_bytes
+        or max(read_memory_bytes() // 2, AUTOMATIC_BYTES_MIN)
     )
     return Limits(**found)
 

@@ -19,6 +19,7 @@ import trio
 from econode.pack_format import encode_items
 from econode.rlimits import name_signal
 from identity.errors import EconodeError
+from node.machine.gpus import make_gpu_environment
 from node.scripts.prepare import CACHE_VARIABLE, find_cache
 from node.work import worker
 
@@ -304,6 +305,7 @@ def environment(folder: Path) -> dict[str, str]:
         "LANG": "C.UTF-8",
         "TZ": "UTC",
         CACHE_VARIABLE: str(find_cache()),
+        **make_gpu_environment(),
     }
 
 

@@ -92,6 +92,8 @@ ADDED: tuple[Added, ...] = (
     Added(OpenSamples, None, 5),
     Added(OpenRechecks, None, 5),
     Added(Offer, "quotes", 5),
+    Added(Offer, "resources", 5),
+    Added(Offer, "buyers", 5),
 )
 SEALED_SINCE = 3
 """The version since which the terms of a task may say `sealed`."""
@@ -158,6 +160,8 @@ def _find_work_field(body: msgspec.Struct) -> str | None:
             return "checks"
         case OpenTasks(tasks) if any(task.terms.files for task in tasks):
             return "files"
+        case OpenTasks(tasks) if any(task.terms.needs or task.terms.avoid for task in tasks):
+            return "needs and avoid"
         case Offer(capabilities) if any(each.packs for each in capabilities):
             return "packs"
         case CommitWork(seals) if any(seal.run_us is not msgspec.UNSET for seal in seals):

@@ -11,6 +11,7 @@ from typing import Annotated
 import msgspec
 
 from crdt.facts import AnyPhase, OfferedCapability, OfferedQuote, Round, Semantics, Slots, TaskTerms
+from crdt.facts.resources import Resources, ServedList
 from crdt.facts.tasks import PackRoot
 from identity import schema
 from identity.schema import Amount, CommitteeId, Digest, Key, Name, Positive, Salt
@@ -98,6 +99,8 @@ class Offer(Body, frozen=True, tag="offer"):
     A capability for which the agent has a strike is left out, unless `again` names its id. From
     version 5 of the rules on, the agent is invited only to tasks whose budget covers its quote, and
     a bid above the quote does not count. A capability without a quote fits every budget.
+    Without `resources` the agent gets no task with needs. A capability that `buyers` names is
+    offered to those accounts alone.
     """
 
     capabilities: Annotated[
@@ -111,6 +114,8 @@ class Offer(Body, frozen=True, tag="offer"):
         Annotated[tuple[OfferedQuote, ...], msgspec.Meta(min_length=1, max_length=CAPABILITIES_MAX)]
         | msgspec.UnsetType
     ) = msgspec.UNSET
+    resources: Resources | msgspec.UnsetType = msgspec.UNSET
+    buyers: ServedList | msgspec.UnsetType = msgspec.UNSET
 
 
 class TaskSpec(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

@@ -6,7 +6,7 @@ from crdt.facts.tasks import SpotChecks, TaskTerms
 from protocols.economy.books import Books
 from protocols.economy.model import Refused
 from protocols.economy.operations.operation import TaskSpec
-from protocols.economy.tasks.room import count_eligible
+from protocols.economy.tasks.room import count_eligible, is_for_members
 
 
 def choose_checks(
@@ -15,7 +15,9 @@ def choose_checks(
     """The spot checks that a task would get now; None if fewer than two agents offer its work."""
     if books.has_verifiers(capability, requester, terms):
         return "spot"
-    able = count_eligible(books, capability, requester, "exact", 2, packs=bool(terms.items))
+    if is_for_members(books, capability, requester, terms):
+        return None
+    able = count_eligible(books, capability, requester, terms, 2)
     return "spot_by_workers" if able > 1 else None
 
 
