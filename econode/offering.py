@@ -7,7 +7,7 @@ import logging
 import os
 import sys
 import threading
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from typing import Any, Generic, Literal, ParamSpec, TypeVar
 
@@ -196,6 +196,7 @@ def capability(
     jobs: int = 1,
     sample: bytes = SAMPLE,
     limits: Mapping[str, float] | None = None,
+    buyers: Sequence[str] | None = None,
 ) -> Any:
     """Decorate a function so that it can be offered to the network as paid work.
 
@@ -226,6 +227,7 @@ def capability(
             line of English.
         limits: Limits per task: `wall_s` in seconds, `input_bytes_max` and `output_bytes_max` in
             bytes. Default: the node's `[limits]` configuration.
+        buyers: The PeerIds of the only accounts whose tasks are run or checked. Default: all.
 
     Returns:
         A `Capability`, or a decorator that makes one if `function` is omitted.
@@ -247,6 +249,8 @@ def capability(
         "answers": answers,
         "limits": dict(limits) if limits else None,
     }
+    if buyers is not None:  # older nodes refuse the field
+        terms["buyers"] = [buyers] if isinstance(buyers, str) else list(buyers)
 
     def wrap(function: Callable[P, R]) -> Capability[P, R]:
         return Capability(function, terms, sample)

@@ -90,7 +90,7 @@ FILE_LINES_MAX = 700
 FUNCTION_LINES_MAX = 60
 SIZE_EXCEPTIONS: dict[str, str] = {
     "econode/async_node.py": "one public class, most of whose lines document its arguments",
-    "econode/offering.py::capability": "two thirds of it document its nine arguments",
+    "econode/offering.py::capability": "two thirds of it document its ten arguments",
     "econode/node.py": "generated from econode/async_node.py, with its docstrings",
 }
 """What is longer, by "path" or "path::function", and why it is easier to read in one piece. A limit

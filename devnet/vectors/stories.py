@@ -1,10 +1,13 @@
 """What happens in the village, one story per function: each returns the steps for the vectors."""
 
 from collections.abc import Callable
+from typing import Any
 
 import msgspec
 
 from crdt.facts import Awarded, OfferedQuote, VerifiersDrawn
+from crdt.facts.resources import Needs, Resources, Served
+from crdt.facts.tasks import FileRef
 from devnet.vectors.places import digest
 from devnet.vectors.sales import held_acceptance
 from devnet.vectors.village import (
@@ -257,6 +260,25 @@ def packs() -> Village:
     return village
 
 
+def needs() -> Village:
+    """Version 5: tasks with needs go to the three members that meet them, one of which serves only
+    their buyer. The second task's file has a holder; the third avoids too many, and is refused."""
+    village = Village(semantics=5)
+    large, small = Resources(8 << 30, 16 << 30, 4, 1, ("eu",)), Resources(1 << 30, 2 << 30, 1)
+    served = (Served(OFFERED.id, village.keys["alice"].public),)
+    offers = [Offer((OFFERED,), resources=each) for each in (large, large, small)]
+    offers.append(Offer((OFFERED,), resources=large, buyers=served))
+    village.act(*zip(village.members, offers, strict=True))
+    terms: dict[str, Any] = {
+        "needs": Needs(4 << 30, 2, 1, ("eu",)),
+        "files": (FileRef(bytes(32), 1 << 30),),
+    }
+    for avoided in ("bob", "bob", "m1"):
+        village.open_task(check_fee=110, avoid=(village.keys[avoided].public,), **terms)
+        village.play(_say(village, RIGHT))
+    return village
+
+
 def strikes() -> Village:
     """Version 5: a first wrong result costs a fine and the offer. The agent offers again, is
     outvoted again, and loses its bond."""
@@ -348,5 +370,6 @@ LATER_STORIES: dict[str, Callable[[], Village]] = {
     "reserved-cells": reserved_cells,
     "spot-checks": spot_checks,
     "held-acceptance": held_acceptance,
+    "needs": needs,
 }
 """By newer versions of the rules: told as traces alone, so that other vectors stay as they are."""

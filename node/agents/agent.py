@@ -98,6 +98,8 @@ class Agent(Woken):
             costs=offers.costs,
             strategies=offers.strategies,
             agree=partial(agree, node.key),
+            resources=offers.resources,
+            buyers=offers.buyers,
         )
         self._outcomes: dict[bytes, Outcome] = {}
         self._causes: dict[bytes, Duty] = {}
@@ -173,7 +175,8 @@ class Agent(Woken):
         changes = self._offers.changes
         wanted = drop_struck(state.books, me, select_offerable(state, self._offers.list_offered()))
         offered = state.get_offer(me)
-        offer = make_offer(state, wanted, self._planner.list_quotes())
+        stated = (self._planner.list_quotes(), self._offers.resources, self._offers.buyers)
+        offer = make_offer(state, wanted, *stated)
         if (offered == (wanted or None) and is_quoted(state, me, offer)) or state.is_banned(me):
             return
         is_early = trio.current_time() < self._began_at + LEASE_SECONDS

@@ -48,8 +48,8 @@ async def list_cases(place: Place, account: bytes, capability: bytes) -> list[Ca
 async def _make_case(place: Place, row: TaskRow) -> Case | None:
     where = (place.node.ledger, place.id, row.task)
     found = await read_task_facts(*where, TaskOpened)
-    if not found or found[0][1].terms.sealed is True:
-        return None
+    if not found or found[0][1].terms.sealed is True or found[0][1].terms.needs:
+        return None  # a machine may differ on a task whose needs it does not meet
     awards = await read_task_facts(*where, Awarded)
     seals = await read_task_facts(*where, WorkCommitted)
     ended_ms = next((ms for ms, seal in seals if seal.party == row.winner), None)

@@ -14,11 +14,14 @@ import trio
 
 from crdt.facts import OfferedCapability
 from node.home import config
+from node.home.buyers import read_buyers
 from node.home.capability import CapabilitySpec, make_judge, make_spec, pair_judges
 from node.home.config import Config
 from node.logger.lines import about
 from node.machine.beat import await_beat
+from node.machine.gpus import list_gpus
 from node.scripts.forms import FUELLED
+from node.work.admission import Admission, read_resources
 from node.work.executor import Executor, Limits
 from protocols.agents.samples import Sample
 from protocols.agents.strategies import STRATEGIES, Cost, Strategy
@@ -73,9 +76,14 @@ class Offers:
         self.holds_back: Callable[[bytes], bool] = lambda _: False
         """Whether a capability's trial keeps it from being offered."""
         self.is_closed = False
+        self.resources = read_resources(settings)
+        self.buyers: dict[bytes, frozenset[bytes]] = {}
+        """By capability, the only accounts that are served; without an entry all are."""
+        executor.admission = Admission(self.resources, self.serves, list_gpus())
         pairs = pair_judges(settings, list_capabilities)
         for item, (spec, judge) in zip(settings.capability, pairs, strict=True):
             self._judges[spec.id] = None if judge is None else judge.id
+            self._restrict(item, spec)
             if settings.agent.enabled:
                 self._learn(item, spec)
 
@@ -97,6 +105,15 @@ class Offers:
     def get_name(self, capability: bytes) -> str | None:
         spec = self._specs.get(capability)
         return None if spec is None else spec.name
+
+    def serves(self, capability: bytes, buyer: bytes) -> bool:
+        """Whether this node runs the capability, or the judge with this id, on the buyer's input.
+        A run that names no buyer is a stranger's."""
+        return buyer == self._me or all(
+            buyer in named
+            for id_, named in self.buyers.items()
+            if capability in (id_, self._judges[id_])
+        )
 
     def close(self) -> None:
         """Offer nothing any more: the node stops."""
@@ -152,6 +169,7 @@ class Offers:
         loan = self.loans[item.name] = Loan(item, spec, make_judge(item, spec), jobs, until)
         loan.limits = limits
         self._judges[spec.id] = None if loan.judge is None else loan.judge.id
+        self._restrict(item, spec)
         self._learn(item, spec)
         self._start(loan)
         return loan
@@ -223,6 +241,11 @@ class Offers:
         del self.loans[loan.item.name]
         for known in (self._specs, self._costs, self._strategies, self._judges, self.exact):
             known.pop(loan.spec.id, None)
+        self.buyers.pop(loan.spec.id, None)
+
+    def _restrict(self, item: config.Capability, spec: CapabilitySpec) -> None:
+        if (named := read_buyers(item.buyers)) is not None:
+            self.buyers[spec.id] = named
 
     def _learn(self, item: config.Capability, spec: CapabilitySpec) -> None:
         self._specs[spec.id], self._costs[spec.id] = spec, make_cost(self._agent, item)

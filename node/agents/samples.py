@@ -18,6 +18,7 @@ from node.machine.beat import await_beat
 from node.place import NodeContext
 from node.problem import Problem
 from node.text.differences import show_digest
+from node.work.context import RunContext
 from node.work.executor import Completed, ExecutorClosed
 from protocols.agents.samples import SAMPLES, Sample, decode_samples, encode_samples
 
@@ -74,7 +75,8 @@ class Samples:
 
     async def _run(self, capability: bytes, data: bytes) -> None:
         with trio.move_on_after(RUN_SECONDS_MAX), suppress(ExecutorClosed):
-            outcome = await self._node.executor.execute(capability, data)
+            own = RunContext(self._node.key.public)  # the input is the owner's, never a stranger's
+            outcome = await self._node.executor.execute(capability, data, context=own)
             if isinstance(outcome, Completed):
                 digests = (hashlib.sha256(each).digest() for each in (data, outcome.output))
                 self._configured[capability] = Sample(capability, *digests)

@@ -5,7 +5,7 @@ from functools import lru_cache
 import trio
 
 from crdt.directory import Directory
-from crdt.facts import Verification
+from crdt.facts import TaskTerms, Verification
 from econode.fuel import RATES
 from identity.errors import InvalidBytes
 from node.place import Place
@@ -32,7 +32,12 @@ LISTS_CACHED_MAX = 1_024
 
 
 async def gather_supply(
-    place: Place, capability: bytes, verification: Verification, *, only_to_quote: bool = False
+    place: Place,
+    capability: bytes,
+    verification: Verification,
+    terms: TaskTerms | None = None,
+    *,
+    only_to_quote: bool = False,
 ) -> Supply:
     """The supply now; waits a moment while too few prices are known and more are on their way.
     `only_to_quote`: recent awards, which take a search of all tasks, are left out if no quote can
@@ -42,7 +47,7 @@ async def gather_supply(
     while True:
         await place.look_at_market()
         state = place.chain.state
-        supply = read_supply(state, directory, me, capability, verification)
+        supply = read_supply(state, directory, me, capability, verification, terms)
         coming = [each for each in supply.sellers if each.cost is None and not each.hint]
         known = supply.list_asks(0, only_members=verification == "exact")
         if not coming or len(known) >= state.books.agreeing_min or trio.current_time() >= until:
@@ -60,9 +65,13 @@ def read_supply(
     buyer: bytes,
     capability: bytes,
     verification: Verification,
+    terms: TaskTerms | None = None,
 ) -> Supply:
-    """The supply without recent awards. Paused agents count only if no other offers it."""
+    """The supply without recent awards, for a task with such `terms`. Paused agents count only if
+    no other offers it."""
     eligible = state.books.list_eligible(capability, buyer, verification)
+    if terms is not None:
+        eligible = state.books.select_able(eligible, capability, terms)
     present = [key for key in eligible if not state.books.agents[key].paused] or eligible
     offered = (item for key in eligible for item in state.get_offer(key) or ())
     names = [item.name for item in offered if item.id == capability]

@@ -22,6 +22,7 @@ from node.place import NodeContext, Place
 from node.replication.blob_store import StoreFull
 from node.replication.blobs import BlobUnavailable
 from node.text.differences import show_both, show_digest
+from node.work.context import RunContext
 from node.work.executor import Completed, ExecutorClosed, Failed
 
 logger = logging.getLogger("econode.agent")
@@ -136,6 +137,7 @@ class Trials:
             _Case(place, case.row, case.lease_ms, case.run_ms / 1_000)
             for place in places
             for case in await list_cases(place, me, capability)
+            if self._offers.serves(capability, case.row.requester)
         ]
         strikes = (each for place in places for each in place.chain.state.list_strikes(me))
         has_strike = any(strike.capability == capability for strike in strikes)
@@ -155,7 +157,8 @@ class Trials:
             return None
         if row.items > 1:
             return await self._repeat_pack(case, data, others)
-        outcome = await node.executor.execute(row.capability, data, row.task, case.lease_ms)
+        of_task = (row.task, case.lease_ms, RunContext(row.requester))
+        outcome = await node.executor.execute(row.capability, data, *of_task)
         if isinstance(outcome, Completed):
             return outcome.output
         return f"no result ({outcome.detail})" if outcome.rejection else None
@@ -170,7 +173,8 @@ class Trials:
             items, theirs = decode_items(data, row.items), decode_results(accepted, row.items)
         except (BlobUnavailable, StoreFull, InvalidPack):
             return None
-        done = await node.executor.execute_items(row.capability, items, row.task, case.lease_ms)
+        of_task = (row.task, case.lease_ms, RunContext(row.requester))
+        done = await node.executor.execute_items(row.capability, items, *of_task)
         if isinstance(done, Failed):
             return None
         pairs = zip(done.results, theirs, strict=True)

@@ -141,7 +141,8 @@ class CommitteeService(TaskService):
 
     async def capabilities(self) -> service.Capabilities:
         await trio.lowlevel.checkpoint()
-        return list_offered(self._place.chain.state.offers(), self._node.logs.directory)
+        state = self._place.chain.state
+        return list_offered(state.offers(), self._node.logs.directory, state.books.agents)
 
     # --- credits ------------------------------------------------------------------------------
 

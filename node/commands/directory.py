@@ -18,6 +18,7 @@ from node.commands.common import (
     show,
 )
 from node.commands.reading import read_peer_part, resolve_peer
+from node.schemas.needs import tell_amounts
 from node.schemas.views import CARDS_PER_PAGE_MAX, Card
 
 VALUE_MAX = (1 << 63) - 1
@@ -69,11 +70,12 @@ def find(
             price_max=max_price,
             limit=limit,
         )
-    head = ("agent", "score ppm", "bonded", "price", "offers")
+    head = ("agent", "score ppm", "bonded", "price", "offers", "resources")
     rows = [
         (
             *(card.peer_id, card.score_ppm, card.bonded, card.price_hint),
             ", ".join(each.name for each in card.capabilities),
+            tell_amounts(card.resources),
         )
         for card in found.cards
     ]
@@ -112,6 +114,7 @@ def _render(card: Card) -> list[str]:
             ("score ppm", card.score_ppm),
             ("bonded", card.bonded),
             ("price hint", card.price_hint),
+            *([("resources", tell_amounts(card.resources))] if card.resources else []),
             ("expires", _render_time(card.expires_ms)),
             *(("address", address) for address in card.addresses),
             *(("offers", f"{c.name} {c.version}  {c.id}") for c in card.capabilities),

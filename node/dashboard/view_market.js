@@ -40,6 +40,7 @@ function marketTable(store) {
     ["awards", (row) => credits(row.awards), true],
     ["", (row) => (row.halted_until_ms > now
       ? h("span", { class: "warn" }, `halted until ${time(row.halted_until_ms)}`) : null)],
+    ["most resources", (row) => offers.get(row.capability)?.resources || null],
     ["agents", (row) => (offers.get(row.capability)?.agents ?? []).flatMap((peer) => [account(peer), " "])],
   ], store.markets, "nobody offers anything", (row) => row.capability);
 }

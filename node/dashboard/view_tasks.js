@@ -96,6 +96,7 @@ export async function taskDetail(store, id) {
       ["requester", account(found.requester)], ["executor", account(found.executor)],
       ["verifiers", found.verifiers.length ? found.verifiers.flatMap((peer) => [account(peer), " "]) : null],
       ...(found.items ? [["items", credits(found.items)]] : []),
+      ...(found.needs ? [["needs", found.needs]] : []),
       ["verification", found.verification], ["checks", `${found.checks}: ${CHECKS[found.checks]}`],
       ["progress", `${Math.round(found.progress_ppm / 10000)} %`],
       ["budget", credits(found.budget)], ["price", credits(found.price)],

@@ -312,6 +312,8 @@ class Task(Answer, frozen=True):
     the `verification`."""
     committee: str | None = None
     """The grown committee that has the task, if the request named `main`."""
+    needs: str = ""
+    """In words, what the task needs of a machine; empty once it has ended."""
 
 
 class TaskPage(Answer, frozen=True):
@@ -411,6 +413,8 @@ class OfferedBy(Answer, frozen=True):
     agents: tuple[str, ...]
     specification: str = ""
     """The sellers' description of the capability; empty until one of them has published it."""
+    resources: str = ""
+    """In words: the most memory, cores and GPUs that any of the agents states, and their labels."""
 
 
 class Capabilities(Answer, frozen=True):

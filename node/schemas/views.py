@@ -4,6 +4,7 @@ account histories."""
 from collections.abc import Sequence
 from typing import Literal
 
+from crdt.facts.resources import Resources
 from node.schemas.answer import Answer, FactDocument
 
 SNAPSHOTS_EXPLAINED_MAX = 100
@@ -131,7 +132,7 @@ class Card(Answer, frozen=True):
 
     It comes from the entry at `position` of the agent's own log, whose hash is `entry`. Only the
     active bond counts. `price_hint` (the price of its cheapest task) and `addresses` are
-    non-binding claims.
+    non-binding claims. So are the `resources` of its offer, from version 5 of the rules on.
     """
 
     peer_id: str
@@ -144,6 +145,7 @@ class Card(Answer, frozen=True):
     capabilities: tuple[CardCapability, ...]
     position: int
     entry: str
+    resources: Resources | None = None
 
 
 class Cards(Answer, frozen=True):

@@ -142,6 +142,7 @@ class ViewsService:
         good = directory.is_good(offer, read_clock_ms())
         bad: service.CardState = "frozen" if directory.is_frozen(offer.agent) else "expired"
         entry = self._node.logs.replica.get_hash(offer.agent, offer.position) or b""
+        agent = self._place.chain.state.books.agents.get(offer.agent)
         return service.Card(
             peer_id=compute_peer_id(offer.agent),
             state="good" if good else bad,
@@ -156,6 +157,7 @@ class ViewsService:
             ),
             position=offer.position,
             entry=entry.hex(),
+            resources=agent.resources if agent else None,
         )
 
 

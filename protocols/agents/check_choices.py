@@ -40,7 +40,7 @@ def list_choices(
     promise = f"every result is right: {needed} members agree on it"
     obstacle = "" if checks == "spot" else "too_few_verifiers"
     every = Choice("all", promise, needed * fees, needed * PPM, STAGES, obstacle)
-    eligible = books.list_eligible(capability, requester)
+    eligible = books.select_able(books.list_eligible(capability, requester), capability, terms)
     if checks == "spot_by_workers":
         needed, obstacle = min(WORKERS_DRAWN, len(eligible) - 1), ""
         promise = (

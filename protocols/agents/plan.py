@@ -13,6 +13,7 @@ from typing import TypeVar
 from msgspec import UNSET
 
 from crdt.facts import AnyPhase, OfferedCapability, OfferedQuote
+from crdt.facts.resources import Resources, Served
 from crdt.facts.tasks import PackRoot
 from identity.schema import U63_MAX
 from protocols.agents import inventories, spot
@@ -27,7 +28,7 @@ from protocols.agents.strategies import (
     make_offered_quote,
     view_duty,
 )
-from protocols.agents.workload import Load, assess, limit_slots
+from protocols.agents.workload import Fit, Load, assess, limit_slots, narrow
 from protocols.auction.commit_reveal import (
     compute_bid_commitment,
     compute_pack_digest,
@@ -154,6 +155,10 @@ class Planner:
     agree: Callable[[bytes], bytes] | None = None
     """The secret shared with another account, by which a requester reads votes before they are
     opened; without it no requester can."""
+    resources: Resources | None = None
+    """Of its machine; None: the committee's draw alone decides on tasks with needs."""
+    buyers: Mapping[bytes, frozenset[bytes]] = field(default_factory=dict)
+    """By capability, the only accounts that it serves; without an entry it serves all."""
 
     def plan_operations(
         self,
@@ -242,10 +247,19 @@ class Planner:
         ask = self._decide(replace(duty, budget=U63_MAX))
         return ask is None or ask <= duty.check_fee
 
+    def is_willing(self, state: EconomyState, duty: Duty) -> bool:
+        """Whether the agent serves the task's buyer and meets its needs. The committee may know an
+        earlier offer, and before version 5 it knows of neither."""
+        named, needs = self.buyers.get(duty.capability), state.books.tasks[duty.task].terms.needs
+        is_met = not needs or self.resources is None or self.resources.meets(needs)
+        return is_met and (named is None or duty.requester in named)
+
     def find_refusal(self, state: EconomyState, duty: Duty) -> str | None:
         """Why the agent does not run what a duty to work or sample asks for; None if it does."""
         if is_struck(state.books, self.me, duty.capability):
             return "withdrawn"  # each further wrong result would be fined
+        if not self.is_willing(state, duty):
+            return "refused"
         return "underpaid" if duty.is_check and not self.is_check_paid(duty) else None
 
     def _refuse(self, state: EconomyState, duty: Duty) -> WorkCommitment | None:
@@ -270,7 +284,10 @@ class Planner:
             if ("bid", duty.task, duty.round) in said:
                 continue
             load = findings.loads.get(duty.capability)
-            fit = "fits" if load is None else assess(load, duty, open_bids[duty.capability])
+            fit: Fit = "fits" if self.is_willing(state, duty) else "never"
+            if load is not None and fit == "fits":
+                needs = state.books.tasks[duty.task].terms.needs
+                fit = assess(narrow(load, needs), duty, open_bids[duty.capability])
             if fit != "never" and duty.deposit > free:
                 # The deposits of its open bids come back.
                 fit = "busy" if duty.under_v5 and open_bids.total() else "never"
@@ -523,11 +540,13 @@ def plan_offer(
     capabilities: tuple[OfferedCapability, ...],
     pending: Sequence[Operation] = (),
     quotes: Iterable[OfferedQuote] = (),
+    resources: Resources | None = None,
+    buyers: Mapping[bytes, frozenset[bytes]] | None = None,
 ) -> Offer | None:
     """The offer that makes `me` take part with these capabilities, unless it does already or
     cannot: after a pause an agent has to offer again."""
     capabilities = drop_struck(state.books, me, select_offerable(state, capabilities))
-    agent, offer = state.get_agent(me), make_offer(state, capabilities, quotes)
+    agent, offer = state.get_agent(me), make_offer(state, capabilities, quotes, resources, buyers)
     if agent is not None:
         current = agent.capabilities == capabilities and not agent.paused
         current = current and is_quoted(state, me, offer)
@@ -543,21 +562,34 @@ def plan_offer(
 
 
 def make_offer(
-    state: EconomyState, capabilities: tuple[OfferedCapability, ...], quotes: Iterable[OfferedQuote]
+    state: EconomyState,
+    capabilities: tuple[OfferedCapability, ...],
+    quotes: Iterable[OfferedQuote],
+    resources: Resources | None = None,
+    buyers: Mapping[bytes, frozenset[bytes]] | None = None,
 ) -> Offer:
-    """An offer of these capabilities, with their quotes where the committee's rules know quotes."""
+    """An offer of these capabilities, with as much of the rest as the committee's rules know."""
     if state.committee.semantics < WORK_SINCE:
         return Offer(capabilities)
     by_id = {quote.capability: quote for quote in quotes}
     named = tuple(by_id[each.id] for each in capabilities if each.id in by_id)
-    return Offer(capabilities, quotes=named or UNSET)
+    lists = ((each.id, (buyers or {}).get(each.id, ())) for each in capabilities)
+    served = tuple(Served(id_, key) for id_, keys in lists for key in sorted(keys))
+    stated = resources if resources and capabilities else UNSET
+    return Offer(capabilities, quotes=named or UNSET, resources=stated, buyers=served or UNSET)
 
 
 def is_quoted(state: EconomyState, me: bytes, offer: Offer) -> bool:
-    """Whether the committee holds the offer's quotes, and no others, for its capabilities."""
+    """Whether the committee holds the offer's quotes and buyers, and no others, for its
+    capabilities, and its resources."""
     agent, ids = state.books.agents.get(me), {each.id for each in offer.capabilities}
     held = (quote for quote in (agent.quotes if agent else ()) if quote.capability in ids)
-    return set(held) == set(offer.quotes or ())
+    served = (each for each in (agent.buyers if agent else ()) if each.capability in ids)
+    is_stated = not ids or (agent and agent.resources) == (offer.resources or None)
+    return is_stated and (set(held), set(served)) == (
+        set(offer.quotes or ()),
+        set(offer.buyers or ()),
+    )
 
 
 def list_work(state: EconomyState, me: bytes, outcomes: Outcomes) -> list[Duty]:

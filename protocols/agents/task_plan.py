@@ -139,8 +139,8 @@ def _plan_auctions(
 ) -> TaskPlan:
     market = state.get_market(demand.capability)
     rules, committee = state.parameters, state.committee
-    bidders = list_bidders(state, demand.capability, requester)
     terms = demand.terms or TaskTerms(verification=demand.verification)
+    bidders = list_fitting(state, demand.capability, requester, terms)
     eligible = [
         key for key in bidders if demand.verification != "exact" or committee.is_member(key)
     ]
@@ -193,7 +193,8 @@ def _plan_votes(
 ) -> TaskPlan:
     """Without an auction: agents are drawn, and the terms say what each is paid."""
     rules, n = state.parameters, state.committee.n
-    voters = list(filter(votes.admits, list_bidders(state, demand.capability, requester)))
+    able = list_fitting(state, demand.capability, requester, demand.terms or TaskTerms())
+    voters = list(filter(votes.admits, able))
     chosen = "invited agents vote" if votes.invited else "agents are drawn"
     price = demand.budget // votes.seats_max
     packs = -(-demand.count // ITEMS_MAX)
@@ -240,6 +241,15 @@ def list_bidders(state: EconomyState, capability: bytes, requester: bytes) -> li
         and any(item.id == capability for item in offered)
         and state.get_standing_bond(key) >= state.parameters.bond_min
     ]
+
+
+def list_fitting(
+    state: EconomyState, capability: bytes, requester: bytes, terms: TaskTerms
+) -> list[bytes]:
+    """Those of `list_bidders` that serve the requester and can run a task with such terms."""
+    books, offering = state.books, list_bidders(state, capability, requester)
+    serving = [key for key in offering if books.agents[key].serves(capability, requester)]
+    return books.select_able(serving, capability, terms)
 
 
 def find_check_fee(rules: Parameters, terms: TaskTerms, budget: int) -> int | None:

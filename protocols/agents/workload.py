@@ -1,8 +1,11 @@
 """How much work an agent takes: by its workers, its queue and the times of its last runs."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Literal
 
+from msgspec import UnsetType
+
+from crdt.facts.resources import Amounts, Needs, is_within
 from crdt.facts.tasks import SLOTS_MAX
 from econode.pack_format import compute_item_bytes
 from protocols.economy.model import Duty
@@ -27,7 +30,8 @@ class Load:
 
     `runs_ms` are the times of the capability's last runs. `held` runs, of any capability and
     committee, are under way or wait for these workers, and are expected to take `backlog_ms`
-    together.
+    together. `whole` is what the machine has for runs with needs, if that is counted, and `left`
+    what its runs leave of that.
     """
 
     workers: int
@@ -35,6 +39,8 @@ class Load:
     held: int = 0
     backlog_ms: int = 0
     input_bytes_max: int = BLOB_BYTES_MAX
+    whole: Amounts | None = None
+    left: Amounts = (0, 0, 0)
 
     @property
     def mean_ms(self) -> int:
@@ -52,6 +58,19 @@ def limit_slots(load: Load, rules: Parameters) -> int:
     """The slots that a bid states. Slow runs may follow quick ones, so whatever its bond allows, an
     agent queues no more than the least bond would, as many checks, or a run for each worker."""
     return min(load.slots, 2 * max(rules.awards_active_max, load.workers))
+
+
+def narrow(load: Load, needs: Needs | UnsetType) -> Load:
+    """The load as a task with these needs meets it: only so many such runs go on at once."""
+    if not needs or load.whole is None:
+        return load
+    pairs = zip(load.whole, needs.amounts, strict=True)
+    workers = max(1, min([load.workers, *(has // need for has, need in pairs if need)]))
+    if not is_within(needs.amounts, load.left):
+        return replace(load, workers=workers, held=max(load.held, workers))
+    if load.held < load.workers:  # it would start at once
+        return replace(load, workers=workers, held=min(load.held, workers - 1))
+    return replace(load, workers=workers)
 
 
 def assess(load: Load, duty: Duty, open_bids: int) -> Fit:

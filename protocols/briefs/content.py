@@ -6,6 +6,7 @@ from collections.abc import Iterable
 import msgspec
 
 from crdt.facts import Bucket, OfferedCapability, OfferedQuote
+from crdt.facts.resources import Resources, Served
 from crdt.log import Header
 from identity.schema import U63, Amount, Digest, Key, TimeMs
 from protocols.economy.books import Books
@@ -31,6 +32,8 @@ class BriefedAgent(_Row, frozen=True):
     slots: tuple[tuple[Digest, U63], ...]
     paused: bool
     banned: bool
+    resources: Resources | None = None
+    buyers: tuple[Served, ...] = ()
 
 
 class BriefedAccount(_Row, frozen=True):
@@ -144,4 +147,5 @@ def _cut_agent(books: Books, key: bytes) -> BriefedAgent | None:
     if agent is None:
         return None
     slots = tuple(sorted(agent.slots.items()))
-    return BriefedAgent(agent.capabilities, agent.quotes, slots, agent.paused, agent.banned)
+    offer = (agent.capabilities, agent.quotes, slots, agent.paused, agent.banned)
+    return BriefedAgent(*offer, agent.resources, agent.buyers)

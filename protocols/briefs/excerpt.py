@@ -48,6 +48,7 @@ class Excerpt:
             if (x := row.agent) is not None:
                 slots = dict(x.slots)
                 agent = Agent(x.capabilities, x.paused, x.banned, slots=slots, quotes=x.quotes)
+                agent.resources, agent.buyers = x.resources, x.buyers
                 books.agents[key] = agent
         for task in sorted(self.tasks.values(), key=lambda each: each.number):
             books.tasks[task.id] = task

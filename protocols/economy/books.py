@@ -37,7 +37,7 @@ from protocols.economy.roll import Roll
 from protocols.economy.sellers import Seller, Sellers, Status, make_seller
 from protocols.economy.semantics import WORK_SINCE
 from protocols.economy.stages import Stages
-from protocols.economy.task_terms import compute_lease_ms
+from protocols.economy.task_terms import compute_lease_ms, widen
 from protocols.economy.unbondings import Unbondings
 from protocols.genesis import Founding
 
@@ -107,6 +107,8 @@ class Books(Stages):
         self.nonces: dict[bytes, int] = {}
         self.agents: dict[bytes, Agent] = {}
         self.strikes: dict[tuple[bytes, bytes], Strike] = {}  # the oldest first; see `strikes.py`
+        self.holders: dict[bytes, tuple[bytes, ...]] = {}
+        """By requester and file, the oldest first; see `tasks/holders.py`."""
         self.queue: dict[bytes, OrderedDict[int, Task]] = {}
         """Tasks waiting for bidding, by capability, in the order they came."""
         self.bidding: dict[int, Task] = {}
@@ -276,12 +278,11 @@ class Books(Stages):
         if not shelved or shelved[0][0].bond != bond:
             self._unshelve(key)
             quotes = {quote.capability: quote for quote in agent.quotes}
-            shelved = self._shelved[key] = [
-                (make_seller(key, bond, each, quotes.get(each.id)), self._rate(key, each.id))
-                for each in agent.capabilities
-            ]
-            for seller, status in shelved:
-                self._sellers.add(seller, status)
+            shelved = self._shelved[key] = []
+            for each in agent.capabilities:
+                stated = (quotes.get(each.id), agent.resources, agent.list_buyers(each.id))
+                shelved.append((make_seller(key, bond, each, *stated), self._rate(key, each.id)))
+                self._sellers.add(*shelved[-1])
             self._enrol(key)
             return
         for index, (seller, former) in enumerate(shelved):
@@ -318,7 +319,7 @@ class Books(Stages):
         self, capability: bytes, requester: bytes, verification: Verification | None = "exact"
     ) -> list[bytes]:
         """Agents that may take part in a task, ascending: bonded, not banned, not its requester,
-        and offering the capability with this verification (None: with any). It visits all of them;
+        and offering it the capability with this verification (None: with any). It visits them all;
         what runs for each task from version 5 on asks `get_sellers`."""
         if capability in self._unsorted and capability in self._offering:
             self._offering[capability] = dict(sorted(self._offering[capability].items()))
@@ -347,7 +348,8 @@ class Books(Stages):
             if key in offering
             and verification in (None, offering[key])
             and key != requester
-            and not self.agents[key].banned
+            and not (agent := self.agents[key]).banned
+            and (not agent.buyers or agent.serves(capability, requester))
             and self.get_standing_bond(key) >= self.parameters.bond_min
         ]
 
@@ -357,17 +359,37 @@ class Books(Stages):
         return [key for key in eligible if self.get_standing_bond(key) >= task.bond_min]
 
     def select_able(self, keys: list[bytes], capability: bytes, terms: TaskTerms) -> list[bytes]:
-        """Those of these agents that can run a task with such terms: a pack goes only to
-        agents that announce packs."""
+        """Those of these agents that can run a task with such terms: they meet its needs, are not
+        avoided, and announce packs if it is one."""
+        if needs := terms.needs:
+            keys = [key for key in keys if (has := self.agents[key].resources) and has.meets(needs)]
+        if avoided := terms.avoid:
+            keys = [key for key in keys if key not in avoided]
         if not terms.items:
             return keys
         offers = ((key, self.agents[key].capabilities) for key in keys)
         return [key for key, all_ in offers if any(c.packs for c in all_ if c.id == capability)]
 
     def has_verifiers(self, capability: bytes, requester: bytes, terms: TaskTerms) -> bool:
-        """Whether t members could run a task with such terms, so that they can agree on it."""
+        """Whether enough members could run a task with such terms to agree on it."""
         members = self.list_eligible_members(capability, requester)
-        return len(self.select_able(members, capability, terms)) >= self.agreeing_min
+        able = len(self.select_able(members, capability, terms))
+        if not (terms.needs or terms.avoid):
+            return able >= self.agreeing_min
+        return able >= self.count_checkers_min(capability, requester, terms)
+
+    def count_checkers_min(self, capability: bytes, requester: bytes, terms: TaskTerms) -> int:
+        """How many members must fit a checked task that has needs or avoids somebody.
+
+        Where those terms rule out a member, t must be left beside the f that may be the
+        requester's own.
+        """
+        members = self.list_eligible_members(capability, requester, terms.verification)
+        usual = self.select_able(members, capability, widen(terms))
+        least = self.agreeing_min
+        if len(self.select_able(usual, capability, terms)) < len(usual):
+            least += max(0, self.committee.f - self.committee.is_member(requester))
+        return least
 
     def is_offered_otherwise(self, capability: bytes, verification: Verification) -> bool:
         """True when somebody offers the capability, but with another verification."""

@@ -8,6 +8,7 @@ from typing import Literal
 import msgspec
 
 from crdt.facts import OfferedCapability, OfferedQuote, Phase, TaskTerms, Verification
+from crdt.facts.resources import Resources, Served
 from crdt.facts.tasks import PackRoot
 from identity import cbor
 from identity.errors import EconodeError
@@ -160,7 +161,18 @@ class Agent:
     spot_tasks: tuple[bytes, ...] = field(default=(), compare=False)
     """An index of its sampled agreements, with some that have ended; see `spot_bonds.py`."""
     quotes: tuple[OfferedQuote, ...] = ()
-    """As its newest offer named them."""
+    """As its newest offer named them, like the next two."""
+    resources: Resources | None = None
+    buyers: tuple[Served, ...] = ()
+
+    def list_buyers(self, capability: bytes) -> tuple[bytes, ...]:
+        """The only accounts that it serves with the capability; empty if it serves all."""
+        return tuple(each.buyer for each in self.buyers if each.capability == capability)
+
+    def serves(self, capability: bytes, buyer: bytes) -> bool:
+        """An empty `buyer` stands for any of those that it serves."""
+        named = self.list_buyers(capability) if self.buyers and buyer else ()
+        return not named or buyer in named
 
 
 @dataclass(slots=True)

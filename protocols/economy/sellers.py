@@ -3,6 +3,9 @@
 Sellers lie on shelves. A shelf holds those with the same status, the same offer apart from its base
 price, and bonds within a factor of two. On a shelf the sellers that fit a task are a prefix by base
 price and a suffix by bond, so a query costs a bisection for each shelf and never visits the others.
+A seller that serves only some buyers lies on shelves of each of them. Tasks with needs search a
+second index, whose shelves also have equal cores, GPUs and labels, and memory within a factor of
+two; there the sellers with enough memory are a suffix, too.
 
 Every answer depends on the present sellers alone, not on the order in which they came: a node that
 loaded the state draws the same agents as one that executed the whole log.
@@ -12,12 +15,14 @@ import hashlib
 from bisect import bisect_left, insort
 from collections.abc import Callable, Container, Iterable, Iterator
 from dataclasses import dataclass, field
+from functools import lru_cache
 from typing import Literal, NamedTuple
 
-from msgspec import UNSET
+from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 
 from crdt.facts import OfferedCapability, OfferedQuote
+from crdt.facts.resources import Needs, Resources
 from identity import schema
 
 Status = Literal["paused", "full", "claimed", "free"]
@@ -26,6 +31,8 @@ ELIGIBLE: tuple[Status, ...] = ("free", "claimed", "full", "paused")
 PRESENT: tuple[Status, ...] = ("free", "claimed", "full")
 MISSES_MAX = 128
 """A draw gives up after so many sellers that it cannot take; its other seats stay empty."""
+MACHINES_CACHED_MAX = 1_024
+_encode_resources = lru_cache(MACHINES_CACHED_MAX)(schema.encode)
 
 
 class Seller(NamedTuple):
@@ -37,6 +44,16 @@ class Seller(NamedTuple):
     offered: OfferedCapability
     quote: OfferedQuote | None
     shelf: tuple[int, bytes]
+    resources: Resources | None = None
+    buyers: tuple[bytes, ...] = ()
+    """The only accounts that it serves; empty if it serves all."""
+
+    @property
+    def memory_bytes(self) -> int:
+        return 0 if self.resources is None else self.resources.memory_bytes
+
+    def meets(self, needs: Needs) -> bool:
+        return self.resources is not None and self.resources.meets(needs)
 
 
 Fits = Callable[[Seller, int], bool]
@@ -45,26 +62,34 @@ never turn True into False. The answer must not depend on the key or on the capa
 
 
 def make_seller(
-    key: bytes, bond: int, offered: OfferedCapability, quote: OfferedQuote | None
+    key: bytes,
+    bond: int,
+    offered: OfferedCapability,
+    quote: OfferedQuote | None,
+    resources: Resources | None = None,
+    buyers: tuple[bytes, ...] = (),
 ) -> Seller:
     terms = schema.encode(replace(offered, name="", version="", answers=UNSET))
     rates = b"" if quote is None else schema.encode(replace(quote, base=0))
     base = 0 if quote is None else quote.base
-    return Seller(base, key, bond, offered, quote, (-bond.bit_length(), terms + rates))
+    shelf = (-bond.bit_length(), terms + rates)
+    return Seller(base, key, bond, offered, quote, shelf, resources, tuple(dict.fromkeys(buyers)))
 
 
 @dataclass(slots=True)
 class _Shelf:
     by_price: list[Seller] = field(default_factory=list)
     by_bond: list[tuple[int, Seller]] = field(default_factory=list)
+    by_memory: list[tuple[int, Seller]] = field(default_factory=list)
+    """Empty, except in the index for tasks with needs."""
 
 
 class _Span:
     """The part of a shelf that holds all its sellers that fit a task, and perhaps others."""
 
-    __slots__ = ("_is_by_bond", "_moved", "_shelf", "ceiling", "count")
+    __slots__ = ("_largest", "_memory_bytes", "_moved", "_shelf", "ceiling", "count")
 
-    def __init__(self, shelf: _Shelf, fits: Fits) -> None:
+    def __init__(self, shelf: _Shelf, fits: Fits, memory_bytes: int) -> None:
         by_price, by_bond = shelf.by_price, shelf.by_bond
         cheapest, least, most = by_price[0], by_bond[0][0], by_bond[-1][0]
         cheap = rich = len(by_price)
@@ -73,13 +98,22 @@ class _Span:
             if cheap and not fits(cheapest, least):
                 rich -= bisect_left(by_bond, True, key=lambda each: fits(cheapest, each[0]))
         self.count, self.ceiling = min(cheap, rich), max(1, most)
-        self._shelf, self._is_by_bond = shelf, rich < cheap
+        self._shelf, self._memory_bytes = shelf, memory_bytes
+        self._largest = by_bond if rich < cheap else None
+        """The list whose end is the span; None for the beginning of `by_price`."""
+        if memory_bytes:
+            small = bisect_left(shelf.by_memory, memory_bytes, key=lambda each: each[0])
+            if len(by_price) - small < self.count:
+                self.count, self._largest = len(by_price) - small, shelf.by_memory
         self._moved: dict[int, int] = {}
 
     def get(self, index: int) -> Seller:
         index = self._moved.get(index, index)
-        shelf = self._shelf
-        return shelf.by_bond[-1 - index][1] if self._is_by_bond else shelf.by_price[index]
+        return self._largest[-1 - index][1] if self._largest else self._shelf.by_price[index]
+
+    def admits(self, seller: Seller, fits: Fits, barred: Container[bytes]) -> bool:
+        is_small = self._memory_bytes and seller.memory_bytes < self._memory_bytes
+        return not is_small and seller.key not in barred and fits(seller, seller.bond)
 
     def take(self, index: int) -> Seller:
         """Take a seller out of the span; the last one gets its index. The shelf does not change."""
@@ -92,7 +126,7 @@ class _Span:
 def _iterate(spans: Iterable[_Span], fits: Fits, barred: Container[bytes]) -> Iterator[Seller]:
     for span in spans:
         for seller in map(span.get, range(span.count)):
-            if seller.key not in barred and fits(seller, seller.bond):
+            if span.admits(seller, fits, barred):
                 yield seller
 
 
@@ -107,44 +141,104 @@ def _find_hit(spans: list[_Span], point: int) -> tuple[int, int] | None:
     raise AssertionError("the point lies beyond the line")
 
 
-class Sellers:
-    """The agents that offer a capability, have the least bond and are not banned."""
+_ShelfName = tuple[int, bytes]
+_Racks = dict[tuple[bytes, Status, bytes], dict[_ShelfName, _Shelf]]
+"""Shelves by capability, status and buyer. Those who serve all have the empty buyer."""
 
-    def __init__(self) -> None:
-        self._shelves: dict[tuple[bytes, Status], dict[tuple[int, bytes], _Shelf]] = {}
 
-    def add(self, seller: Seller, status: Status) -> None:
-        shelves = self._shelves.setdefault((seller.offered.id, status), {})
-        shelf = shelves.get(seller.shelf)
+def _put(racks: _Racks, name: _ShelfName, seller: Seller, status: Status, is_sized: bool) -> None:
+    for buyer in seller.buyers or (b"",):
+        shelves = racks.setdefault((seller.offered.id, status, buyer), {})
+        shelf = shelves.get(name)
         if shelf is None:
-            shelf = shelves[seller.shelf] = _Shelf()
+            shelf = shelves[name] = _Shelf()
         insort(shelf.by_price, seller)
         insort(shelf.by_bond, (seller.bond, seller))
+        if is_sized:
+            insort(shelf.by_memory, (seller.memory_bytes, seller))
 
-    def remove(self, seller: Seller, status: Status) -> None:
-        shelves = self._shelves[seller.offered.id, status]
-        shelf = shelves[seller.shelf]
+
+def _take(racks: _Racks, name: _ShelfName, seller: Seller, status: Status) -> None:
+    for buyer in seller.buyers or (b"",):
+        shelves = racks[seller.offered.id, status, buyer]
+        shelf = shelves[name]
         del shelf.by_price[bisect_left(shelf.by_price, seller)]
         del shelf.by_bond[bisect_left(shelf.by_bond, (seller.bond, seller))]
+        if shelf.by_memory:
+            del shelf.by_memory[bisect_left(shelf.by_memory, (seller.memory_bytes, seller))]
         if not shelf.by_price:
-            del shelves[seller.shelf]
+            del shelves[name]
         if not shelves:
-            del self._shelves[seller.offered.id, status]
+            del racks[seller.offered.id, status, buyer]
+
+
+def _name_sized_shelf(seller: Seller) -> _ShelfName:
+    assert seller.resources is not None
+    magnitude = seller.memory_bytes.bit_length()
+    alike = replace(seller.resources, memory_bytes=magnitude, memory_total_bytes=0)
+    return seller.shelf[0], seller.shelf[1] + _encode_resources(alike)
+
+
+class Sellers:
+    """The agents that offer a capability, have the least bond and are not banned.
+
+    A query gives the sellers that serve all, or its `buyer`; with `needs`, only those that meet
+    them.
+    """
+
+    def __init__(self) -> None:
+        self._racks: _Racks = {}
+        self._counts: dict[tuple[bytes, Status], int] = {}
+        self._sized: _Racks = {}
+        """The sellers that state resources, on finer shelves. Only tasks with needs pay for it."""
+        self._placed: dict[tuple[bytes, bytes], tuple[_ShelfName, Seller, Status]] = {}
+        """What `_sized` holds, by agent and capability."""
+        self._due: dict[tuple[bytes, bytes], tuple[Seller, Status] | None] = {}
+        """The changes that `_sized` lacks."""
+
+    def add(self, seller: Seller, status: Status) -> None:
+        _put(self._racks, seller.shelf, seller, status, False)
+        counted = (seller.offered.id, status)
+        self._counts[counted] = self._counts.get(counted, 0) + 1
+        if seller.resources is not None:
+            self._due[seller.key, seller.offered.id] = (seller, status)
+
+    def remove(self, seller: Seller, status: Status) -> None:
+        _take(self._racks, seller.shelf, seller, status)
+        counted, offer = (seller.offered.id, status), (seller.key, seller.offered.id)
+        if left := self._counts.pop(counted) - 1:
+            self._counts[counted] = left
+        if offer in self._placed:
+            self._due[offer] = None
+        else:
+            self._due.pop(offer, None)
 
     def count(self, capability: bytes, statuses: Iterable[Status]) -> int:
-        shelves = (self._shelves.get((capability, status), {}) for status in statuses)
-        return sum(len(shelf.by_price) for each in shelves for shelf in each.values())
+        """All sellers, whomever they serve."""
+        return sum(self._counts.get((capability, status), 0) for status in statuses)
 
     def find(
-        self, capability: bytes, statuses: Iterable[Status], fits: Fits, barred: Container[bytes]
+        self,
+        capability: bytes,
+        statuses: Iterable[Status],
+        fits: Fits,
+        barred: Container[bytes],
+        buyer: bytes = b"",
+        needs: Needs | UnsetType = UNSET,
     ) -> Iterator[Seller]:
         """The sellers that fit and are not barred, one at a time."""
-        return _iterate(self._list_spans(capability, statuses, fits), fits, barred)
+        return _iterate(self._list_spans(capability, statuses, fits, buyer, needs), fits, barred)
 
     def has(
-        self, capability: bytes, statuses: Iterable[Status], fits: Fits, barred: Container[bytes]
+        self,
+        capability: bytes,
+        statuses: Iterable[Status],
+        fits: Fits,
+        barred: Container[bytes],
+        buyer: bytes = b"",
+        needs: Needs | UnsetType = UNSET,
     ) -> bool:
-        return next(self.find(capability, statuses, fits, barred), None) is not None
+        return next(self.find(capability, statuses, fits, barred, buyer, needs), None) is not None
 
     def draw(
         self,
@@ -154,6 +248,8 @@ class Sellers:
         barred: Container[bytes],
         seed: bytes,
         count: int,
+        buyer: bytes = b"",
+        needs: Needs | UnsetType = UNSET,
     ) -> list[Seller]:
         """`count` of the sellers that `find` gives, or all of them if there are no more.
 
@@ -162,7 +258,7 @@ class Sellers:
         stay empty are then drawn by bond among the sellers that are left, until `MISSES_MAX` of
         them were barred or did not fit.
         """
-        spans = list(self._list_spans(capability, statuses, fits))
+        spans = list(self._list_spans(capability, statuses, fits, buyer, needs))
         if sum(span.count for span in spans) <= count:
             return list(_iterate(spans, fits, barred))
         drawn: list[Seller] = []
@@ -178,7 +274,7 @@ class Sellers:
                 hits.add(_find_hit(spans, (part * total + int.from_bytes(seed) % total) // parts))
             for place, index in sorted(filter(None, hits), reverse=True):
                 seller = spans[place].take(index)
-                if seller.key not in barred and fits(seller, seller.bond):
+                if spans[place].admits(seller, fits, barred):
                     drawn.append(seller)
                 else:
                     misses += 1
@@ -186,9 +282,29 @@ class Sellers:
         return drawn
 
     def _list_spans(
-        self, capability: bytes, statuses: Iterable[Status], fits: Fits
+        self,
+        capability: bytes,
+        statuses: Iterable[Status],
+        fits: Fits,
+        buyer: bytes,
+        needs: Needs | UnsetType,
     ) -> Iterator[_Span]:
+        racks = self._update_sized() if needs else self._racks
         for status in statuses:
-            for _, shelf in sorted(self._shelves.get((capability, status), {}).items()):
-                if fits(shelf.by_price[0], shelf.by_bond[-1][0]):
-                    yield _Span(shelf, fits)
+            for served in (b"", buyer) if buyer else (b"",):
+                shelves = racks.get((capability, status, served))
+                for _, shelf in sorted(shelves.items()) if shelves else ():
+                    if needs and not shelf.by_memory[-1][1].meets(needs):
+                        continue
+                    if fits(shelf.by_price[0], shelf.by_bond[-1][0]):
+                        yield _Span(shelf, fits, needs.memory_bytes if needs else 0)
+
+    def _update_sized(self) -> _Racks:
+        while self._due:
+            offer, present = self._due.popitem()
+            if (former := self._placed.pop(offer, None)) is not None:
+                _take(self._sized, *former)
+            if present is not None:
+                placed = self._placed[offer] = (_name_sized_shelf(present[0]), *present)
+                _put(self._sized, *placed, True)
+        return self._sized

@@ -203,6 +203,7 @@ class StateRecord(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_
     strikes: tuple[Strike, ...] = ()
     tables: Tables | None = None
     roll: tuple[Changes, Changes] | None = None
+    holders: tuple[tuple[bytes, tuple[bytes, ...]], ...] = ()
 
 
 def dump(books: Books) -> bytes:
@@ -301,6 +302,7 @@ def _add_pacing(record: StateRecord, books: Books) -> StateRecord:
     return replace(
         record,
         roll=roll,
+        holders=tuple(books.holders.items()),
         pacings=tuple(_dump_pacing(task) for task in books.tasks.values() if task.under_v5),
         refusals=tuple(sorted(refusals)),
         strikes=tuple(books.strikes.values()),
@@ -370,6 +372,7 @@ def _load_pacing(record: StateRecord, books: Books) -> None:
     """The inverse of `_add_pacing`. Raises KeyError."""
     for each in record.pacings:
         _pace_task(books.tasks[each.task], each)
+    books.holders = dict(record.holders)
     for key, refused_ms in record.refusals:
         books.agents[key].refused_ms = refused_ms
     books.strikes = {(strike.account, strike.capability): strike for strike in record.strikes}

@@ -15,6 +15,7 @@ from typing import Any
 import msgspec
 
 from crdt.facts import Bucket, OfferedCapability, OfferedQuote, Score
+from crdt.facts.resources import Resources, Served
 from identity import schema
 from identity.errors import InvalidSchema
 from protocols.economy.books import Books
@@ -27,7 +28,8 @@ COLUMN_BUCKETS: tuple[Bucket, ...] = ("free", "bonded")
 """The buckets that most accounts use. Other balances are rows."""
 PROFILES_CACHED_MAX = 1_024
 _KEY_BYTES, _INT_BYTES = 32, 8
-_get_offer = attrgetter("offered", "quote")
+_get_offer = attrgetter("offered", "quote", "resources", "buyers")
+_Offer = tuple[OfferedCapability, OfferedQuote | None, Resources | None, tuple[bytes, ...]]
 
 
 class _Profile(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
@@ -38,6 +40,8 @@ class _Profile(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fiel
     slots: tuple[tuple[bytes, int], ...]
     paused: bool
     banned: bool
+    resources: Resources | None
+    buyers: tuple[Served, ...]
 
 
 class Tables(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
@@ -60,11 +64,11 @@ class Changes(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
     """The agents that changed in one period of the roll, as they were before.
 
     The columns of `agents` are key, bond, and the index in `offers`. Each of those lists
-    capabilities with their quotes; they are in the order of first use.
+    capabilities with their quotes, resources and buyers; they are in the order of first use.
     """
 
     agents: tuple[bytes, bytes, bytes]
-    offers: tuple[tuple[tuple[OfferedCapability, OfferedQuote | None], ...], ...]
+    offers: tuple[tuple[_Offer, ...], ...]
 
 
 def dump_changes(changed: Mapping[bytes, Entry]) -> Changes:
@@ -80,7 +84,7 @@ def load_changes(changes: Changes) -> dict[bytes, Entry]:
     """Raises InvalidSchema."""
     changed, offers = {}, changes.offers
     for offer in offers:
-        _check_distinct([offered for offered, _ in offer])
+        _check_distinct([offered for offered, *_ in offer])
     for key, bond, index in _read_rows(changes.agents):
         if not 0 <= index < len(offers):
             raise InvalidSchema(f"an agent had offer {index}, and there are {len(offers)}")
@@ -122,9 +126,10 @@ def load_tables(tables: Tables, books: Books) -> None:
         if not 0 <= index < len(profiles):
             raise InvalidSchema(f"an agent has profile {index}, and there are {len(profiles)}")
         each, books.profiles[key] = profiles[index], tables.profiles[index]
-        books.agents[key] = Agent(
+        agent = books.agents[key] = Agent(
             each.capabilities, each.paused, each.banned, slots=dict(each.slots), quotes=each.quotes
         )
+        agent.resources, agent.buyers = each.resources, each.buyers
     books.reputation.restore([Score(*row) for row in _read_rows(tables.scores)], tables.ratings)
 
 
@@ -139,8 +144,8 @@ def _list_profiles(books: Books, keys: list[bytes]) -> list[bytes]:
     for key in books.agents.keys() - books.profiles.keys():
         agent = books.agents[key]
         slots = tuple(sorted(agent.slots.items()))
-        profile = _Profile(agent.capabilities, agent.quotes, slots, agent.paused, agent.banned)
-        books.profiles[key] = _encode_profile(profile)
+        offer = (agent.capabilities, agent.quotes, slots, agent.paused, agent.banned)
+        books.profiles[key] = _encode_profile(_Profile(*offer, agent.resources, agent.buyers))
     return list(map(books.profiles.__getitem__, keys))
 
 

@@ -18,6 +18,11 @@ BID_DEPOSITS_PER_BOND = 100
 DEFAULT_TERMS = TaskTerms()
 
 
+def widen(terms: TaskTerms) -> TaskTerms:
+    """The terms without those by which a requester rules out agents."""
+    return msgspec.structs.replace(terms, needs=msgspec.UNSET, avoid=msgspec.UNSET)
+
+
 def compute_lease_ms(rules: Parameters, terms: TaskTerms) -> int:
     """How long an executor has, without its grace; a verifier of its result has as long. Of
     an open lease, the least that it lasts."""

@@ -50,7 +50,7 @@ class Step(
     in `from` gave, one after the other. `each` makes one task for each `line` of that, for each
     `member` of the JSON list that it is, or for each `output` of those steps; at `most` so many.
     `budget` and `seconds` are those of one task, and the node chooses what is left out. A task that
-    fails is begun anew `retries` times.
+    fails is begun anew `retries` times. `needs` and `avoid` are those of each task.
     """
 
     capability: Annotated[str, msgspec.Meta(max_length=129)] = ""
@@ -68,6 +68,8 @@ class Step(
     seconds: Annotated[int, msgspec.Meta(ge=1, le=SECONDS_MAX)] | None = None
     retries: _Retries = 1
     verification: Verification | None = None
+    needs: dict[str, int | str | tuple[str, ...]] | None = None
+    avoid: tuple[str, ...] = ()
 
     def list_sources(self) -> tuple[str, ...]:
         """The steps that it takes from."""

@@ -10,7 +10,7 @@ from devnet.vectors.cases import CASE_BYTES_MAX, StepCase
 from devnet.vectors.check_cases import load_request, read_genesis
 from devnet.vectors.kinds import list_kinds
 from devnet.vectors.places import CLIENT, MEMBERS, Seal
-from devnet.vectors.stories import drawn_bidders
+from devnet.vectors.stories import drawn_bidders, needs
 from identity import cbor, schema
 from identity.errors import InvalidBytes
 from identity.keys import PrivateKey
@@ -99,12 +99,12 @@ def record() -> list[bytes]:
 
 def list_states() -> list[bytes]:
     """The states of the cases, and one of version 5, which has tables."""
-    return [*{case.state for case in list_cases()}, _make_state_5()]
+    return [*{case.state for case in list_cases()}, *map(_make_state_5, (drawn_bidders, needs))]
 
 
-def _make_state_5() -> bytes:
+def _make_state_5(story) -> bytes:
     """It names the switch to version 5, since the cases' genesis begins with version 1."""
-    state = cbor.decode(drawn_bidders().chain.dump_state(), size_max=CASE_BYTES_MAX)
+    state = cbor.decode(story().chain.dump_state(), size_max=CASE_BYTES_MAX)
     return cbor.encode(state | {"switches": [[0, 5]]})
 
 

@@ -13,6 +13,7 @@ from crdt.auctions import AuctionRow
 from crdt.facts import AuctionBegan, AuctionEnded, Fact, decode_fact
 from crdt.facts.auctions import AuctionTerms, Bundles, Lot
 from identity.keys import compute_peer_id, parse_peer_id
+from node.agents.fit import check_fit
 from node.agents.supply import RECENT_MAX as RECENT_MAX
 from node.agents.supply import gather_supply, quote_task
 from node.consensus.account import Ordered
@@ -238,12 +239,15 @@ class AuctionService:
         return await self._show_award(view, winner)
 
     async def plan_tasks(self, wanted: schemas.TaskPlanOrder) -> schemas.TaskPlan:
-        """What tasks would come to now. Problems: unknown-capability, too-dear."""
+        """What tasks would come to now. Problems: unknown-capability, too-dear, and those of
+        `check_fit`."""
         place = self._place
         way = wanted.options.get_verification()
         chosen = choose_for(place, wanted.capability, way)
         terms = read_terms(place, chosen, wanted.options)
-        supply = await gather_supply(place, chosen.id, chosen.verification)
+        supply = await gather_supply(place, chosen.id, chosen.verification, terms)
+        if terms.needs or terms.avoid or not supply.sellers:
+            check_fit(place, chosen.id, terms)
         named = (wanted.budget, wanted.duration_ms, wanted.options.mechanism)
         quote = quote_task(place, supply, Wanted(wanted.input_bytes, terms, *named))
         demand = make_demand(chosen.id, wanted.count, quote)

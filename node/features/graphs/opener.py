@@ -7,7 +7,6 @@ from collections.abc import Callable, Iterable, Sequence
 from itertools import groupby
 
 import trio
-from msgspec.structs import astuple
 
 from crdt.facts import TaskTerms, Verification
 from econode.fuel import RATES
@@ -25,6 +24,7 @@ from node.place import NodeContext, Place
 from node.problem import Problem
 from node.replication.blob_store import BlobError, StoreFull
 from node.replication.receipts import NotHeld
+from node.schemas.needs import read_avoided, read_needs
 from node.schemas.refusals import Rejection, explain_refusal
 from node.services import once
 from node.services.once import Begun
@@ -87,11 +87,11 @@ class TaskOpener:
     def _estimate(self, run: Run, place: Place, name: str) -> int:
         """The escrow of the step's next task, if its input is no larger than those before."""
         work, state = run.order.works[name], place.chain.state
-        if name not in run.supplies:
-            run.supplies[name] = read_supply(
-                state, self._node.logs.directory, self._node.key.public, *astuple(work)
-            )
         step = run.order.job.graph.step[name]
+        if name not in run.supplies:
+            asked = (self._node.key.public, work.capability, work.verification)
+            terms = make_terms(step, work.verification)
+            run.supplies[name] = read_supply(state, self._node.logs.directory, *asked, terms)
         wanted = make_wanted(step, work, run.sizes.get(name, 1))
         quote = cut_budget(state, self._node.key.public, run.supplies[name], wanted)
         return compute_cost(place, step, work.verification, quote)
@@ -166,7 +166,11 @@ class TaskOpener:
         """The tasks at today's prices. None if one needs more credits than were held for it: the
         next estimate knows better. Raises GraphError."""
         for name in {places[0][0] for places in tasks}:
-            run.supplies[name] = await gather_supply(place, *astuple(run.order.works[name]))
+            work = run.order.works[name]
+            named = make_terms(run.order.job.graph.step[name], work.verification)
+            run.supplies[name] = await gather_supply(
+                place, work.capability, work.verification, named
+            )
         rules, specs, is_held = place.chain.state.parameters, [], True
 
         def count_needed(quote: Quote) -> int:
@@ -305,7 +309,13 @@ def compute_cost(
 
 
 def make_terms(step: Step, verification: Verification) -> TaskTerms:
-    """The terms of a step's tasks."""
+    """The terms of a step's tasks. Raises Problem for invalid needs or avoided accounts."""
     lease_ms = 1_000 * RATES[step.name_work()].compute_lease_s(step.fuel) if step.script else 0
     accept_ms = ACCEPT_MS if verification == "accepted" else 0
-    return TaskTerms(verification=verification, accept_ms=accept_ms, lease_ms=lease_ms)
+    return TaskTerms(
+        verification=verification,
+        accept_ms=accept_ms,
+        lease_ms=lease_ms,
+        needs=read_needs(step.needs),
+        avoid=read_avoided(step.avoid),
+    )

@@ -6,6 +6,7 @@ from functools import partial
 import msgspec
 import trio
 
+from node.agents.fit import check_fit
 from node.agents.supply import gather_supply, quote_task
 from node.consensus.driver import read_clock_ms
 from node.features.graphs.opener import compute_cost, make_wanted
@@ -105,8 +106,10 @@ class GraphService:
         try:
             chosen = choose_capability(state, step.name_work(), step.verification, me)
             work = Work(chosen.id, chosen.verification)
-            supply = await gather_supply(place, chosen.id, chosen.verification)
-            quote = quote_task(place, supply, make_wanted(step, work, 1))
+            wanted = make_wanted(step, work, 1)
+            supply = await gather_supply(place, chosen.id, chosen.verification, wanted.terms)
+            check_fit(place, chosen.id, wanted.terms)
+            quote = quote_task(place, supply, wanted)
             with explained():
                 check_terms(state.parameters, quote.terms, quote.duration_ms, quote.budget)
             plan = plan_tasks(place.chain.state, me, make_demand(chosen.id, 1, quote))
@@ -116,7 +119,10 @@ class GraphService:
             if obstacles:
                 raise explain_reason(obstacles[0])
         except Problem as problem:
-            problem.where = f"{where}.capability" if step.capability else where
+            if problem.where and problem.where.startswith(("needs", "avoid")):
+                problem.where = f"{where}.{problem.where}"
+            else:
+                problem.where = f"{where}.capability" if step.capability else where
             raise
         return work, quote
 

@@ -7,6 +7,7 @@ import trio
 from msgspec.structs import replace
 
 from econode.pack_format import compute_item_bytes
+from node.agents.fit import find_misfit
 from node.agents.supply import read_supply
 from node.consensus.account import Ordered
 from node.features.crossings.carrier import count_waiting as count_crossing
@@ -161,10 +162,12 @@ class SpreadService:
             return []
         work = self._node.key.public, chosen.id, max(task.items or 0 for task in wanted.tasks)
         needs_members = buying.has_verifiers(self._node.main.chain.state, *work)
+        asked = (chosen.id, work[0], wanted.options.make_terms(chosen.verification))
         queues = (
             self._read_queue(place, chosen)
             for place in self._list_places()
             if not needs_members or buying.has_verifiers(place.chain.state, *work)
+            if find_misfit(place.chain.state.books, *asked) is None
             if self._fits_budget(place, wanted, chosen)
         )
         return [queue for queue in queues if queue.slots]
@@ -178,7 +181,8 @@ class SpreadService:
         inputs = ((bytes.fromhex(task.input), task.items or 1) for task in wanted.tasks)
         sizes = (compute_item_bytes(store.size(x), items) for x, items in inputs if store.has(x))
         offered = node.key.public, chosen.id, chosen.verification
-        supply = read_supply(place.chain.state, node.logs.directory, *offered)
+        terms = wanted.options.make_terms(chosen.verification)
+        supply = read_supply(place.chain.state, node.logs.directory, *offered, terms)
         asks = supply.list_asks(max(sizes, default=0), wanted.options.lease_ms)
         return bool(asks) and asks[0] <= wanted.budget
 

@@ -45,6 +45,7 @@ class OfferRequest(Answer, frozen=True, forbid_unknown_fields=True, omit_default
     other agents already offer the capability as exact, else `accepted`. `answers`: for `votes`, as
     in config.toml. `price`: credits for each task; None: the price from [agent] in config.toml.
     `jobs`: the number of concurrent requests. The node cancels a run by closing its connection.
+    `buyers`: the PeerIds of the only accounts whose tasks are run or checked; None: all.
     """
 
     name: Annotated[str, msgspec.Meta(pattern=_NAME)]
@@ -59,6 +60,7 @@ class OfferRequest(Answer, frozen=True, forbid_unknown_fields=True, omit_default
     jobs: Annotated[int, msgspec.Meta(ge=1, le=JOBS_MAX)] = 1
     limits: OfferLimits | None = None
     sample: OfferSample | None = None
+    buyers: Annotated[tuple[str, ...], msgspec.Meta(min_length=1, max_length=64)] | None = None
 
 
 class Offer(Answer, frozen=True):

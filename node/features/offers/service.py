@@ -11,6 +11,7 @@ from node.agents.offers import LEASE_SECONDS, Loan, Offers
 from node.agents.samples import Samples
 from node.agents.trials import Trials
 from node.features.offers import schemas
+from node.home.buyers import read_buyers
 from node.home.capability import InvalidCapability, check_answers, make_spec
 from node.home.config import Capability
 from node.machine.local_time import tell_clock
@@ -21,10 +22,11 @@ from node.services.orders import order, require_rules
 from node.work.health import find_silence
 from node.work.limits import read_limits
 from protocols.agents.answering import select_offerable
+from protocols.agents.plan import make_offer
 from protocols.agents.samples import Sample
 from protocols.agents.task_plan import list_bidders
 from protocols.economy.model import Strike
-from protocols.economy.operations.operation import CAPABILITIES_MAX, Offer
+from protocols.economy.operations.operation import CAPABILITIES_MAX
 from protocols.economy.semantics import VOTES_SINCE
 from protocols.economy.tasks.strikes import STRIKE_MS
 
@@ -45,7 +47,7 @@ class OfferService:
     async def lend(self, wanted: schemas.OfferRequest) -> schemas.Offer:
         """Offer something, or renew its lease. Answers before a committee has ordered the offer.
         Problems: agent-disabled, banned, bond-too-small, already-offered, too-many-offers,
-        invalid-answers, no-judge, no-service, results-differ."""
+        invalid-answers, invalid-buyers, no-judge, no-service, results-differ."""
         self._check_agent()
         loans, name = self._offers.loans, wanted.name
         self._check_answers(wanted)
@@ -92,7 +94,9 @@ class OfferService:
             await self._check_corrected(id_)
         for place, strike in struck:
             wanted = select_offerable(place.chain.state, self._offers.list_offered())
-            await order(place, Offer(wanted, again=(strike.capability,)))
+            stated = (self._offers.resources, self._offers.buyers)
+            offer = make_offer(place.chain.state, wanted, (), *stated)
+            await order(place, msgspec.structs.replace(offer, again=(strike.capability,)))
         return schemas.Reoffered(name, tuple(place.name for place, _ in struck), warning)
 
     def _list_struck(self) -> Sequence[tuple[Place, Strike]]:
@@ -201,6 +205,9 @@ class OfferService:
                 status=409,
             )
         silence = await find_silence(str(item.target))
+        replaced = None if known is None else known.spec.id
+        served = sum(len(keys) for id_, keys in self._offers.buyers.items() if id_ != replaced)
+        read_buyers(item.buyers, others=served)
         if silence is not None:
             raise Problem(
                 "no-service",
@@ -265,6 +272,7 @@ def _make_item(wanted: schemas.OfferRequest, verification: schemas.Verification)
         price_per_kib=0 if priced else None,
         price_per_mib=0 if priced else None,
         margin_ppm=0 if priced else None,
+        buyers=wanted.buyers,
     )
 
 

@@ -47,6 +47,7 @@ def describe_task(row: TaskRow, waits: Waits) -> Task:
         checked=None if row.output is None else bool(row.verifiers) or row.verification == "votes",
         items=row.items if row.items > 1 else None,
         checks=_name_checks(row),
+        needs=waits.tell_needs(row),
     )
 
 

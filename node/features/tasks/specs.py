@@ -10,6 +10,7 @@ from crdt.facts.votes import SEATS_MIN, VoteTerms
 from econode.pack_format import InvalidPack, compute_item_bytes, decode_items
 from identity.keys import compute_peer_id
 from identity.sealing import LABEL, is_sealed
+from node.agents.fit import check_fit
 from node.agents.supply import gather_supply, quote_task
 from node.features.crossings.schemas import FundingRequest
 from node.features.tasks.capability_names import Chosen, choose_capability
@@ -20,7 +21,7 @@ from node.schemas.service import TaskBatch, TaskRequest
 from node.schemas.task_options import TaskOptions
 from node.services.orders import require_rules
 from protocols.agents.quotes import Supply, Wanted, multiply_quote
-from protocols.agents.task_plan import list_bidders
+from protocols.agents.task_plan import list_fitting
 from protocols.economy.operations.operation import TaskSpec
 from protocols.economy.semantics import SEALED_SINCE, WORK_SINCE
 from protocols.economy.tasks.packs import is_packable
@@ -29,11 +30,15 @@ from protocols.genesis import PPM
 
 async def make_specs(place: Place, wanted: TaskBatch | FundingRequest) -> list[TaskSpec]:
     """The tasks for the committee of `place`, with the terms that the request left to the node.
-    Raises Problem for an unknown capability or input, and too-dear."""
+    Raises Problem for an unknown capability or input, too-dear, and those of `check_fit`."""
     found = {}
     for name in dict.fromkeys(task.capability for task in wanted.tasks):
         chosen = choose_for(place, name, wanted.options.get_verification())
-        supply = await gather_supply(place, chosen.id, chosen.verification, only_to_quote=True)
+        terms = wanted.options.make_terms(chosen.verification)
+        supply = await gather_supply(
+            place, chosen.id, chosen.verification, terms, only_to_quote=True
+        )
+        check_fit(place, chosen.id, terms)
         found[name] = chosen, supply
     specs: list[TaskSpec] = []
     for task in wanted.tasks:
@@ -120,7 +125,8 @@ def make_votes(place: Place, chosen: Chosen, options: TaskOptions) -> VoteTerms 
         if options.voters:
             raise explain_reason("terms_only_for_votes")
         return None
-    voters = list_bidders(place.chain.state, chosen.id, place.node.key.public)
+    terms = options.make_terms(chosen.verification)
+    voters = list_fitting(place.chain.state, chosen.id, place.node.key.public, terms)
     return options.make_votes(chosen.form, len(voters), _read_invited(options, voters))
 
 

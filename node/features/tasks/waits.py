@@ -11,11 +11,13 @@ import trio
 from crdt.directory import Directory
 from crdt.facts import Offered, Verification, decode_fact
 from crdt.tasks import TaskRow
+from node.agents.fit import find_misfit
 from node.agents.supply import read_supply
 from node.features.tasks.capability_names import list_names
 from node.ledger.history import read_offers
 from node.place import Place
 from node.problem import Problem
+from node.schemas.needs import tell_amounts
 from node.schemas.service import HaltedMarket
 from node.text.amounts import tell_range
 from protocols.bounded import put_newest
@@ -101,6 +103,13 @@ class Waits:
             return "no agent offers its capability now", None
         books = self._chain.state.books
         task = books.tasks.get(row.task)
+        is_narrowed = task and row.state == "opened" and (task.terms.needs or task.terms.avoid)
+        if (
+            task
+            and is_narrowed
+            and (why := find_misfit(books, task.capability, task.requester, task.terms))
+        ):
+            return why.detail, None
         if task and task.under_v5 and row.state == "opened" and not can_be_checked(books, task):
             return "too few agents offer its capability now to check a result", None
         if row.reason == NO_BID:
@@ -109,6 +118,8 @@ class Waits:
         if asks and row.budget < asks[0]:
             return f"its budget of {row.budget} is below the lowest ask, {asks[0]}", None
         busy = "every agent that offers it is busy"
+        if task and task.terms.needs:
+            busy = f"every agent that has {tell_amounts(task.terms.needs)} is busy"
         if row.spot_checks == "spot":
             busy += ", or has too small a bond for the fine of a spot check"
         return (busy if row.state == "opened" else ""), None
@@ -119,10 +130,16 @@ class Waits:
             return "a spot check differs from its result, and that input is run again"
         return f"its result waits for {'spot checks' if row.spot_checks else 'its checks'}"
 
+    def tell_needs(self, row: TaskRow) -> str:
+        """The needs of an open task in words; "" if it has none, or has ended."""
+        task = self._chain.state.books.tasks.get(row.task)
+        return tell_amounts(task.terms.needs or None) if task else ""
+
     def list_asks(self, row: TaskRow) -> list[int]:
         """The prices that agents ask now for the task's input, ascending."""
         state, way = self._chain.state, cast(Verification, row.verification)
-        supply = read_supply(state, self._directory, row.requester, row.capability, way)
+        terms = task.terms if (task := state.books.tasks.get(row.task)) else None
+        supply = read_supply(state, self._directory, row.requester, row.capability, way, terms)
         return [ask * row.items for ask in supply.list_asks(row.item_bytes)]
 
     def _read(self) -> None:

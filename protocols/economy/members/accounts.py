@@ -153,8 +153,19 @@ def offer(books: Books, ordered: OrderedOperation, body: Offer) -> None:
     slots = {id_: count for id_, count in former.slots.items() if id_ in named}
     quotes = tuple(quoted[each.id] for each in capabilities if each.id in quoted)
     agent = replace(former, capabilities=capabilities, paused=False, slots=slots, quotes=quotes)
+    kept = {each.id for each in capabilities}
+    agent.buyers = tuple(dict.fromkeys(x for x in body.buyers or () if x.capability in kept))
+    agent.resources = body.resources or None
     books.set_offer(signer, agent)
-    books.emit(Offered(agent=signer, capabilities=capabilities, quotes=quotes or UNSET))
+    books.emit(
+        Offered(
+            agent=signer,
+            capabilities=capabilities,
+            quotes=quotes or UNSET,
+            resources=body.resources,
+            buyers=agent.buyers or UNSET,
+        )
+    )
 
 
 def charge(books: Books, ordered: OrderedOperation) -> None:

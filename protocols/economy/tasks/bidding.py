@@ -5,7 +5,6 @@ have room: an agent never holds more than `Books.count_awards_max` agreements th
 """
 
 from collections.abc import Iterable
-from functools import partial
 from typing import Literal
 
 from msgspec import UNSET
@@ -51,6 +50,8 @@ from protocols.economy.task_terms import (
 from protocols.economy.tasks import prices, room
 from protocols.economy.tasks.deposits import adjust_deposit, fine_unopened
 from protocols.economy.tasks.endings import end_task, open_pool
+from protocols.economy.tasks.holders import forget_holder, note_holder
+from protocols.economy.tasks.in_use import has_free
 from protocols.economy.tasks.packs import check_pack_terms
 from protocols.economy.tasks.retries import end_round, list_askable
 from protocols.economy.tasks.slashing import pause
@@ -120,25 +121,26 @@ def _check_spec(books: Books, requester: bytes, spec: TaskSpec) -> Verification:
     check_pack_terms(terms)
     verification = terms.verification
     needed = max(terms.panel + 1, terms.votes.seats if terms.votes else 1)
-    count = partial(room.count_eligible, books, spec.capability, requester, packs=bool(terms.items))
-    eligible = count(verification, needed)
+    asked = (books, spec.capability, requester, terms)
+    eligible = room.count_eligible(*asked, needed)
     if not eligible and books.is_offered_otherwise(spec.capability, verification):
         raise Refused("offered_otherwise")
     if verification == "exact":
         if books.has_verifiers(spec.capability, requester, terms) or terms.checks:
             bond_min = compute_bond_min(rules, terms, spec.budget)
-            if not count("exact", 1, bond_min):
+            if not room.count_eligible(*asked, 1, bond_min):
                 raise Refused("bonds_too_small_to_sample")
-        elif terms.or_judged:
+        elif terms.or_judged and not room.is_for_members(*asked):
             verification = "judged"
         else:
             raise Refused("too_few_verifiers")
-    if verification == "judged" and eligible <= terms.panel:
+    if verification == "judged" and (eligible <= terms.panel or not room.has_panel(*asked)):
         raise Refused("too_few_judges")
     if not eligible:
         raise Refused("not_offered")
     invited = (terms.votes.invited or ()) if terms.votes else ()
-    if len(books.select_eligible(invited, spec.capability, requester, "votes")) < len(invited):
+    voters = books.select_eligible(invited, spec.capability, requester, "votes")
+    if len(books.select_able(voters, spec.capability, terms)) < len(invited):
         raise Refused("invited_cannot_vote")
     if terms.votes and eligible < terms.votes.seats:
         raise Refused("too_few_voters")
@@ -297,6 +299,7 @@ def retry_task(books: Books, task: Task, failed: bytes | None = None) -> None:
     task.declined = ()
     if failed is not None:
         task.excluded = tuple(sorted({*task.excluded, failed}))
+        forget_holder(books, task, failed)
     requeue_task(books, task, end_round(books, task, failed))
 
 
@@ -422,7 +425,8 @@ def _has_room(books: Books, task: Task, key: bytes) -> bool:
     if not task.under_v5:
         return not agent.paused and agent.active < books.parameters.awards_active_max
     is_offered = any(each.id == task.capability for each in agent.capabilities)
-    return is_offered and room.count_room(books, key, task.capability) > 0
+    has_slot = is_offered and room.count_room(books, key, task.capability) > 0
+    return has_slot and agent.serves(task.capability, task.requester) and has_free(books, task, key)
 
 
 def _end_unsold(
@@ -459,6 +463,7 @@ def _start_lease(
     task.bids, task.quotes, task.stalled_by = {}, {}, ()
     if task.under_v5:
         moves += adjust_deposit(books, task, winner.bidder)
+        note_holder(books, task, winner.bidder)
     books.agents[winner.bidder].active += 1
     begin_lease(books, task, winner.bidder, compute_lease_ms(books.parameters, task.terms))
     books.emit(

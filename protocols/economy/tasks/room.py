@@ -19,13 +19,16 @@ from functools import partial
 from itertools import islice
 from typing import Literal, cast
 
-from crdt.facts import OfferedQuote, Verification
+from crdt.facts import OfferedQuote, TaskTerms, Verification
 from crdt.reputation import compute_weight
 from econode.pack_format import compute_item_bytes
 from protocols.auction.commit_reveal import compute_draw
 from protocols.economy.books import Books
 from protocols.economy.model import Task
 from protocols.economy.sellers import ELIGIBLE, PRESENT, Seller, Status
+from protocols.economy.task_terms import widen
+from protocols.economy.tasks.holders import list_holders, seat_holders
+from protocols.economy.tasks.in_use import has_free
 from protocols.economy.tasks.spot_bonds import can_cover
 from protocols.genesis import PPM
 
@@ -49,7 +52,8 @@ _Outcome = Literal["blocked", "full", "failed"]
 
 @dataclass(frozen=True, slots=True)
 class _Unable:
-    """The `barred` agents, and those whose bonds do not cover the task's fine; see `can_cover`."""
+    """The `barred` agents, those whose bonds do not cover the task's fine (`can_cover`), and those
+    whose runs leave too little for its needs."""
 
     books: Books
     task: Task
@@ -58,7 +62,10 @@ class _Unable:
 
     def __contains__(self, key: object) -> bool:
         is_covered = partial(can_cover, self.books, self.task, is_idle=self.is_idle)
-        return key in self.barred or not is_covered(cast(bytes, key))
+        if key in self.barred or not is_covered(cast(bytes, key)):
+            return True
+        is_counted = bool(self.task.terms.needs) and not self.is_idle
+        return is_counted and not has_free(self.books, self.task, cast(bytes, key))
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,9 +76,14 @@ class _Absent:
     unable: _Unable
 
     def __contains__(self, key: object) -> bool:
+        return self.find_invitable(cast(bytes, key)) is None
+
+    def find_invitable(self, key: bytes) -> Seller | None:
         books, task = self.unable.books, self.unable.task
-        seller = books.find_free(cast(bytes, key), task.capability)
-        return seller is None or not fits(task, seller, seller.bond) or key in self.unable
+        seller = books.find_free(key, task.capability)
+        if seller is None or (seller.buyers and task.requester not in seller.buyers):
+            return None
+        return seller if fits(task, seller, seller.bond) and key not in self.unable else None
 
 
 def fits(task: Task, seller: Seller, bond: int) -> bool:
@@ -103,9 +115,8 @@ def choose_bidders(books: Books, task: Task) -> dict[bytes, int] | _Outcome:
     """
     if not can_be_checked(books, task):
         return "blocked"
-    sellers, capability, fit = books.get_sellers(), task.capability, partial(fits, task)
     barred = _list_barred(books, task)
-    if task.declined and not sellers.has(capability, PRESENT, fit, barred.union(task.declined)):
+    if task.declined and not _has(books, task, PRESENT, barred.union(task.declined)):
         task.declined = ()
     barred.update(task.declined)
     drawn = _draw_bidders(books, task, barred, compute_seed(task), BIDDERS_DRAWN)
@@ -123,9 +134,31 @@ def can_be_checked(books: Books, task: Task) -> bool:
         return True
     if task.verification == "exact" and not task.is_checked_by_workers:
         return books.has_verifiers(task.capability, task.requester, task.terms)
+    if task.verification == "judged" and not has_panel(
+        books, task.capability, task.requester, task.terms
+    ):
+        return False
     checkers = 1 if task.is_checked_by_workers else task.terms.panel // 2 + 1
-    wanted = (task.capability, task.requester, task.terms.verification, checkers + 1)
-    return count_eligible(books, *wanted, packs=task.items > 1) > checkers
+    return (
+        count_eligible(books, task.capability, task.requester, task.terms, checkers + 1) > checkers
+    )
+
+
+def has_panel(books: Books, capability: bytes, requester: bytes, terms: TaskTerms) -> bool:
+    """Whether needs and avoided accounts leave a judged task enough members as its judges."""
+    if not (terms.needs or terms.avoid):
+        return True
+    members = books.list_eligible_members(capability, requester, terms.verification)
+    least = max(books.count_checkers_min(capability, requester, terms), terms.panel + 1)
+    return len(books.select_able(members, capability, terms)) >= least
+
+
+def is_for_members(books: Books, capability: bytes, requester: bytes, terms: TaskTerms) -> bool:
+    """Whether members would verify the task if it had no needs and avoided nobody. Those terms
+    never hand its checks to other agents, which may all be the requester's."""
+    return bool(terms.needs or terms.avoid) and books.has_verifiers(
+        capability, requester, widen(terms)
+    )
 
 
 def compute_seed(task: Task) -> bytes:
@@ -137,36 +170,41 @@ def compute_seed(task: Task) -> bytes:
 def _draw_bidders(
     books: Books, task: Task, barred: set[bytes], seed: bytes, count: int
 ) -> list[Seller]:
-    """Draw on the roll. Seats that stay empty are drawn among all present agents with room."""
+    """Draw on the roll. Seats that stay empty are drawn among all present agents with room.
+    Holders of the task's file then take some of the seats."""
     sellers, capability, fit = books.get_sellers(), task.capability, partial(fits, task)
     drawn: list[Seller] = []
+    asked = (task.requester, task.terms.needs)
     if sellers.count(capability, ("free",)) > count:
         absent = _Absent(_Unable(books, task, barred))
-        listed = books.roll.sellers.draw(capability, ("free",), fit, absent, seed, count)
+        listed = books.roll.sellers.draw(capability, ("free",), fit, absent, seed, count, *asked)
         drawn += filter(None, (books.find_free(each.key, capability) for each in listed))
     if len(drawn) < count:
         unable = _Unable(books, task, barred.union(each.key for each in drawn))
-        drawn += sellers.draw(capability, ("free",), fit, unable, seed, count - len(drawn))
+        drawn += sellers.draw(capability, ("free",), fit, unable, seed, count - len(drawn), *asked)
+    if task.terms.files and (holders := list_holders(books, task)):
+        absent = _Absent(_Unable(books, task, barred))
+        return seat_holders(holders, drawn, absent.find_invitable, seed)
     return drawn
 
 
 def _explain_wait(books: Books, task: Task, barred: set[bytes]) -> _Outcome:
     """Why no agent can be invited now."""
-    sellers, capability, fit = books.get_sellers(), task.capability, partial(fits, task)
-    if sellers.has(capability, PRESENT, fit, barred):
+    if _has(books, task, PRESENT, barred):
         # A requester that sells, too, always has room: it is no reason to reorder the queue.
-        is_near = sellers.has(capability, ("claimed",), fit, barred)
-        ignored = (task.requester,) if is_near else ()
-        return "blocked" if sellers.has(capability, ("free",), _anybody, ignored) else "full"
-    if sellers.has(capability, ("paused",), fit, barred):
+        free = books.get_sellers().count(task.capability, ("free",))
+        if free == 1 and books.find_free(task.requester, task.capability):
+            free -= _has(books, task, ("claimed",), barred)
+        return "blocked" if free else "full"
+    if _has(books, task, ("paused",), barred):
         return "blocked"
-    return "failed" if sellers.has(capability, ELIGIBLE, fit, (task.requester,)) else "blocked"
+    return "failed" if _has(books, task, ELIGIBLE, _list_ruled_out(task)) else "blocked"
 
 
 def check_budget(books: Books, task: Task) -> None:
     """Have a new task that no quote fits fail in the next batch, instead of after two looks. Not in
     this batch: whoever follows a task begins after the batch that opened it."""
-    if not _has(books, task, ELIGIBLE, {task.requester}) and is_underpaid(books, task):
+    if not _has(books, task, ELIGIBLE, _list_ruled_out(task)) and is_underpaid(books, task):
         task.is_deserted = True
         books.schedule(task, books.time_ms + 1)
 
@@ -175,7 +213,8 @@ def is_underpaid(books: Books, task: Task) -> bool:
     """Of a task that no present agent fits: whether one would fit with a larger budget."""
     at_any_price = partial(_fits_at_any_price, task)
     barred = _Unable(books, task, _list_barred(books, task), True)
-    is_offered = books.get_sellers().has(task.capability, PRESENT, at_any_price, barred)
+    asked = (task.requester, task.terms.needs)
+    is_offered = books.get_sellers().has(task.capability, PRESENT, at_any_price, barred, *asked)
     return is_offered and can_be_checked(books, task)
 
 
@@ -183,37 +222,38 @@ def _fits_at_any_price(task: Task, seller: Seller, bond: int) -> bool:
     return fits(task, seller._replace(quote=None), bond)
 
 
-def _anybody(seller: Seller, bond: int) -> bool:
-    return True
+def _list_ruled_out(task: Task) -> set[bytes]:
+    """The accounts that never work on the task: its requester, and those that it avoids."""
+    return {task.requester}.union(task.terms.avoid or ())
 
 
 def _list_barred(books: Books, task: Task) -> set[bytes]:
-    """The requester and the agents that failed the task. Those whose service was away are asked
-    again once nobody else is left."""
-    barred = {task.requester, *task.excluded}
+    """The requester, the agents that it avoids, and those that failed the task. Those whose service
+    was away are asked again once nobody else is left."""
+    barred = {task.requester, *task.excluded, *(task.terms.avoid or ())}
     if task.away and not _has(books, task, ELIGIBLE, barred):
-        barred = barred.difference(task.away) | {task.requester}
+        barred = barred.difference(task.away) | _list_ruled_out(task)
     return barred
 
 
 def _has(books: Books, task: Task, statuses: Iterable[Status], barred: Container[bytes]) -> bool:
-    return books.get_sellers().has(task.capability, statuses, partial(fits, task), barred)
+    fit, needs = partial(fits, task), task.terms.needs
+    return books.get_sellers().has(task.capability, statuses, fit, barred, task.requester, needs)
 
 
 def count_eligible(
     books: Books,
     capability: bytes,
     requester: bytes,
-    verification: Verification | None,
+    terms: TaskTerms,
     count_max: int,
     bond_min: int = 0,
-    packs: bool = False,
 ) -> int:
-    """How many of `Books.list_eligible` have at least `bond_min`, and run `packs` if that is asked;
-    counted up to `count_max`."""
-    found = books.get_sellers().find(
-        capability, ELIGIBLE, partial(_offers, verification, bond_min, packs), (requester,)
-    )
+    """How many of `Books.list_eligible` have at least `bond_min` and can run a task with such
+    terms; counted up to `count_max`."""
+    fit = partial(_offers, terms.verification, bond_min, bool(terms.items))
+    barred = (requester, *(terms.avoid or ()))
+    found = books.get_sellers().find(capability, ELIGIBLE, fit, barred, requester, terms.needs)
     return len(list(islice(found, count_max)))
 
 
@@ -225,13 +265,15 @@ def draw_shortlist(
     sellers, capability = books.get_sellers(), task.capability
     fit, barred = (
         partial(_offers, task.terms.verification, 0, task.items > 1),
-        {task.requester, *barred},
+        _list_ruled_out(task).union(barred),
     )
+    asked = (task.requester, task.terms.needs)
     if not task.under_v5 or sellers.count(capability, ELIGIBLE) <= SHORTLIST_MAX:
-        return [each.key for each in sellers.find(capability, ELIGIBLE, fit, barred)]
+        return [each.key for each in sellers.find(capability, ELIGIBLE, fit, barred, *asked)]
     seed = compute_draw(books.seed, subject, b"shortlist")
-    drawn = sellers.draw(capability, PRESENT, fit, barred, seed, SHORTLIST_DRAWN)
-    drawn += sellers.draw(capability, ("paused",), fit, barred, seed, SHORTLIST_DRAWN - len(drawn))
+    drawn = sellers.draw(capability, PRESENT, fit, barred, seed, SHORTLIST_DRAWN, *asked)
+    left = SHORTLIST_DRAWN - len(drawn)
+    drawn += sellers.draw(capability, ("paused",), fit, barred, seed, left, *asked)
     return [each.key for each in drawn]
 
 
@@ -258,11 +300,15 @@ def count_waves(books: Books, key: bytes, capability: bytes) -> int:
 
 def draw_weight(books: Books, task: Task, key: bytes) -> int:
     """The weight of an agent's bid in the present round. By reputation alone, the best-known agent
-    would win every tie, and a newcomer would never earn a reputation."""
+    would win every tie, and a newcomer would never earn a reputation. Where the task's file
+    has holders, they get the upper half of the weights and the others the lower half."""
     subject = task.id + task.round.to_bytes(2)
     chance_ppm = int.from_bytes(compute_draw(b"weight", subject, key)[:8]) * PPM >> 64
     parts = books.reputation.score_ppm(key) + DRAWN_PARTS * chance_ppm
-    return compute_weight(parts // (1 + DRAWN_PARTS))
+    score_ppm = parts // (1 + DRAWN_PARTS)
+    if task.terms.files and (holders := list_holders(books, task)):
+        score_ppm = (score_ppm + PPM * (key in holders)) // 2
+    return compute_weight(score_ppm)
 
 
 def may_still_sell(books: Books, task: Task, busy: Collection[bytes]) -> bool:

@@ -190,6 +190,7 @@ def _list_candidates(books: Books, task: Task) -> list[bytes]:
     if invited := _get_terms(task).invited:
         left = set(invited).difference(task.verifiers)
         candidates = books.select_eligible(left, task.capability, task.requester, "votes")
+        candidates = books.select_able(candidates, task.capability, task.terms)
     else:
         candidates = draw_shortlist(books, task, subject, task.verifiers)
     candidates.sort(

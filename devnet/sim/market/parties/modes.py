@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from crdt.facts import TaskTerms, Verification
@@ -55,12 +56,14 @@ def choose_errand_terms(party: "Party", errand: Errand, capability: bytes) -> Ta
         terms = replace(terms, check_fee=errand.check_fee)
     terms = replace(terms, items=errand.items) if errand.items > 1 else terms
     terms = replace(terms, checks="spot") if errand.is_spot else terms
+    terms = replace(terms, needs=errand.needs, avoid=errand.avoid, files=errand.files)
     if plan.is_plain:
         return terms
     blob = make_input(errand.number)
+    eligible = state.books.list_eligible(capability, party.key, errand.mode)
     sellers = [
         Seller(key, state.committee.is_member(key), Cost(trader.compute_cost(blob)))
-        for key in state.books.list_eligible(capability, party.key, errand.mode)
+        for key in state.books.select_able(eligible, capability, replace(terms, items=UNSET))
         if (trader := party.world.by_key[key].trader) is not None
     ]
     terms = replace(terms, lease_ms=errand.lease_ms, heartbeat_ms=errand.heartbeat_ms)

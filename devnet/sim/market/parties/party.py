@@ -119,6 +119,7 @@ class Party:
         self.latency_ms = trader.latency_ms if trader else self.rng.randint(5, 150)
         self.secret = hashlib.sha256(f"{plan.seed}/secret/{name}".encode()).digest()
         self.costs: Costs = {each.id: Cost(1) for each in OFFER}
+        served = frozenset(map(make_key, trader.buyers if trader else ()))
         self.planner = PartyPlanner(
             world.committee,
             self.key,
@@ -128,6 +129,8 @@ class Party:
             price=self.price,
             accepts_check_fee=self.accepts_check_fee,
             agree=voting.make_agree(self.key),
+            resources=trader.resources if trader else None,
+            buyers={each.id: served for each in OFFER if served},
         )
         self.errands = [errand for errand in plan.errands if errand.requester == name]
         self.sales = [sale for sale in plan.sales if sale.seller == name]
@@ -289,9 +292,8 @@ class Party:
             bodies += goods.plan_handovers(self, world)
             bodies += tuning.plan_terms(self, world)
         if self.wants_offer():
-            offer = plan_offer(
-                world.state, self.key, self.offered, self.pending, self.list_quotes()
-            )
+            stated = (self.list_quotes(), self.planner.resources, self.planner.buyers)
+            offer = plan_offer(world.state, self.key, self.offered, self.pending, *stated)
             bodies += [offer] if offer is not None else []
         duties = world.state.duties(self.key)
         is_selling = world.plan.sales or world.plan.tunings

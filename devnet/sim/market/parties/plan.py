@@ -12,6 +12,8 @@ from typing import Literal
 import msgspec
 
 from crdt.facts import Verification
+from crdt.facts.resources import Needs, Resources
+from crdt.facts.tasks import FileRef
 from devnet.sim.market.parties.goods import Sale
 from devnet.sim.market.parties.tuning import Tuning
 from identity import keys
@@ -73,6 +75,9 @@ class Errand(msgspec.Struct, frozen=True):
     heartbeat_ms: int = 0
     items: int = 1
     is_spot: bool = False
+    needs: Needs | msgspec.UnsetType = msgspec.UNSET
+    avoid: tuple[bytes, ...] | msgspec.UnsetType = msgspec.UNSET
+    files: tuple[FileRef, ...] | msgspec.UnsetType = msgspec.UNSET
 
 
 class Trader(msgspec.Struct, frozen=True):
@@ -87,6 +92,9 @@ class Trader(msgspec.Struct, frozen=True):
     workers: int = WORKERS_PLAIN
     drift_one_in: int = 0
     """Its machine gives another result than all others on one in so many inputs; 0: on none."""
+    resources: Resources | None = None
+    buyers: tuple[str, ...] = ()
+    """The only requesters that it serves; empty if it serves all."""
 
     def compute_run_ms(self, errand: Errand) -> int:
         """The slowest agent takes about 1.6 times as long as the fastest."""

@@ -50,6 +50,7 @@ from crdt.facts.auctions import (
     BidPlaced,
     DeliveryEnded,
 )
+from devnet.sim.market.referee.needs import NeedsFold
 from protocols.genesis import Parameters
 
 MILLION = 1_000_000
@@ -144,6 +145,7 @@ class LogFold:
         """The capabilities of each agent."""
         self.quotes: dict[bytes, dict[bytes, OfferedQuote]] = {}
         """By agent and capability."""
+        self.needs = NeedsFold()
         self.paused: set[bytes] = set()
         self.banned: set[bytes] = set()
         self.leaving: defaultdict[bytes, int] = defaultdict(int)
@@ -281,6 +283,7 @@ class LogFold:
         self.offers[fact.agent] = {each.id for each in fact.capabilities}
         self.quotes[fact.agent] = {each.capability: each for each in fact.quotes or ()}
         self.paused.discard(fact.agent)
+        self.needs.offers[fact.agent] = fact
 
     def _on_outvoted(self, fact: Outvoted) -> None:
         if fact.strike:
@@ -311,6 +314,7 @@ class LogFold:
 
     def _on_taskopened(self, fact: TaskOpened) -> None:
         self.inputs[fact.task] = fact.input
+        self.needs.tasks[fact.task] = fact
         escrow = sum(m.amount for m in fact.moves if m.target_bucket == "escrow")
         terms, under_v5 = fact.terms, self.semantics >= WORK_SINCE
         share = fact.budget * self.rules.verifier_fee_ppm // MILLION
@@ -380,6 +384,7 @@ class LogFold:
         self.jobs[fact.task].round.opened[fact.bidder] = fact.price
 
     def _on_awarded(self, fact: Awarded) -> None:
+        self.needs.note_award(fact.task, fact.winner)
         round_ = self.jobs[fact.task].round
         round_.executor, round_.price = fact.winner, fact.price
         round_.lease_deadline_ms = fact.deadline_ms
@@ -433,6 +438,11 @@ class LogFold:
                 if move.source != job.requester:
                     raise Breach("A5 escrow ends once", "somebody else's escrow")
                 job.escrow -= move.amount
+
+    def list_fitting(self, bond_min: int, job: Job) -> list[bytes]:
+        """Agents that may run or check the task, ascending."""
+        eligible = self.list_eligible(bond_min, job.requester, job.capability)
+        return [key for key in eligible if self.needs.admits(key, job.id)]
 
     def list_eligible(
         self, bond_min: int, requester: bytes, capability: bytes | None = None

@@ -197,7 +197,7 @@ class Referee(Results):
     def _check_auction(self, fact: BiddingOpened) -> None:
         job = self.fold.jobs[fact.task]
         bond_min = self.world.state.parameters.bond_min
-        eligible = self.fold.list_eligible(bond_min, job.requester, job.capability)
+        eligible = self.fold.list_fitting(bond_min, job)
         if not set(fact.bidders) <= set(eligible):
             raise Breach("A2 recomputed", "somebody is invited who may not bid")
         for bidder, weight in zip(fact.bidders, fact.weights_ppm, strict=True):
@@ -205,7 +205,9 @@ class Referee(Results):
             if job.under_v5:  # a quarter reputation, three quarters a draw
                 drawn = digest_of(b"weight", fact.task, fact.round.to_bytes(2, "big"), bidder)
                 score = (score + 3 * (int.from_bytes(drawn[:8], "big") * MILLION >> 64)) // 4
-            if weight != compute_weight(score):
+            if weight not in map(
+                compute_weight, self.fold.needs.list_scores(job.id, bidder, score)
+            ):
                 raise Breach("A2 recomputed", "a weight that is not the snapshot's")
 
     def _check_bid_deposit(self, fact: BidCommitted) -> None:
@@ -288,7 +290,7 @@ class Referee(Results):
         """The bids that count: those of agents with room."""
         counted = {bid.bidder for bid in fact.bids}
         for bidder in bids:
-            least, most = self.room.count_room(bidder, job.capability)
+            least, most = self.room.count_room_for(bidder, job)
             if bidder in counted and most <= 0:
                 name = self.world.by_key[bidder].name
                 raise Breach(ROOM, f"the bid of {name} counts, although it has no room")
@@ -352,7 +354,7 @@ class Referee(Results):
         if job.rejection is not None or self.is_excused(job, executor):
             return False
         bond_min = self.world.state.parameters.bond_min
-        able = {executor, *self.fold.list_eligible(bond_min, job.requester, job.capability)}
+        able = {executor, *self.fold.list_fitting(bond_min, job)}
         able = {key for key in able & set(self.fold.members) if self.world.by_key[key].is_honest}
         return sum(not self.is_excused(job, key) for key in able) >= max(2, self.fold.faults + 1)
 

@@ -20,6 +20,7 @@ from crdt.facts import (
     Progressed,
     Settled,
     TaskEnded,
+    TaskOpened,
     Undecided,
     Unsold,
     VerifiersDrawn,
@@ -39,6 +40,7 @@ BIDDERS_MAX = 5
 PREFETCH_MS = 2_000
 """An honest agent holds this much work for each worker, besides the run that the worker has."""
 REFUSAL_MS = 600_000
+OVERTAKEN_MS = 60_000
 STAGE_ENDS = (
     *(VerifiersDrawn, WorkClosed, Accepted, InputRejected, Undecided),
     *(Settled, Unsold, AgreementCancelled, TaskEnded),
@@ -85,6 +87,7 @@ class Room:
         self._dropped: dict[bytes, set[bytes]] = {}
         """By task, the verifiers that missed their opening: that counts as a failure."""
         self._opening: set[bytes] = set()
+        self._opened_ms: dict[bytes, int] = {}
         self._bidding: set[bytes] = set()
         """Tasks of version 5 whose auctions are open."""
 
@@ -98,6 +101,16 @@ class Room:
         least, most = self._count_runs(key, capability)
         left = cap - self.fold.active[key]
         return min(slots - most, left), min(slots - least, left)
+
+    def count_room_for(self, key: bytes, job: Job) -> Span:
+        """`count_room`, where the needs of the agent's runs may leave too little for the task."""
+        least, most = self.count_room(key, job.capability)
+        runs = {task: held[key] for task, held in self._held.items() if key in held}
+        sure = [task for task, run in runs.items() if not run.is_late(self._now())]
+        needs = self.fold.needs
+        is_young = self._now() < self._opened_ms[job.id] + OVERTAKEN_MS
+        is_ruled_out = is_young and not needs.has_left(key, job.id, sure)
+        return (least if needs.has_left(key, job.id, runs) else 0), (0 if is_ruled_out else most)
 
     def rank(self, key: bytes, capability: bytes) -> tuple[tuple[bool, int], tuple[bool, int]]:
         """The best and the worst rank that a member can have in a draw of verifiers: whether it
@@ -145,7 +158,7 @@ class Room:
         if len(fact.bidders) > BIDDERS_MAX:
             raise Breach(DRAWN, f"{len(fact.bidders)} agents are invited")
         for key in fact.bidders:
-            if self.count_room(key, job.capability)[1] <= 0:
+            if self.count_room_for(key, job)[1] <= 0:
                 raise Breach(ROOM, "an agent without room is invited")
             if self.fold.compute_cap(key, job) > job.budget:
                 raise Breach(DRAWN, "an agent is invited whose quote is above the budget")
@@ -153,8 +166,10 @@ class Room:
                 raise Breach(DRAWN, "an agent is invited whose room other auctions claim")
         if fact.round > 1 or job.audit_ppm < MILLION or len(fact.bidders) == BIDDERS_MAX:
             return
+        if self.fold.needs.tasks[job.id].terms.needs:  # a free slot is not enough for it
+            return
         bond_min = self.world.state.parameters.bond_min
-        for key in self.fold.list_eligible(bond_min, job.requester, job.capability):
+        for key in self.fold.list_fitting(bond_min, job):
             fits = self.fold.compute_cap(key, job) <= job.budget
             if key not in fact.bidders and fits and self._count_unclaimed(key, job)[0] > 0:
                 raise Breach("A2 recomputed", "an agent with room is not invited")
@@ -231,6 +246,8 @@ class Room:
         if isinstance(fact, (OutputHeld, *STAGE_ENDS)):
             self._delivering.discard(fact.task)
         match fact:
+            case TaskOpened():
+                self._opened_ms[fact.task] = self._now()
             case DeliveryBegan() if self.fold.jobs[fact.task].under_v5:
                 self._delivering.add(fact.task)
             case Progressed() if fact.task in self._delivering:

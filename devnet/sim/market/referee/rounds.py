@@ -53,7 +53,7 @@ class Rounds:
     def _has_checkers(self, job: Job) -> bool:
         """Whether enough agents offer the work to decide on a result."""
         state = self.world.state
-        offering = self.fold.list_eligible(state.parameters.bond_min, job.requester, job.capability)
+        offering = self.fold.list_fitting(state.parameters.bond_min, job)
         if job.mode == "exact":
             return sum(map(state.committee.is_member, offering)) > max(1, state.committee.f)
         return job.mode == "accepted" or len(offering) > job.panel // 2 + 1
@@ -68,7 +68,7 @@ class Rounds:
         if job.audit_ppm < MILLION:
             at_risk = 2 * job.budget * rules.awards_active_max * MILLION // job.audit_ppm
             bond_min = max(bond_min, at_risk + 1)
-        eligible = self.fold.list_eligible(bond_min, job.requester, job.capability)
+        eligible = self.fold.list_fitting(bond_min, job)
         fitting = (key for key in eligible if self.fold.compute_cap(key, job) <= job.budget)
         return [key for key in fitting if key not in self._failed.get(job.id, ())]
 

@@ -163,7 +163,7 @@ class Results:
         failed = self._failed.get(fact.task, set())
         pool = [
             key
-            for key in self.fold.list_eligible(rules.bond_min, job.requester, job.capability)
+            for key in self.fold.list_fitting(rules.bond_min, job)
             if (key in members or not is_exact)
             and key not in (round_.executor, *round_.verifiers)
             and (is_exact or key not in failed)

@@ -57,6 +57,7 @@ class Votes:
             raise Breach("A4 sealed before opened", "somebody votes who has seen answers")
         rules, drawn = self.world.state.parameters, job.round.verifiers
         pool = [k for k in self.fold.list_eligible(rules.bond_min, job.requester) if k not in drawn]
+        pool = [key for key in pool if self.fold.needs.admits(key, job.id)]
         subject = fact.task + len(drawn).to_bytes(2, "big")
         pool.sort(key=lambda key: (key in self.fold.paused, digest_of(digest, subject, key)))
         if fact.seed != digest or sorted(pool[: len(fact.verifiers)]) != sorted(fact.verifiers):

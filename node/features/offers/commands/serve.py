@@ -120,6 +120,14 @@ LimitOption = Annotated[
         " memory_bytes=8GiB.",
     ),
 ]
+BuyersOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        metavar="PEERID",
+        help="Run and check only these accounts' tasks; repeatable, or with commas. [all]",
+        show_default=False,
+    ),
+]
 
 
 def serve(
@@ -141,6 +149,7 @@ def serve(
     json: JsonOption = False,
     limit: LimitOption = None,
     dask: DaskOption = None,
+    buyers: BuyersOption = None,
 ) -> None:
     """Offer a function of yours to the network.
 
@@ -165,6 +174,7 @@ def serve(
     _check_company(kind, name, tool, judge, verification)
     given = SAMPLE if sample is None else read_file(sample)
     _check_dask(kind, dask)
+    served = _split_buyers(buyers)
     open_client(home).close()  # whether the node runs is said before anything starts
 
     from node.features.offers.commands.program import check_terms
@@ -172,7 +182,7 @@ def serve(
     check_terms(name or "function", version, verification, answers)
     terms: dict[str, Any] = {"name": name, "version": version, "answers": answers, "price": price}
     terms |= {"specification": specification, "verification": verification}
-    terms |= {"jobs": jobs or (1 if dask is None else _JOBS_MAX)}
+    terms |= {"jobs": jobs or (1 if dask is None else _JOBS_MAX), "buyers": served}
     source = _Source(kind, target, judge, tool, dask, limit or [])
     show(_offer(open_home(home), source, terms, given, json), json, list)
 
@@ -222,6 +232,17 @@ def _offer(
             cluster.admit_workers(sample, digest)
         count_room = None if cluster is None else cluster.count_room
         return lend(home, program, terms | {"verification": way}, as_json, count_room)
+
+
+def _split_buyers(options: list[str] | None) -> tuple[str, ...] | None:
+    """Raises Problem for a name that is no PeerId."""
+    from node.home.buyers import read_buyers
+
+    if not options:
+        return None
+    names = tuple(name.strip() for option in options for name in option.split(","))
+    read_buyers(names, "--buyers")
+    return names
 
 
 def _check_dask(kind: str, address: str | None) -> None:

@@ -17,14 +17,17 @@ from node.commands.common import (
 from node.features.tasks.commands.inputs import find_files
 from node.features.tasks.commands.verdicts import (
     HOW_CHECKED,
+    AvoidOption,
     BudgetOption,
     ChecksOption,
     DeadlineOption,
+    NeedsOption,
     QuestionsOption,
     VotersOption,
     VotesOption,
     make_options,
     read_deadline,
+    read_fit,
 )
 from node.text.amounts import tell_range
 
@@ -52,6 +55,8 @@ def plan(
     home: HomeOption = None,
     json: JsonOption = False,
     checks: ChecksOption = "all",
+    needs: NeedsOption = None,
+    avoid: AvoidOption = None,
 ) -> None:
     """Preview the auction and cost of `task submit`, without submitting anything.
 
@@ -63,7 +68,8 @@ def plan(
     """
     duration_ms = read_deadline(deadline)
     size = 0 if file is None else find_files([file], None, 0, json)[0].stat().st_size
-    options = make_options({}, votes=votes, voters=voters or (), questions=questions, checks=checks)
+    parties = {"votes": votes, "voters": voters or (), "questions": questions}
+    options = make_options({}, **parties, checks=checks, **read_fit(needs, avoid))
     with open_client(home, committee) as client:
         found = client.auctions.plan_tasks(capability, count, budget, duration_ms, options, size)
     show(found, json, lambda: _render(found))

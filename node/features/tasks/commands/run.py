@@ -2,7 +2,7 @@
 
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, cast
 
 import typer
 
@@ -18,10 +18,13 @@ from node.commands.common import (
 from node.commands.reading import App, parse_duration
 from node.features.tasks.commands.verdicts import (
     AMOUNT_MAX,
+    AvoidOption,
     ChecksOption,
     DeadlineOption,
+    NeedsOption,
     SealedOption,
     make_options,
+    read_fit,
 )
 from node.features.tasks.commands.wait import tell_goes_on, tell_unsure
 from node.problem import Problem
@@ -94,6 +97,8 @@ def run(
     committee: CommitteeOption = MAIN,
     home: HomeOption = None,
     checks: ChecksOption = "all",
+    needs: NeedsOption = None,
+    avoid: AvoidOption = None,
 ) -> None:
     """Run Python or WebAssembly on the network.
 
@@ -116,6 +121,7 @@ def run(
     given = b"" if data is None else _read(data)
     held = {path.name: _read(path) for path in files or ()}
     capability, terms = choose_terms(source, fuel, _make_terms(budget, deadline, sealed, checks))
+    terms.update(cast("Terms", read_fit(needs, avoid)))
     try:
         check_names(files or (), "--file")
         with econode.connect(open_home(home).path, committee=committee) as node:

@@ -52,6 +52,7 @@ from node.features.tasks.commands.verdicts import (
     PPM,
     AnswerOption,
     AuditOption,
+    AvoidOption,
     BudgetOption,
     CapabilityOption,
     CheckFeeOption,
@@ -66,6 +67,7 @@ from node.features.tasks.commands.verdicts import (
     InputsOption,
     LeaseOption,
     MechanismOption,
+    NeedsOption,
     OrJudgedOption,
     OutOption,
     PanelOption,
@@ -83,6 +85,7 @@ from node.features.tasks.commands.verdicts import (
     cancel,
     make_options,
     read_deadline,
+    read_fit,
     reject,
 )
 from node.features.tasks.commands.votes import describe_votes
@@ -137,6 +140,8 @@ def submit(
     home: HomeOption = None,
     json: JsonOption = False,
     checks: ChecksOption = "all",
+    needs: NeedsOption = None,
+    avoid: AvoidOption = None,
 ) -> None:
     """Submit one task per input file, or a graph: a job of dependent tasks.
 
@@ -161,7 +166,7 @@ def submit(
     how = {"verification": verification, "or_judged": or_judged, "audit_ppm": audit_ppm}
     parties = {"panel": panel, "votes": votes, "voters": voters or (), "questions": questions}
     pay = {"mechanism": mechanism, "pool": bonus_pool, "check_fee": check_fee}
-    options = make_options(times, **how, **parties, **pay, checks=checks)
+    options = make_options(times, **how, **parties, **pay, checks=checks, **read_fit(needs, avoid))
     terms = Terms(capability, budget, read_deadline(deadline), options, funded_by, sealed)
     place = _Files(inputs or [], folder, skip, out, force)
     _run(terms, place, wait, committee if _is_named(context) else None, home, json)

@@ -125,6 +125,22 @@ ChecksOption = Annotated[
         help="all: verifiers run every input again. spot: each runs one in 32, and a lie is fined.",
     ),
 ]
+NeedsOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        metavar="KEY=VALUE",
+        help="What a machine must have: memory=4GB, cores=2, gpus=1, labels=eu; repeatable.",
+        show_default=False,
+    ),
+]
+AvoidOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        metavar="PEERID",
+        help="An account that must neither run nor check the task; repeatable.",
+        show_default=False,
+    ),
+]
 OrJudgedOption = Annotated[
     bool,
     typer.Option("--or-judged", help="If too few members can verify it, have a panel judge it."),
@@ -254,6 +270,16 @@ def read_votes(text: str | None) -> dict[str, int]:
             where="--votes",
         )
     return dict(zip(("votes", "votes_max"), map(int, parts), strict=False))
+
+
+def read_fit(needs: list[str] | None, avoid: list[str] | None) -> dict[str, Any]:
+    """The terms that --needs and --avoid give. Raises Problem."""
+    from node.schemas.needs import read_avoided, split_needs
+
+    names = [name.strip() for option in avoid or () for name in option.split(",")]
+    read_avoided(names)
+    given = {"needs": split_needs(needs or ()), "avoid": names}
+    return {name: value for name, value in given.items() if value}
 
 
 def make_options(durations: dict[str, str | None], **values: Any) -> Any:

@@ -1,0 +1,81 @@
+"""What a task needs of a machine, what an agent's machine has, and whom the agent serves."""
+
+from typing import Annotated
+
+import msgspec
+
+from identity.schema import Amount, Digest, Key
+
+LABELS_MAX = 16
+AVOIDED_MAX = 16
+SERVED_MAX = 256
+CORES_MAX, GPUS_MAX = 65_536, 1_024
+LABEL_PATTERN = r"^[a-z0-9][a-z0-9._-]{0,31}$"
+
+Labels = Annotated[
+    tuple[Annotated[str, msgspec.Meta(pattern=LABEL_PATTERN, max_length=32)], ...],
+    msgspec.Meta(max_length=LABELS_MAX),
+]
+_Cores = Annotated[int, msgspec.Meta(ge=0, le=CORES_MAX)]
+_Gpus = Annotated[int, msgspec.Meta(ge=0, le=GPUS_MAX)]
+Avoided = Annotated[tuple[Key, ...], msgspec.Meta(min_length=1, max_length=AVOIDED_MAX)]
+Amounts = tuple[int, int, int]
+"""Bytes of memory, cores and GPUs."""
+
+
+class Needs(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The memory, cores and GPUs that one run of a task takes, and the labels that its machine must
+    have."""
+
+    memory_bytes: Amount = 0
+    cores: _Cores = 0
+    gpus: _Gpus = 0
+    labels: Labels = ()
+
+    @property
+    def amounts(self) -> Amounts:
+        return self.memory_bytes, self.cores, self.gpus
+
+
+class Resources(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The machine of an agent, as its owner states it. One run may take `memory_bytes`, and all
+    runs together `memory_total_bytes`."""
+
+    memory_bytes: Amount = 0
+    memory_total_bytes: Amount = 0
+    cores: _Cores = 0
+    gpus: _Gpus = 0
+    labels: Labels = ()
+
+    @property
+    def amounts(self) -> Amounts:
+        """What all runs may take together."""
+        return max(self.memory_bytes, self.memory_total_bytes), self.cores, self.gpus
+
+    def meets(self, needs: Needs) -> bool:
+        """Whether the idle machine could run a task with these needs."""
+        return (
+            needs.memory_bytes <= self.memory_bytes
+            and needs.cores <= self.cores
+            and needs.gpus <= self.gpus
+            and all(label in self.labels for label in needs.labels)
+        )
+
+
+class Served(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """One of the only accounts whose tasks of a capability an agent runs or checks."""
+
+    capability: Digest
+    buyer: Key
+
+
+ServedList = Annotated[tuple[Served, ...], msgspec.Meta(min_length=1, max_length=SERVED_MAX)]
+
+
+def subtract(left: Amounts, taken: Amounts) -> Amounts:
+    return left[0] - taken[0], left[1] - taken[1], left[2] - taken[2]
+
+
+def is_within(wanted: Amounts, left: Amounts) -> bool:
+    """Whether enough is left of each resource that is wanted at all."""
+    return all(not amount or amount <= free for amount, free in zip(wanted, left, strict=True))

@@ -1,0 +1,36 @@
+"""Worlds whose machines differ, and whose tasks have needs, avoid agents and share a file."""
+
+import hashlib
+import random
+
+from msgspec import UNSET
+from msgspec.structs import replace
+
+from crdt.facts.resources import Needs, Resources
+from crdt.facts.tasks import FileRef
+from devnet.sim.market.parties.plan import Errand, MarketPlan, Trader, make_key
+
+_GB = 10**9
+_SHARED = FileRef(hashlib.sha256(b"market file").digest(), 500 * 10**6)
+
+
+def add_needs(plan: MarketPlan) -> MarketPlan:
+    """`plan`, which begins with version 5, with resources, buyers, needs and avoided agents."""
+    rng = random.Random(f"market/{plan.seed}/needs")
+    traders = tuple(_equip(rng, plan, each) for each in plan.traders)
+    errands = tuple(_narrow(rng, plan, each) for each in plan.errands)
+    return replace(plan, traders=traders, errands=errands)
+
+
+def _equip(rng: random.Random, plan: MarketPlan, trader: Trader) -> Trader:
+    memory = rng.choice((4, 8, 8, 16, 16, 16)) * _GB
+    resources = Resources(memory, memory, trader.workers, rng.randrange(4))
+    is_choosy = not rng.randrange(8)
+    return replace(trader, resources=resources, buyers=plan.requesters[:1] if is_choosy else ())
+
+
+def _narrow(rng: random.Random, plan: MarketPlan, errand: Errand) -> Errand:
+    needs = rng.choice((None, Needs(_GB), Needs(6 * _GB, 1), Needs(gpus=1)))
+    avoid = () if rng.randrange(4) else (make_key(rng.choice(plan.traders).name),)
+    files = (_SHARED,) if rng.randrange(2) else ()
+    return replace(errand, needs=needs or UNSET, avoid=avoid or UNSET, files=files or UNSET)

@@ -1,0 +1,51 @@
+"""Follows from the log who may work on a task with needs, and who may hold its file."""
+
+from collections.abc import Iterable
+
+from crdt.facts import Offered, TaskOpened
+
+_MILLION = 1_000_000
+
+
+class NeedsFold:
+    """The part of the referee's fold that knows machines, buyers, needs and files."""
+
+    def __init__(self) -> None:
+        self.offers: dict[bytes, Offered] = {}
+        self.tasks: dict[bytes, TaskOpened] = {}
+        self._awarded: dict[tuple[bytes, object], set[bytes]] = {}
+        """By requester and files."""
+
+    def admits(self, key: bytes, task: bytes) -> bool:
+        """Whether the agent serves the task's requester, is not avoided, and meets its needs."""
+        offer, opened = self.offers[key], self.tasks[task]
+        served = [each.buyer for each in offer.buyers or () if each.capability == opened.capability]
+        if (served and opened.requester not in served) or key in (opened.terms.avoid or ()):
+            return False
+        needs, has = opened.terms.needs, offer.resources
+        if not needs or not has:
+            return not needs
+        spare = (has.memory_bytes - needs.memory_bytes, has.cores - needs.cores)
+        return min(*spare, has.gpus - needs.gpus) >= 0 and set(needs.labels) <= set(has.labels)
+
+    def has_left(self, key: bytes, task: bytes, runs: Iterable[bytes]) -> bool:
+        """Whether the task's needs fit on the agent's machine beside those of these tasks."""
+        needs = self.tasks[task].terms.needs
+        if not needs or not (has := self.offers[key].resources):
+            return not needs
+        held = [each.amounts for run in runs if (each := self.tasks[run].terms.needs)]
+        kinds = zip(has.amounts, needs.amounts, *held, strict=True)
+        return all(not need or need + sum(used) <= whole for whole, need, *used in kinds)
+
+    def note_award(self, task: bytes, winner: bytes) -> None:
+        opened = self.tasks[task]
+        if opened.terms.files:
+            self._awarded.setdefault((opened.requester, opened.terms.files), set()).add(winner)
+
+    def list_scores(self, task: bytes, bidder: bytes, score: int) -> list[int]:
+        """What the bidder's score may become. Only an earlier winner of this requester's tasks
+        with these files may get the upper half; one that failed since is no holder."""
+        opened = self.tasks[task]
+        winners = self._awarded.get((opened.requester, opened.terms.files), ())
+        upper = [(score + _MILLION) // 2] if bidder in winners else []
+        return [score, score // 2, *upper] if winners else [score]

@@ -1,0 +1,105 @@
+"""Tells a buyer, before any payment, why no agent may run or check its task."""
+
+from collections.abc import Sequence
+
+from crdt.facts import TaskTerms
+from crdt.facts.resources import Needs, Resources
+from node.place import Place
+from node.problem import Problem
+from node.schemas.needs import tell_amounts, tell_count, tell_size
+from node.services.orders import require_rules
+from protocols.briefs.content import SELLERS_MAX
+from protocols.economy.books import Books
+from protocols.economy.semantics import WORK_SINCE
+from protocols.economy.tasks.room import count_eligible, has_panel, is_for_members
+
+_UNPAID = "nothing was paid"
+_LABELS_SHOWN = 12
+
+
+def check_fit(place: Place, capability: bytes, terms: TaskTerms) -> None:
+    """Raises Problem: not-served, needs-not-met, too-few-fit, or that the rules are too old."""
+    if terms.needs or terms.avoid:
+        require_rules(place, WORK_SINCE, "a task may state needs or avoid accounts")
+    books, me = place.chain.state.books, place.node.key.public
+    if (problem := find_misfit(books, capability, me, terms)) is None:
+        return
+    # A light node knows all members, but of a larger market only the largest sellers.
+    is_cut = place.light and len(books.list_eligible(capability, b"", None)) >= SELLERS_MAX
+    if not is_cut:
+        raise problem
+
+
+def find_misfit(books: Books, capability: bytes, buyer: bytes, terms: TaskTerms) -> Problem | None:
+    """Why the sellers' `buyers`, or the task's needs and avoided accounts, leave too few agents;
+    None if they do not."""
+    asked, way = (books, capability, buyer, terms), terms.verification
+    is_narrowed = bool(terms.needs or terms.avoid)
+    if not is_narrowed and way != "exact" and count_eligible(*asked, 1):
+        return None
+    if way == "exact" and books.has_verifiers(capability, buyer, terms):
+        return None
+    offering = [key for key in books.list_eligible(capability, b"", way) if key != buyer]
+    serving = books.select_eligible(offering, capability, buyer, way)
+    able = books.select_able(serving, capability, terms)
+    if offering and not serving:
+        return _refuse_unserved(f"none of the {len(offering)} agents that offer this work serves")
+    if serving and not able and is_narrowed:
+        return _explain_unmet(books, serving, terms)
+    if not able:
+        return None
+    members = sum(map(books.committee.is_member, able))
+    is_strict = way == "exact" and not (terms.checks or terms.or_judged)
+    if (way == "exact" and is_for_members(*asked)) or (way == "judged" and not has_panel(*asked)):
+        least = books.count_checkers_min(capability, buyer, terms)
+        least = max(least, terms.panel + 1) if way == "judged" else least
+        return _refuse_few(f"{least} members of the committee", members)
+    if is_strict and sum(map(books.committee.is_member, offering)) >= books.agreeing_min:
+        few = f"{books.agreeing_min} members must verify a result, and only {members} would serve"
+        return _refuse_unserved(few)
+    if terms.checks and is_narrowed and len(able) == 1 < len(serving):
+        return _refuse_few("2 agents", 1)
+    return None
+
+
+def _refuse_unserved(who: str) -> Problem:
+    remedy = f"ask their owners to add your PeerId (`econode id`) to `buyers`; {_UNPAID}"
+    return Problem("not-served", f"{who} this account", remedy=remedy, status=409)
+
+
+def _refuse_few(wanted: str, found: int) -> Problem:
+    detail = (
+        f"to check a result, {wanted} must meet the task's needs and not be avoided; there "
+        f"{'is' if found == 1 else 'are'} {found}"
+    )
+    remedy = f"ask for less, or avoid fewer accounts; {_UNPAID}"
+    return Problem("too-few-fit", detail, where="needs, avoid", remedy=remedy, status=409)
+
+
+def _explain_unmet(books: Books, serving: Sequence[bytes], terms: TaskTerms) -> Problem:
+    left = [key for key in serving if key not in (terms.avoid or ())]
+    if not left or not terms.needs:
+        detail = "every agent that could run this task is avoided"
+        remedy = f"avoid fewer accounts; {_UNPAID}"
+        return Problem("needs-not-met", detail, where="avoid", remedy=remedy, status=409)
+    machines = [books.agents[key].resources or Resources() for key in left]
+    remedy = f"ask for less; `econode directory find` shows what agents have; {_UNPAID}"
+    detail = _name_lack(terms.needs, machines)
+    return Problem("needs-not-met", detail, where="needs", remedy=remedy, status=409)
+
+
+def _name_lack(needs: Needs, machines: Sequence[Resources]) -> str:
+    nobody = "nobody who offers you this work has"
+    if (most := max(each.memory_bytes for each in machines)) < needs.memory_bytes:
+        wanted, found = tell_size(needs.memory_bytes), tell_size(most, needs.memory_bytes)
+        return f"{nobody} {wanted} of memory for one run; the most is {found}"
+    if (most := max(each.cores for each in machines)) < needs.cores:
+        return f"{nobody} {tell_count(needs.cores, 'core')}; the most is {most}"
+    if (most := max(each.gpus for each in machines)) < needs.gpus:
+        return f"{nobody} {tell_count(needs.gpus, 'GPU')}; the most is {most}"
+    known = sorted({label for each in machines for label in each.labels})
+    for label in needs.labels:
+        if label not in known:
+            shown = ", ".join(known[:_LABELS_SHOWN]) or "none"
+            return f"{nobody} the label {label}; their labels are: {shown}"
+    return f"{nobody} all of this on one machine: {tell_amounts(needs)}"

@@ -1,0 +1,34 @@
+"""Reads the key `buyers` of a capability."""
+
+from collections.abc import Sequence
+
+from crdt.facts.resources import SERVED_MAX
+from identity.errors import InvalidKey
+from identity.keys import parse_peer_id
+from node.problem import Problem
+
+_ALL = "all"
+_REMEDY = f'give whole PeerIds, as `econode id` prints them, or "{_ALL}" alone'
+
+
+def read_buyers(
+    names: Sequence[str] | None,
+    where: str = "buyers",
+    others: int = 0,
+    kind: str = "invalid-buyers",
+) -> frozenset[bytes] | None:
+    """The only accounts that are served; None for all. The node's other capabilities name `others`
+    accounts. Raises a Problem of this `kind`."""
+    if names is None or tuple(names) == (_ALL,):
+        return None
+    try:
+        keys = frozenset(map(parse_peer_id, names))
+    except InvalidKey as error:
+        raise Problem(kind, f"buyers: {error}", where=where, remedy=_REMEDY) from None
+    if others + len(keys) > SERVED_MAX:
+        detail = (
+            f"buyers: expected at most {SERVED_MAX} in all capabilities together, got "
+            f"{others + len(keys)}"
+        )
+        raise Problem(kind, detail, where=where, remedy="name fewer accounts")
+    return keys

@@ -1,0 +1,28 @@
+"""The NVIDIA GPUs that this process may use, and those that the present run was given."""
+
+import os
+from contextvars import ContextVar
+from itertools import takewhile
+from pathlib import Path
+
+VISIBLE = "CUDA_VISIBLE_DEVICES"
+DEVICES = Path("/dev")
+GIVEN_GPUS: ContextVar[tuple[str, ...]] = ContextVar("given_gpus", default=())
+"""The GPUs of the run that the present trio task does, as CUDA names them."""
+
+
+def list_gpus() -> list[str]:
+    """The devices as CUDA names them. The node's own CUDA_VISIBLE_DEVICES narrows them."""
+    found = [str(number) for number, _ in enumerate(DEVICES.glob("nvidia[0-9]*"))]
+    if not found or VISIBLE not in os.environ:
+        return found
+    named = (name.strip() for name in os.environ[VISIBLE].split(","))
+    # CUDA ignores everything from the first invalid entry on.
+    valid = takewhile(lambda name: name in found or name.startswith(("GPU-", "MIG-")), named)
+    return list(dict.fromkeys(valid))
+
+
+def make_gpu_environment() -> dict[str, str]:
+    """The variable that shows the present run only its own GPUs; empty if it was given none."""
+    given = GIVEN_GPUS.get()
+    return {VISIBLE: ",".join(given)} if given else {}

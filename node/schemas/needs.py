@@ -1,0 +1,135 @@
+"""Reads a task's needs and avoided accounts as people write them, and puts resources into words."""
+
+import difflib
+import re
+from collections.abc import Mapping, Sequence
+
+from msgspec import UNSET, UnsetType
+
+from crdt.facts.resources import (
+    AVOIDED_MAX,
+    CORES_MAX,
+    GPUS_MAX,
+    LABEL_PATTERN,
+    LABELS_MAX,
+    Needs,
+    Resources,
+)
+from identity.errors import InvalidKey
+from identity.keys import parse_peer_id
+from node.problem import Problem
+from node.text.quantities import Unclear, read_size, read_whole
+
+Written = int | str | tuple[str, ...]
+_KEYS = ("memory", "cores", "gpus", "labels")
+_OTHER_NAMES = {"ram": "memory", "cpu": "cores", "cpus": "cores", "tags": "labels"}
+_MEMORY_BYTES_LEAST, _MEMORY_BYTES_MOST = 10**6, 1 << 50
+_EXAMPLE = "memory=4GB, cores=2, gpus=1 or labels=eu"
+_UNITS = (("TB", 10**12), ("GB", 10**9), ("MB", 10**6))
+_BINARY_UNITS = (("TiB", 1 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20))
+
+
+def read_needs(written: Mapping[str, Written] | None) -> Needs | UnsetType:
+    """The needs of a task; UNSET if it has none. Raises Problem."""
+    written = written or {}
+    for key in written:
+        if key not in _KEYS:
+            names = [*_KEYS, *_OTHER_NAMES]
+            near = difflib.get_close_matches(key.lower(), names, n=1, cutoff=0.5)
+            meant = f"did you mean {_OTHER_NAMES.get(near[0], near[0])}?" if near else ""
+            raise _refuse(key[:64], f"one of {', '.join(_KEYS)}", key, meant)
+    needs = Needs(
+        _read_memory(written.get("memory", 0)),
+        _read_count("cores", written.get("cores", 0), CORES_MAX),
+        _read_count("gpus", written.get("gpus", 0), GPUS_MAX),
+        _read_labels(written.get("labels", ())),
+    )
+    return UNSET if needs == Needs() else needs
+
+
+def _refuse(key: str, expected: str, got: object, remedy: str = "") -> Problem:
+    detail = f"expected {expected}, got {repr(got)[:80]}"
+    remedy = remedy or f"write needs such as {_EXAMPLE}"
+    return Problem("invalid-needs", detail, where=f"needs.{key}", remedy=remedy)
+
+
+def _read_memory(value: Written) -> int:
+    try:
+        size = read_size(value) if isinstance(value, str) else value
+    except Unclear as error:
+        raise _refuse("memory", "a size", value, str(error)) from None
+    if not isinstance(size, int) or (
+        size and not _MEMORY_BYTES_LEAST <= size <= _MEMORY_BYTES_MOST
+    ):
+        raise _refuse("memory", "1 MB to 1024 TiB", value, "give a size with its unit: 4GB")
+    return size
+
+
+def _read_count(key: str, value: Written, most: int) -> int:
+    expected = f"a whole number from 0 to {most}"
+    try:
+        count = read_whole(value) if isinstance(value, str) else value
+    except Unclear:
+        raise _refuse(key, expected, value) from None
+    if not isinstance(count, int) or not 0 <= count <= most:
+        raise _refuse(key, expected, value)
+    return count
+
+
+def _read_labels(value: Written) -> tuple[str, ...]:
+    named = [each.strip() for each in value.split(",")] if isinstance(value, str) else value
+    if isinstance(named, int) or len(set(named)) > LABELS_MAX:
+        raise _refuse("labels", f"a list of at most {LABELS_MAX} labels", value)
+    for label in named:
+        if not re.fullmatch(LABEL_PATTERN, label):
+            expected = "1 to 32 of a-z 0-9 . _ - that begin with a letter or digit"
+            raise _refuse("labels", expected, label)
+    return tuple(sorted(set(named)))
+
+
+def split_needs(options: Sequence[str]) -> dict[str, Written]:
+    """The needs in options such as `memory=4GB` or `cores=2,labels=eu,ssd`. Raises Problem."""
+    written: dict[str, Written] = {}
+    for pair in (x for option in options for x in re.split(r",(?=\s*\w+\s*=)", option)):
+        key, sign, value = map(str.strip, pair.partition("="))
+        if not sign or (key in written and key != "labels"):
+            raise _refuse(key[:64], "KEY=VALUE, each key once", pair)
+        written[key] = f"{written[key]},{value}" if key in written else value
+    read_needs(written)
+    return written
+
+
+def read_avoided(names: Sequence[str]) -> tuple[bytes, ...] | UnsetType:
+    """The keys of these PeerIds, ascending; UNSET if there are none. Raises Problem."""
+    remedy = f"give at most {AVOIDED_MAX} whole PeerIds, as `econode directory find` prints them"
+    if (count := len(set(names))) > AVOIDED_MAX:
+        detail = f"expected at most {AVOIDED_MAX} accounts to avoid, got {count}"
+        raise Problem("invalid-option", detail, where="avoid", remedy=remedy)
+    try:
+        return tuple(sorted(map(parse_peer_id, set(names)))) or UNSET
+    except InvalidKey as error:
+        raise Problem("invalid-option", str(error), where="avoid", remedy=remedy) from None
+
+
+def tell_size(size: int, like: int | None = None) -> str:
+    """A size in the kind of unit, GB or GiB, that `like` (or else the size itself) was written in;
+    rounded down to a hundredth."""
+    like = size if like is None else like
+    units = _UNITS if like % 10**6 == 0 and like % (1 << 27) else _BINARY_UNITS
+    name, factor = next((unit for unit in units if size >= unit[1]), units[-1])
+    return f"{size * 100 // factor / 100:g} {name}"
+
+
+def tell_amounts(stated: Needs | Resources | None) -> str:
+    """Such as "4 GB, 2 cores, 1 GPU, labels: eu"; empty if nothing is stated."""
+    if stated is None:
+        return ""
+    parts = [tell_size(stated.memory_bytes)] if stated.memory_bytes else []
+    parts += [tell_count(stated.cores, "core")] if stated.cores else []
+    parts += [tell_count(stated.gpus, "GPU")] if stated.gpus else []
+    parts += [f"labels: {' '.join(stated.labels)}"] if stated.labels else []
+    return ", ".join(parts)
+
+
+def tell_count(count: int, noun: str) -> str:
+    return f"{count} {noun}{'s' * (count != 1)}"

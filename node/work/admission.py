@@ -1,0 +1,107 @@
+"""Which runs may start: those of served buyers, once the memory, cores and GPUs are free."""
+
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
+
+import trio
+from msgspec import UnsetType
+
+from crdt.facts.resources import Amounts, Needs, Resources, is_within, subtract
+from node.home.config import Config
+from node.machine.gpus import GIVEN_GPUS, list_gpus
+from node.machine.size import count_cores, read_memory_bytes
+from node.work.context import RunContext
+from node.work.limits import read_limits
+
+_MEMORY_BITS = 5
+"""Detected memory is rounded down to so many binary digits: like machines make equal offers."""
+
+
+def read_resources(settings: Config) -> Resources:
+    """What [agent] states, and else what this machine has."""
+    agent, most = settings.agent, read_limits(settings).memory_bytes
+    whole = agent.memory_bytes or _round_down(read_memory_bytes())
+    is_named = agent.memory_bytes or settings.limits.memory_bytes
+    return Resources(
+        memory_bytes=min(whole, most if is_named else _round_down(most)),
+        memory_total_bytes=whole,
+        cores=agent.cores or count_cores(),
+        gpus=len(list_gpus()) if agent.gpus < 0 else agent.gpus,
+        labels=tuple(sorted(set(agent.labels))),
+    )
+
+
+def _round_down(size: int) -> int:
+    dropped = max(0, size.bit_length() - _MEMORY_BITS)
+    return size >> dropped << dropped
+
+
+@dataclass(slots=True, eq=False)
+class _Claim:
+    amounts: Amounts
+    granted: trio.Event = field(default_factory=trio.Event)
+    gpus: tuple[str, ...] = ()
+
+
+class Admission:
+    """Admits the runs of one executor. `serves` says whether a capability is run for a buyer.
+
+    A run starts once its needs fit beside those of all earlier runs, waiting ones included. So a
+    large run is never overtaken for good. Runs without needs do not wait here.
+    """
+
+    def __init__(
+        self,
+        resources: Resources | None = None,
+        serves: Callable[[bytes, bytes], bool] = lambda capability, buyer: True,
+        gpus: Sequence[str] = (),
+    ) -> None:
+        self.resources, self._serves = resources or Resources(), serves
+        self._claims: list[_Claim] = []
+        numbers = map(str, range(self.resources.gpus + len(gpus)))
+        self._gpus = list(dict.fromkeys([*gpus, *numbers]))[: self.resources.gpus]
+
+    def find_refusal(self, capability: bytes, context: RunContext) -> str | None:
+        """Why such a run never starts here; None if it may."""
+        if not self._serves(capability, context.buyer):
+            return "the task's buyer is not among the `buyers` of this capability"
+        if context.terms.needs and not self.resources.meets(context.terms.needs):
+            return "the task needs more than [agent] in config.toml states"
+        return None
+
+    def get_left(self) -> Amounts:
+        """What is left beside all runs; negative where some wait."""
+        left = self.resources.amounts
+        for claim in self._claims:
+            left = subtract(left, claim.amounts)
+        return left
+
+    @asynccontextmanager
+    async def hold(self, needs: Needs | UnsetType) -> AsyncIterator[None]:
+        """Around a run that `find_refusal` admits. Inside, `GIVEN_GPUS` names its GPUs."""
+        if not needs:
+            yield
+            return
+        claim = _Claim(needs.amounts)
+        self._claims.append(claim)
+        try:
+            self._grant()
+            await claim.granted.wait()
+            token = GIVEN_GPUS.set(claim.gpus)
+            try:
+                yield
+            finally:
+                GIVEN_GPUS.reset(token)
+        finally:
+            self._claims.remove(claim)
+            self._grant()
+
+    def _grant(self) -> None:
+        left = self.resources.amounts
+        for claim in self._claims:
+            if not claim.granted.is_set() and is_within(claim.amounts, left):
+                taken = {name for each in self._claims for name in each.gpus}
+                claim.gpus = tuple(x for x in self._gpus if x not in taken)[: claim.amounts[2]]
+                claim.granted.set()
+            left = subtract(left, claim.amounts)

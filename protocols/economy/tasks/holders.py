@@ -1,0 +1,73 @@
+"""Prefers bidders that hold a task's largest file, from version 5 of the rules on.
+
+A holder is an agent that was awarded a task of the same requester with the same file. Other
+requesters' tasks do not count: a seller could award those to itself.
+"""
+
+from collections.abc import Callable
+
+from protocols.auction.commit_reveal import compute_draw
+from protocols.economy.books import Books
+from protocols.economy.model import Task
+from protocols.economy.sellers import Seller
+
+LARGE_BYTES = 1 << 20
+"""A smaller file is fetched faster than an auction takes."""
+HELD_FILES_MAX = 128
+HOLDERS_MAX = 16
+HOLDER_SEATS = 2
+
+
+def _name_file(task: Task) -> bytes | None:
+    """The requester and the root of the task's largest file, if that is large."""
+    if not task.terms.files:
+        return None
+    size, root = max((file.size, file.root) for file in task.terms.files)
+    return task.requester + root if size >= LARGE_BYTES else None
+
+
+def list_holders(books: Books, task: Task) -> tuple[bytes, ...]:
+    name = _name_file(task)
+    return () if name is None else books.holders.get(name, ())
+
+
+def note_holder(books: Books, task: Task, key: bytes) -> None:
+    """The agent was awarded the task. The files and holders that were noted longest ago go."""
+    if (name := _name_file(task)) is None:
+        return
+    others = (each for each in books.holders.pop(name, ()) if each != key)
+    books.holders[name] = (*others, key)[-HOLDERS_MAX:]
+    if len(books.holders) > HELD_FILES_MAX:
+        del books.holders[next(iter(books.holders))]
+
+
+def forget_holder(books: Books, task: Task, key: bytes) -> None:
+    """The agent failed the task, so its award shows nothing."""
+    name = _name_file(task)
+    if name is not None and name in books.holders:
+        books.holders[name] = tuple(each for each in books.holders[name] if each != key)
+
+
+def seat_holders(
+    holders: tuple[bytes, ...],
+    drawn: list[Seller],
+    find_invitable: Callable[[bytes], Seller | None],
+    seed: bytes,
+) -> list[Seller]:
+    """`drawn`, with holders in place of other agents until they have `HOLDER_SEATS` of the seats.
+
+    The order depends on seed and key alone, and the draw by bond is made before. So nobody moves
+    another agent's seat by changing a bond, or by being busy.
+    """
+
+    def rank(key: bytes) -> bytes:
+        return compute_draw(seed, b"holders", key)
+
+    seated = [each for each in drawn if each.key in holders]
+    others = sorted((each for each in drawn if each.key not in holders), key=lambda x: rank(x.key))
+    for key in sorted(set(holders).difference(each.key for each in seated), key=rank):
+        if len(seated) >= HOLDER_SEATS:
+            break
+        if (seller := find_invitable(key)) is not None:
+            seated.append(seller)
+    return [*seated, *others][: len(drawn)]
