@@ -91,6 +91,7 @@ FUNCTION_LINES_MAX = 60
 SIZE_EXCEPTIONS: dict[str, str] = {
     "econode/async_node.py": "one public class, most of whose lines document its arguments",
     "econode/offering.py::capability": "two thirds of it document its ten arguments",
+    "node/features/tasks/commands/task.py::submit": "half of it lists the command's options",
     "econode/node.py": "generated from econode/async_node.py, with its docstrings",
 }
 """What is longer, by "path" or "path::function", and why it is easier to read in one piece. A limit

@@ -97,8 +97,7 @@ class Books(Stages):
         self.closed: dict[bytes, bytes] = {}
         """The successor of each account that is closed, in the order they were closed."""
         self.check_receipt = check_receipt
-        self.stake = StakeView()
-        self.reputation = _make_reputation(committee)
+        self.stake, self.reputation = StakeView(), _make_reputation(committee)
         self.time_ms = self.snapshot_ms = genesis.created_ms
         """Agreed time of the newest reputation snapshot; genesis' creation before the first."""
         self.position = self.opened_count = 0
@@ -107,8 +106,7 @@ class Books(Stages):
         self.nonces: dict[bytes, int] = {}
         self.agents: dict[bytes, Agent] = {}
         self.strikes: dict[tuple[bytes, bytes], Strike] = {}  # the oldest first; see `strikes.py`
-        self.holders: dict[bytes, tuple[bytes, ...]] = {}
-        """By requester and file, the oldest first; see `tasks/holders.py`."""
+        self.holders: dict[bytes, tuple[bytes, ...]] = {}  # the oldest first; see `holders.py`
         self.queue: dict[bytes, OrderedDict[int, Task]] = {}
         """Tasks waiting for bidding, by capability, in the order they came."""
         self.bidding: dict[int, Task] = {}

@@ -46,6 +46,10 @@ InputOption = Annotated[
         show_default=False,
     ),
 ]
+FilesOption = Annotated[
+    list[Path] | None,
+    typer.Option("--file", metavar="FILE", help="A file that it can open by name; repeatable."),
+]
 OutOption = Annotated[
     Path | None,
     typer.Option(
@@ -84,10 +88,7 @@ def run(
         typer.Argument(metavar="ARGUMENT", help="Its arguments; put -- before options."),
     ] = None,
     data: InputOption = None,
-    files: Annotated[
-        list[Path] | None,
-        typer.Option("--file", metavar="FILE", help="A file that it can open by name; repeatable."),
-    ] = None,
+    files: FilesOption = None,
     out: OutOption = None,
     force: ForceOption = False,
     fuel: FuelOption = None,
