@@ -22,7 +22,8 @@ _SCHEMA = """
 PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL;
 CREATE TABLE IF NOT EXISTS calls (
     key BLOB PRIMARY KEY, checks TEXT NOT NULL, tolerance REAL NOT NULL, used_s INTEGER NOT NULL,
-    task TEXT NOT NULL, number INTEGER NOT NULL, count INTEGER NOT NULL, files TEXT, body BLOB
+    task TEXT NOT NULL, number INTEGER NOT NULL, count INTEGER NOT NULL, executor TEXT,
+    files TEXT, body BLOB
 );
 """
 
@@ -77,7 +78,7 @@ class Cache:
 
     def note_placed(self, call: Call, placed: Placed) -> None:
         """Record the task that is paid for the call, in case this program ends before it."""
-        self._write(call, self._checks, placed, None, None)
+        self._write(call, self._checks, placed, (None, None, None))
 
     def keep(self, call: Call, outcome: Outcome) -> None:
         """Record a call's outcome, with copies of its files."""
@@ -87,22 +88,26 @@ class Cache:
             shutil.copyfile(path, copy)
         names = json.dumps([path.name for path in outcome.files])
         checks = OWN if outcome.checks == OWN else self._checks
-        self._write(call, checks, Placed(outcome.task, 0, 0), names, outcome.body)
+        self._write(
+            call, checks, Placed(outcome.task, 0, 0), (outcome.executor, names, outcome.body)
+        )
 
     def forget(self, call: Call) -> None:
         """Drop all that is known of a call."""
         self._ask("DELETE FROM calls WHERE key = ?", _make_key(call))
         shutil.rmtree(self._folder / _make_key(call).hex(), ignore_errors=True)
 
+    def forget_worker(self, executor: str) -> None:
+        """Stop using the results of this agent that had only spot checks."""
+        self._ask("UPDATE calls SET checks = '' WHERE executor = ? AND checks = 'spot'", executor)
+
     def close(self) -> None:
         with self._lock:
             self._db.close()
 
-    def _write(
-        self, call: Call, checks: str, placed: Placed, names: str | None, body: bytes | None
-    ) -> None:
-        row = (_make_key(call), checks, self._tolerance, int(time.time()), *placed, names, body)
-        self._ask("INSERT OR REPLACE INTO calls VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)", *row)
+    def _write(self, call: Call, checks: str, placed: Placed, result: tuple[object, ...]) -> None:
+        row = (_make_key(call), checks, self._tolerance, int(time.time()), *placed, *result)
+        self._ask("INSERT OR REPLACE INTO calls VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", *row)
 
     def _locate(self, key: bytes, number: int, name: str) -> Path:
         return self._folder / key.hex() / str(number) / name

@@ -39,6 +39,8 @@ class Call:
     data: bytes
     paths: Mapping[NamedFile, Path]
     future: "Future[Any]" = field(default_factory=Future)
+    doubts: int = 0
+    """How often its task has ended as not reproducible."""
 
     def __bytes__(self) -> bytes:
         return self.data
@@ -51,12 +53,13 @@ class Call:
 @dataclass(frozen=True, slots=True)
 class Outcome:
     """What a call gave: the body of its result, the returned files on this machine, and the checks
-    that it had. `task` is empty if this machine ran the call."""
+    that it had. `task` and `executor` are empty if this machine ran the call."""
 
     body: bytes
     files: Sequence[Path] = ()
     checks: str = OWN
     task: str = ""
+    executor: str = ""
 
 
 class Queue:

@@ -22,6 +22,7 @@ from econode.function_call import TOLERANCE
 from econode.pool import setup
 from econode.pool.cache import Cache, Placed
 from econode.pool.calls import Call, Queue
+from econode.pool.disputes import Disputes
 from econode.pool.endings import Endings
 from econode.pool.network import Network
 from econode.pool.own_machine import OwnWorker
@@ -62,13 +63,14 @@ class Executor(concurrent.futures.Executor):
             each core, as far as `needs` allows.
         sealed: Whether to encrypt functions, files and results for all but the nodes that run or
             check them. Each call is then a task, and all are checked. Default: False.
+        seconds: The time that each task has, in seconds. Default: the node chooses, usually a week.
         progress: Whether to show a progress bar on standard error. Default: in a terminal or a
             notebook.
         folder: The folder for the files that functions return. Default: `econode-results`.
         node: The node to buy through, from `econode.connect`. Default: `econode.connect()`.
 
     Raises:
-        Error: A package cannot be locked, or too few nodes offer to run such calls.
+        Error: Too few nodes offer to run such calls, or the requirements cannot be read.
     """
 
     def __init__(
@@ -82,17 +84,18 @@ class Executor(concurrent.futures.Executor):
         cache: bool = False,
         local: int | None = None,
         sealed: bool = False,
+        seconds: float | None = None,
         progress: bool | None = None,
         folder: str | os.PathLike[str] = "econode-results",
         node: Connection | None = None,
     ) -> None:
         checks = "all" if sealed else checks
-        terms = setup.make_terms(needs, checks, tolerance, sealed)
+        terms = setup.make_terms(needs, checks, tolerance, sealed, seconds)
         setup.check_counts(budget=budget, local=local)
         with ExitStack() as stack:
             client = stack.enter_context((node or Connection(None, None, None, None)).copy())
             caller = client._caller
-            capability = finish(setup.find_capability(caller, terms))
+            finish(setup.check_market(caller, terms))
             requirements = setup.read_packages(packages)
             scratch = Path(tempfile.mkdtemp(prefix="econode-pool-"))
             stack.callback(shutil.rmtree, scratch, ignore_errors=True)
@@ -107,7 +110,10 @@ class Executor(concurrent.futures.Executor):
         self._endings = Endings(Path(folder).absolute(), kept)
         is_shown = is_watched() if progress is None else progress
         self._progress = Progress((lambda: f"{self.spent} credits") if is_shown else None)
-        self._network = Network(caller, capability, terms, self._queue, self._endings, self._purse)
+        self._disputes = Disputes(self._queue, self._endings, scratch, tolerance)
+        self._network = Network(
+            caller, terms, self._queue, self._endings, self._purse, self._disputes
+        )
         self._workers = [OwnWorker(scratch) for _ in range(count)]
         self._max_workers = _DASK_TASKS
         self._closing = threading.Thread(target=self._work, name="econode-pool", daemon=True)
@@ -215,7 +221,7 @@ class Executor(concurrent.futures.Executor):
             if self._closing.is_alive():  # nobody will read the results, and they cost credits
                 self.shutdown(wait=False, cancel_futures=True)
                 self._network.stop()
-                for worker in self._workers:
+                for worker in [*self._workers, *self._disputes.workers]:
                     worker.stop()
                 self._closing.join()
         return False

@@ -11,19 +11,22 @@ from functools import partial
 from typing import Any
 
 from econode import work
-from econode.batches import Item, Parcel
+from econode.batches import Feeder, Item, Parcel
 from econode.caller import Caller
-from econode.errors import Error, NoAnswer, Refused, TaskFailed
+from econode.errors import Error, NoAnswer, NotReproducible, Refused, TaskFailed
 from econode.file_list import InvalidFileList, decode_with_files
 from econode.node import Node
 from econode.outcomes import OpenTask, Result
 from econode.packing import LIKE_MAX, SIZE_PATH, Room
 from econode.pool.cache import Placed
 from econode.pool.calls import Call, Outcome, Program, Queue
+from econode.pool.disputes import Disputes
 from econode.pool.endings import Endings
 from econode.pool.purse import Purse
+from econode.pool.setup import NATIVE, check_market
 from econode.pool.watcher import Watcher
 
+AVOIDED_MAX = 16
 FIRST_TASKS = 4
 """The tasks that are opened before the node has said how many the sellers hold."""
 _UNPACKED_SLOTS = 32
@@ -57,25 +60,28 @@ class _Lane:
 
 
 class Network:
-    """Buys runs of `capability` on these `terms` for the calls in `queue`."""
+    """Buys runs on these `terms` for the calls in `queue`."""
 
     def __init__(
         self,
         caller: Caller,
-        capability: str,
         terms: work.Terms,
         queue: Queue,
         endings: Endings,
         purse: Purse,
+        disputes: Disputes,
     ) -> None:
         self._caller, self._queue, self._endings, self._purse = caller, queue, endings, purse
-        self._make_feeder = partial(work.make_feeder, caller, capability, terms=terms, key=None)
+        self._terms, self._disputes, self._wrong_known = terms, disputes, 0
         self._watcher = Watcher(caller, queue.changed)
         self._lanes: dict[Program, _Lane] = {}
         self._open: dict[str, tuple[OpenTask, _Lane | None]] = {}
         self._adopted: list[tuple[Call, Placed]] = []
         self._slots = FIRST_TASKS
         self._is_stopped = self._has_warned = False
+
+    def _make_feeder(self, lane: _Lane) -> Feeder[Any]:
+        return work.make_feeder(self._caller, NATIVE, lane, self._terms, None)
 
     def adopt(self, call: Call, placed: Placed) -> None:
         """From another thread: wait for a task that an earlier program opened for the call."""
@@ -109,6 +115,8 @@ class Network:
             await self._take_over(adopted)
         for task in self._watcher.take_news():
             await self._collect(task)
+        if len(self._disputes.wrong) > self._wrong_known:
+            await self._avoid()
         has_opened = False
         for program in dict.fromkeys([*self._lanes, *queue.list_programs()]):
             if program not in self._lanes:
@@ -116,7 +124,7 @@ class Network:
             has_opened |= await self._feed(self._lanes[program])
         with queue.changed:
             is_busy = self._open or self._adopted or any(x.held for x in self._lanes.values())
-            if queue.is_closed and not is_busy and not queue.list_programs():
+            if queue.is_closed and not (is_busy or self._disputes.workers or queue.list_programs()):
                 return False
             has_news = self._watcher.has_news or self._adopted or self._is_stopped
             if not (has_news or has_opened):
@@ -191,17 +199,39 @@ class Network:
         if is_spent and self._open:
             lane.paused_s = time.monotonic() + work.WAIT_S
             return
-        held, lane.held, lane.feeder = lane.held, set(), self._make_feeder(lane)
-        for call in held:
-            self._queue.put(call, is_first=True)
+        self._reset(lane)
         if lane.program.runs_here:
             lane.paused_s = time.monotonic() + _REFUSED_SECONDS
             if not self._has_warned:
                 self._has_warned = True
-                warnings.warn(f"this machine works alone for now: {error}", stacklevel=1)
+                with suppress(Warning):  # where warnings are errors, the job must still go on
+                    warnings.warn(f"this machine works alone for now: {error}", stacklevel=1)
             return
         while call := self._queue.take(lane.program):
             self._endings.fail(call, error)
+
+    async def _avoid(self) -> None:
+        """Send no more calls to workers that were wrong. If too few others are left, have every
+        result checked instead."""
+        wrong = self._disputes.wrong[:]
+        self._wrong_known, terms = len(wrong), self._terms.copy()
+        terms["avoid"] = wrong[-AVOIDED_MAX:]
+        try:
+            await check_market(self._caller, terms)
+        except Error:
+            terms = self._terms.copy()
+            terms["checks"] = "all"
+        if len(wrong) > AVOIDED_MAX:
+            terms["checks"] = "all"
+        self._terms = terms
+        for lane in self._lanes.values():
+            self._reset(lane)
+
+    def _reset(self, lane: _Lane) -> None:
+        """Put back the calls that the lane has taken, and that are in no task."""
+        held, lane.held, lane.feeder = lane.held, set(), self._make_feeder(lane)
+        for call in held:
+            self._queue.put(call, is_first=True)
 
     async def _take_over(self, adopted: list[tuple[Call, Placed]]) -> None:
         position = (await self._caller.ask_json("GET", "/v1/status"))["position"]
@@ -248,9 +278,22 @@ class Network:
             lane.feeder.put_back(unfinished)
             if task not in lane.like:
                 lane.like.append(task)
-        for call, outcome in outcomes:
-            self._endings.end(call, partial(self._read, outcome))
+        for agent in opened.outvoted:
+            self._disputes.note_wrong(agent)
+        self._end_calls(outcomes)
         del self._open[task]
+
+    def _end_calls(self, outcomes: list[tuple[Any, Result | Error]]) -> None:
+        doubted = []
+        for call, each in outcomes:
+            if isinstance(each, NotReproducible):
+                doubted.append((call, each))
+            elif isinstance(each, Error) or self._disputes.admit(each.executor, each.checks):
+                self._endings.end(call, partial(self._read, each))
+            else:
+                self._queue.put(call, is_first=True)
+        if doubted:
+            self._disputes.settle(doubted)
 
     def _read(self, result: Result | Error) -> Outcome:
         """Fetch the files that a result names. Raises Error."""
@@ -263,7 +306,7 @@ class Network:
         paths = [self._endings.make_path(file.name) for file in files]
         for file, path in zip(files, paths, strict=True):
             Node(self._caller).files.get(file, path, task=result.task)
-        return Outcome(body, paths, result.checks, result.task)
+        return Outcome(body, paths, result.checks, result.task, result.executor)
 
     async def _abandon(self, reason: BaseException) -> None:
         calls: list[Any] = [call for lane in self._lanes.values() for call in lane.held]

@@ -14,6 +14,7 @@ import econode
 from econode.errors import FunctionFailed
 from econode.file_list import decode_with_files
 from econode.function_call import locate
+from econode.numeric_profile import NUMERIC_PROFILE
 from econode.pool.calls import Call, Outcome
 
 
@@ -81,6 +82,6 @@ class OwnWorker:
                     [sys.executable, "-P", "-c", f"{begin}; w.main()", str(self._scratch)],
                     stdin=subprocess.PIPE,
                     stdout=subprocess.PIPE,
-                    env={**os.environ, **PINS},
+                    env={**os.environ, **NUMERIC_PROFILE},
                 )
             return self._process

@@ -1,0 +1,115 @@
+"""Settles, on the buyer's own machine, calls whose runs on the network differed.
+
+If two runs here agree, the function is reproducible, so a worker that gave something else is wrong.
+"""
+
+import filecmp
+import threading
+import warnings
+from collections import Counter
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from tempfile import mkdtemp
+
+from econode.errors import FunctionFailed, NotReproducible
+from econode.file_list import decode_with_files
+from econode.pool.calls import Call, Outcome, Queue
+from econode.pool.endings import Endings
+from econode.pool.own_machine import OwnWorker
+from econode.values import find_difference
+
+_DOUBTS_MAX = 2
+"""A call that was in so many disputed packs is not sent again."""
+
+
+class Disputes:
+    """The disputes of one Executor, and the workers that were found wrong. `queue.changed` guards
+    it."""
+
+    def __init__(self, queue: Queue, endings: Endings, scratch: Path, tolerance: float) -> None:
+        self._queue, self._endings = queue, endings
+        self._scratch, self._tolerance = scratch, tolerance
+        self._delivered: Counter[str] = Counter()
+        self.workers: set[OwnWorker] = set()
+        """One for each dispute that is being settled."""
+        self.wrong: list[str] = []
+
+    def admit(self, executor: str, checks: str) -> bool:
+        """Return whether a result of this executor, with such checks, is to be used."""
+        with self._queue.changed:
+            if checks.startswith("all"):
+                return True
+            self._delivered[executor] += executor not in self.wrong
+            return executor not in self.wrong
+
+    def note_wrong(self, agent: str) -> None:
+        """Record that an agent gave a wrong result, and drop its other results from the cache."""
+        with self._queue.changed:
+            if agent in self.wrong:
+                return
+            self.wrong.append(agent)
+            count = self._delivered[agent]
+        if self._endings.cache is not None:
+            self._endings.cache.forget_worker(agent)
+        doubt = f"; {count} results that it gave before had only spot checks" if count else ""
+        with suppress(Warning):  # where warnings are errors, the job must still go on
+            warnings.warn(f"worker {agent} gave a wrong result{doubt}", stacklevel=1)
+
+    def settle(self, doubted: Sequence[tuple[Call, NotReproducible]]) -> None:
+        """Begin to end the calls of a task that was not reproducible."""
+        worker = OwnWorker(self._scratch)
+        with self._queue.changed:
+            self.workers.add(worker)
+        threading.Thread(target=self._run, args=(worker, doubted), daemon=True).start()
+
+    def _run(self, worker: OwnWorker, doubted: Sequence[tuple[Call, NotReproducible]]) -> None:
+        again: list[Call] = []
+        try:
+            disputed = [pair for pair in doubted if pair[1].disputed and pair[0].program.runs_here]
+            if disputed and all(self._repeat(worker, *pair) for pair in disputed):
+                again = [call for call, error in doubted if not error.disputed]
+        finally:
+            worker.close()
+            for call, error in doubted:
+                call.doubts += 1
+                if again and not error.disputed and call.doubts < _DOUBTS_MAX:
+                    self._queue.put(call)
+                else:
+                    self._endings.fail(call, error)
+            with self._queue.changed:
+                self.workers.discard(worker)
+                self._queue.changed.notify_all()
+
+    def _repeat(self, worker: OwnWorker, call: Call, error: NotReproducible) -> bool:
+        """Run a call twice. If the runs agree, end it by their result, and return True."""
+        try:
+            first, second = (worker.run(call, self._make_path) for _ in range(2))
+        except (FunctionFailed, OSError):
+            return False
+        if self._differ(first.body, second.body) or not _have_equal_files(first, second):
+            return False
+        if self._is_contradicted(first, error.output):
+            self.note_wrong(error.executor)
+        self._endings.end(call, partial(self._endings.copy_out, first))
+        return True
+
+    def _make_path(self, name: str) -> Path:
+        return Path(mkdtemp(dir=self._scratch), name)
+
+    def _differ(self, reference: bytes, other: bytes) -> bool:
+        return find_difference(reference, other, self._tolerance) is not None
+
+    def _is_contradicted(self, own: Outcome, output: bytes | None) -> bool:
+        try:
+            files, body = decode_with_files(output or b"")
+            sizes = [each.stat().st_size for each in own.files]
+            return self._differ(own.body, body) or sizes != [each.size for each in files]
+        except ValueError:  # the bytes are no result
+            return True
+
+
+def _have_equal_files(first: Outcome, second: Outcome) -> bool:
+    pairs = zip(first.files, second.files, strict=True)
+    return all(filecmp.cmp(*pair, shallow=False) for pair in pairs)

@@ -1,0 +1,81 @@
+"""Checks the options of an Executor, before anything is paid."""
+
+import os
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any, Literal
+
+from econode import environments
+from econode.caller import Caller
+from econode.errors import Error, Refused
+from econode.function_call import CAPABILITY
+from econode.work import Terms
+
+NATIVE = f"{CAPABILITY}@{environments.CAPABILITY_VERSION}"
+"""The capability that runs this Python's pickles."""
+_UNITS = {"k": 1, "m": 2, "g": 3, "t": 4}
+
+
+def make_terms(
+    needs: Mapping[str, Any] | None,
+    checks: Literal["spot", "all"],
+    tolerance: float,
+    sealed: bool,
+    seconds: float | None,
+) -> Terms:
+    """Collect the terms of an Executor's tasks. The node checks their values."""
+    terms: Terms = {"checks": checks, "tolerance": tolerance, "sealed": sealed, "seconds": seconds}
+    if needs:
+        terms["needs"] = needs
+    return terms
+
+
+def check_counts(**counts: object) -> None:
+    """Raise ValueError unless each is None or a whole number of at least 0."""
+    for name, count in counts.items():
+        if count is not None and (type(count) is not int or count < 0):
+            raise ValueError(f"expected a whole number of at least 0 as `{name}`, got {count!r}")
+
+
+async def check_market(caller: Caller, terms: Terms) -> None:
+    """Raise Error unless the network would take a task with these terms now."""
+    options = {key: value for key, value in terms.items() if key not in ("sealed", "seconds")}
+    body = {"capability": NATIVE, "count": 1, "options": options}
+    remedy = "their owners offer it by `econode config offer native --buyers YOUR_PEERID`"
+    try:
+        plan = await caller.ask_json("POST", "/v1/tasks/plan", body=body)
+    except Refused as refused:
+        if refused.type in ("unknown-capability", "not-offered"):
+            refused.remedy = f"two nodes with your minor version of Python must offer it: {remedy}"
+        raise
+    if plan["obstacles"]:
+        detail = f"the network cannot run {NATIVE} now: {'; '.join(plan['obstacles'])}"
+        raise Error("cannot-run", detail, remedy="see `econode task plan native`")
+
+
+def read_packages(packages: Sequence[str] | str | os.PathLike[str]) -> list[str]:
+    """Return the requirements in a list or a file. Raises Error."""
+    if isinstance(packages, str) and not Path(packages).suffix.startswith((".txt", ".in")):
+        detail = f"expected a list of packages or a requirements file, got the text {packages!r}"
+        raise Error("invalid-requirement", detail, "packages", f"write [{packages!r}]")
+    is_file = isinstance(packages, str | os.PathLike)
+    return environments.read_requirements(packages) if is_file else list(packages)  # type: ignore[arg-type]
+
+
+def count_own_workers(needs: Mapping[str, Any] | None) -> int:
+    """Count the calls with these needs, which the node has checked, that this machine runs at once.
+    It is not known to have any GPU or label."""
+    needs = needs or {}
+    if int(needs.get("gpus", 0)) or needs.get("labels"):
+        return 0
+    count = len(os.sched_getaffinity(0)) // max(1, int(needs.get("cores", 1)))
+    if memory := _estimate_bytes(needs.get("memory", 0)):
+        count = min(count, os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") // memory)
+    return count
+
+
+def _estimate_bytes(size: int | str) -> int:
+    """GB count as GiB here, which errs towards fewer workers."""
+    number = str(size).lower().rstrip("kmgtibyes ")
+    unit = str(size).lower()[len(number) :].strip()[:1]
+    return int(float(number.replace(",", "").replace(" ", "")) * (1 << 10 * _UNITS.get(unit, 0)))
