@@ -25,6 +25,8 @@ from node.logger.lines import about
 from node.machine import accepting, open_files
 from node.machine.clock import list_shifts
 from node.machine.interrupts import INTERRUPTED, end_at_once, has_terminal
+from node.native import promise as native
+from node.native.fitness import check_fitness
 from node.node import Node, open_node
 from node.problem import Problem
 from node.scripts.prepare import keep_ready
@@ -40,7 +42,7 @@ def run_node(home: Home, config: Config) -> int:
     the API. Returns the exit code; raises Problem for what its owner can correct."""
     for shift in list_shifts():
         logger.warning("%s", shift, extra=about("clock_shifted"))
-    config = keep_ready(config)
+    config = keep_ready(config, {native.TARGET: (native.NAME, lambda: check_fitness(home.path))})
     key = home.load_key(ask_passphrase)
     return trio.run(_run, home, config, key, home.load_genesis())
 

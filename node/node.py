@@ -266,4 +266,5 @@ def _make_executor(home: Home, config: Config) -> Executor:
         count_workers(config),
         home.path / SCRATCH_NAME,
         home.path,
+        config.storage.environment_bytes_max,
     )

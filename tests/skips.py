@@ -14,6 +14,8 @@ ALLOWED = {
     "only root": "mounting a small disk and making a device need privileges",
     "this machine has loopback alone": "the test is about a second network interface",
     "only glibc": "other C libraries have no call that releases memory",
+    "no Landlock": "native code runs only on kernels that have it",
+    "no user namespaces": "they let root try the sandbox as an ordinary user",
     "no git": "a source archive can be tested without it",
     "Node.js is not installed": "only the verifier and the peer in JavaScript need it",
     "npm ": "the packages of those two come from a registry, which may be out of reach",

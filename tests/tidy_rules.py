@@ -28,6 +28,7 @@ NODE_ORDER = (
     "machine",
     "text",
     "features",  # only the list of their names
+    "native",
     "scripts.python",
     "scripts.wasm",
     "scripts.promises",

@@ -33,6 +33,13 @@ HomeOption = Annotated[
         show_default=False,
     ),
 ]
+BuyersOption = Annotated[
+    str | None,
+    typer.Option(
+        metavar="PEERID,...|all",
+        help="Run the offered capabilities only for these accounts. Required for native.",
+    ),
+]
 JsonOption = Annotated[
     bool, typer.Option("--json", help="Print one JSON document on standard output.")
 ]

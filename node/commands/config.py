@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from node.commands.common import (
+    BuyersOption,
     HomeOption,
     JsonOption,
     get_columns,
@@ -83,6 +84,7 @@ def offer(
     ],
     home: HomeOption = None,
     json: JsonOption = False,
+    buyers: BuyersOption = None,
 ) -> None:
     """Make this node offer to run built-in kinds of task, by adding them to config.toml.
 
@@ -91,13 +93,14 @@ def offer(
     \b
     Example:
       econode config offer python
+      econode config offer native --buyers all
     """
     from node.home.built_in import add_offers, list_new_offers, price_offers
     from node.home.config_file import list_missing, load_config
 
     node_home = open_home(home)
     node_home.check_initialised()
-    added = list_new_offers(node_home.config_path, names)
+    added = list_new_offers(node_home.config_path, names, buyers)
     add_offers(node_home.config_path, price_offers(added, node_home))
     document = {"file": str(node_home.config_path), "added": [each.name for each in added]}
     listed = ", ".join(each.name for each in added) or "nothing new"

@@ -7,11 +7,14 @@ from pathlib import Path
 
 import msgspec
 
+from identity.errors import EconodeError
+from identity.keys import parse_peer_id
 from node import file_stats
 from node.home.config import Capability
 from node.home.config_file import CONFIG_BYTES_MAX, load_config, render_table
 from node.home.folder import Home
 from node.machine.files import write_atomic
+from node.native import promise as native
 from node.problem import Problem
 from node.scripts import python, wasm
 from node.text.files import read_text
@@ -41,14 +44,30 @@ WASM = Capability(
     price_per_second=1,
 )
 BUILT_IN = {each.name: each for each in (FILE_STATS, PYTHON, WASM)}
+"""Those that are verified as `exact`, and offered to all unless the owner names buyers."""
+NATIVE = Capability(
+    name=native.NAME,
+    version=native.VERSION,
+    kind="python",
+    target=native.TARGET,
+    verification="judged",
+    specification=native.SPECIFICATION,
+    price_per_second=1,
+)
+"""It is valid only with `buyers`."""
+OFFERABLE = {**BUILT_IN, NATIVE.name: NATIVE}
+_BUYERS_MAX = 64
 NEWCOMER_PRICE = 5
 """Credits for a task before version 5 of the rules, half of what agents ask by default: there an
 agent without reputation loses each tie."""
 
 
-def list_new_offers(config_path: Path, names: Iterable[str]) -> list[Capability]:
+def list_new_offers(
+    config_path: Path, names: Iterable[str], buyers: str | None = None
+) -> list[Capability]:
     """The built-in capabilities of these names that config.toml, if there is one, does not offer
-    yet. Raises Problem for a name that neither of them knows."""
+    yet, for the `buyers` of the option --buyers. Raises Problem, as for a name that neither of them
+    knows."""
     known: set[str] = set()
     if config_path.exists():
         config = load_config(config_path)
@@ -62,17 +81,48 @@ def list_new_offers(config_path: Path, names: Iterable[str]) -> list[Capability]
                 remedy="set it to true, or leave --offer out",
                 status=409,
             )
-    wanted = [name for name in dict.fromkeys(names) if name not in known]
+    names, chosen = list(dict.fromkeys(names)), None if buyers is None else _read_buyers(buyers)
+    if chosen and (offered := [name for name in names if name in known]):
+        raise Problem(
+            "already-configured",
+            f"config.toml already offers {', '.join(offered)}, so --buyers would change nothing",
+            where=str(config_path),
+            remedy="edit the key `buyers` of its [[capability]] there",
+            status=409,
+        )
+    wanted = [name for name in names if name not in known]
+    if NATIVE.name in wanted and not chosen:
+        raise Problem(
+            "buyers-missing",
+            "native runs buyers' own machine code, behind a weaker wall than WebAssembly, so you"
+            " must say whose",
+            where="--buyers",
+            remedy="add --buyers PEERID,PEERID or --buyers all",
+        )
     for name in wanted:
-        if name not in BUILT_IN:
+        if name not in OFFERABLE:
             raise Problem(
                 "unknown-capability",
                 f"there is no built-in capability {name!r}",
                 where="--offer",
-                remedy=f"built in: {', '.join(BUILT_IN)}; offer one of your own with `econode "
+                remedy=f"built in: {', '.join(OFFERABLE)}; offer one of your own with `econode "
                 "serve` once the node runs",
             )
-    return [BUILT_IN[name] for name in wanted]
+    return [msgspec.structs.replace(OFFERABLE[name], buyers=chosen) for name in wanted]
+
+
+def _read_buyers(text: str) -> tuple[str, ...]:
+    buyers = tuple(dict.fromkeys(text.replace(",", " ").split()))
+    remedy = "give PeerIds as `econode id` prints them, joined by commas, or the one word all"
+    if not 1 <= len(buyers) <= _BUYERS_MAX:
+        detail = f"expected 1 to {_BUYERS_MAX} buyers, got {len(buyers)}"
+        raise Problem("invalid-buyers", detail, where="--buyers", remedy=remedy)
+    for buyer in () if buyers == ("all",) else buyers:
+        try:
+            parse_peer_id(buyer)
+        except EconodeError as error:
+            raise Problem("invalid-buyers", str(error), where="--buyers", remedy=remedy) from None
+    return buyers
 
 
 def price_offers(offers: Iterable[Capability], home: Home) -> list[Capability]:

@@ -14,6 +14,7 @@ from crdt.facts.votes import AnswerForm
 from identity import cbor
 from identity.errors import EconodeError
 from node.home.config import Capability, Config
+from node.native import promise as native
 from node.scripts.promises import renew_promise
 from node.text.redact import hide_secrets
 from protocols.votes.answers import InvalidAnswers, parse_form, write_form
@@ -86,6 +87,8 @@ class CapabilitySpec:
                 f"verification must be one of {VERIFICATIONS}, got {self.verification!r}"
             )
         check_answers(self.name, self.verification, self.answers)
+        if self.target == native.TARGET and (self.kind, self.verification) != ("python", "judged"):
+            raise self._wrong("native code needs kind python and verification judged")
         if self.kind == "python":
             if not isinstance(self.target, str) or not _PYTHON_TARGET.fullmatch(self.target):
                 raise self._wrong(f"expected module:function, got {self.target!r}")

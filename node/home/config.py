@@ -336,6 +336,15 @@ class Storage(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
             " if they fill the store, new blobs are refused.",
         ),
     ] = 4 * 1024 * _MIB
+    environment_bytes_max: Annotated[
+        int,
+        Meta(
+            ge=_MIB,
+            le=1 << 50,
+            description="Maximum total size of the packages that the capability native installs"
+            " for buyers. The least recently used environments are deleted first.",
+        ),
+    ] = 10 * 1024 * _MIB
     blob_retention_hours: Annotated[
         int,
         Meta(

@@ -13,6 +13,7 @@ from node.home.addresses import has_any_port
 from node.home.config import MEMORY_BYTES_MIN, ApiSection, Capability, Config, Sell, Want
 from node.machine.installation import check_extra
 from node.machine.programs import find_flaw
+from node.native import promise as native
 from node.problem import Problem
 from node.text.redact import hide_secrets
 
@@ -166,6 +167,8 @@ def _check_capability(item: Capability, number: int, place: Place) -> None:
     """As the node makes it when it starts, so that both say the same."""
     from node.home.capability import InvalidCapability, check_answers, make_judge, make_spec
 
+    if item.target == native.TARGET:
+        _check_native(item, number, place)
     key, form = "answers", '"yes,no", "number", "text", or nothing without votes'
     try:
         check_answers(item.name, item.verification, item.answers)
@@ -173,7 +176,7 @@ def _check_capability(item: Capability, number: int, place: Place) -> None:
         spec = make_spec(item)
         key, form = "judge", " or ".join(_FORMS.values())
         judge = make_judge(item, spec)
-        if judge is None and item.verification == "judged":
+        if judge is None and item.verification == "judged" and item.target != native.TARGET:
             raise InvalidCapability(
                 f"capability {item.name}: judged needs a judge: for this kind of verification, set"
                 " `judge` to a program that scores other nodes' results"
@@ -187,17 +190,39 @@ def _check_capability(item: Capability, number: int, place: Place) -> None:
         ) from None
 
 
+def _check_native(item: Capability, number: int, place: Place) -> None:
+    if item.verification != "judged":
+        raise Problem(
+            "invalid-config",
+            f"capability {item.name}: expected verification judged, got {item.verification}. Native"
+            " code can read clocks and randomness, so a buyer could have honest nodes fined",
+            where=place(("capability", number, "target")),
+            remedy='set verification = "judged"',
+        )
+    if item.buyers is None:
+        raise Problem(
+            "invalid-config",
+            f"capability {item.name} runs buyers' native code, so it must say whose",
+            where=place(("capability", number, "target")),
+            remedy='set buyers to a list of PeerIds, or to ["all"]',
+        )
+
+
 def find_missing(
     item: Capability, folder: Path, find_place: Callable[[str], str]
 ) -> Problem | None:
     """What a capability or its judge needs and this machine does not have. `folder` holds
     config.toml."""
-    if isinstance(item.target, str) and item.target.startswith("node.scripts."):
-        try:
+    try:
+        if isinstance(item.target, str) and item.target.startswith("node.scripts."):
             check_extra("wasmtime", "scripts")
-        except Problem as problem:
-            detail, where = f"capability {item.name}: {problem.detail}", find_place("target")
-            return Problem(problem.type, detail, where=where, remedy=problem.remedy)
+        elif item.target == native.TARGET:
+            from node.native.fitness import check_fitness  # imports trio, which is slow to load
+
+            check_fitness(folder)
+    except Problem as problem:
+        detail, where = f"capability {item.name}: {problem.detail}", find_place("target")
+        return Problem(problem.type, detail, where=where, remedy=problem.remedy)
     for key, target in (("target", item.target), ("judge", item.judge)):
         fault = None if target is None else find_flaw(target, folder)
         if fault is not None:

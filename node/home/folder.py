@@ -31,6 +31,7 @@ from protocols.genesis import (
 
 HOME_VARIABLE = "ECONODE_HOME"
 SCRATCH_NAME = "scratch"
+NATIVE_NAME = "native"
 HOME_MODE = 0o700
 TOKEN_BYTES = 32
 SMALL_FILE_BYTES_MAX = 64 * 1024

@@ -28,6 +28,7 @@ from node.ledger import migrations
 from node.ledger.migrations import Schema, connect_readonly, read_version
 from node.machine.disk_words import explain, is_read_only
 from node.machine.installation import describe_install, find_shared, list_unfit_extras
+from node.native import promise as native
 from node.problem import Problem
 from node.text.shell import quote
 
@@ -122,8 +123,14 @@ def check_config(home: Home) -> Iterator[Finding]:
             "this node listens only on loopback: no other machine can reach it",
             "set [network] listen to an address that others reach",
         )
-    for problem in list_missing(home.config_path, config):
+    missing = list_missing(home.config_path, config)
+    for problem in missing:
         yield Finding("config", "warn", problem.detail, problem.remedy)
+    for item in config.capability:
+        if item.target == native.TARGET and not missing:
+            buyers = ", ".join(item.buyers or ())
+            message = f"the sandbox of {item.name} passed its test; its buyers: {buyers}"
+            yield Finding("config", "ok", message)
 
 
 def read_config(home: Home) -> Config:

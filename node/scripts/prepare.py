@@ -8,6 +8,7 @@ import logging
 import os
 import platform
 import subprocess
+from collections.abc import Callable, Mapping
 from importlib.util import find_spec
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -31,6 +32,7 @@ COMPILE_S_MAX = 600
 PREFIX = "guest-"
 """Earlier releases call their files `python-*`, and remove all others of that name."""
 _CANNOT = "cannot-run-scripts"
+_Preparation = tuple[str, Callable[[], None]]
 _in_use: dict[Path, int] = {}
 """Shared locks, held until this process ends: other releases leave such files alone."""
 
@@ -83,10 +85,11 @@ def prepare_scripts(config: "Config") -> None:
             prepare()
 
 
-def keep_ready(config: "Config") -> "Config":
+def keep_ready(config: "Config", more: Mapping[str, _Preparation] | None = None) -> "Config":
     """Makes the node ready as `prepare_scripts` does. What it cannot run exactly as other nodes do
-    is logged, and left out of the configuration: the node goes on without offering it."""
-    for target, (name, prepare) in _PREPARATIONS.items():
+    is logged, and left out of the configuration: the node goes on without offering it. `more`
+    has the names and preparations of further capabilities, by target."""
+    for target, (name, prepare) in {**_PREPARATIONS, **(more or {})}.items():
         others = tuple(each for each in config.capability if each.target != target)
         try:
             if len(others) < len(config.capability):

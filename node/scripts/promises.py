@@ -1,11 +1,14 @@
-"""Keeps what a node promises for `python` and `wasm` equal to what it runs."""
+"""Keeps what a node promises for `python`, `wasm` and `native` equal to what it runs."""
 
+from node.native import promise as native
 from node.scripts import python, wasm
 
 _CURRENT = {
     python.TARGET: (python.NAME, python.VERSION, python.SPECIFICATION),
     wasm.TARGET: (wasm.NAME, wasm.VERSION, wasm.SPECIFICATION),
+    native.TARGET: (native.NAME, native.VERSION, native.SPECIFICATION),
 }
+_FORMS = {native.NAME: "a list of files"}
 
 
 def renew_promise(target: object, version: str, specification: str) -> tuple[str, str]:
@@ -18,6 +21,6 @@ def renew_promise(target: object, version: str, specification: str) -> tuple[str
     if not isinstance(target, str) or target not in _CURRENT:
         return version, specification
     name, current_version, current = _CURRENT[target]
-    if specification.startswith(f"{name} {version}. Input: JSON"):
+    if specification.startswith(f"{name} {version}. Input: {_FORMS.get(name, 'JSON')}"):
         return current_version, current
     return version, f"{specification}\n{current}"

@@ -20,7 +20,7 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import asdict, dataclass, field, replace
 from functools import partial
-from itertools import accumulate
+from itertools import accumulate, takewhile
 from pathlib import Path
 from secrets import token_hex
 from typing import TypeVar
@@ -42,9 +42,12 @@ from econode.errors import Error
 from econode.serving import ITEMS_HEADER
 from identity.errors import EconodeError
 from node.home.capability import CapabilitySpec, InvalidCapability
+from node.home.config import Storage
+from node.home.folder import NATIVE_NAME
 from node.machine import open_files
 from node.machine.programs import resolve_program
 from node.machine.size import count_cores
+from node.native.promise import TARGET as NATIVE
 from node.scripts.forms import FUELLED, compute_sold_s, refuse_unpaid
 from node.scripts.python import ENDED_BY_SANDBOX
 from node.text.json_text import can_be_seen
@@ -55,6 +58,7 @@ from node.work.idle import IdleWorkers
 from node.work.items import ItemsRun, Ran, run_items
 from node.work.limits import Limits as Limits
 from node.work.limits import read_limits as read_limits
+from node.work.native_runs import NativeRuns
 from node.work.pace import Pace
 from node.work.run_logs import RunLog, RunLogs
 from node.work.services import call_hosted, call_hosted_several, call_service
@@ -153,6 +157,7 @@ class Executor:
         workers: int,
         scratch: Path,
         folder: Path | None = None,
+        environment_bytes_max: int = Storage().environment_bytes_max,
     ) -> None:
         if workers < 1:
             raise InvalidCapability(f"workers must be at least 1, it is {workers}")
@@ -173,6 +178,7 @@ class Executor:
         self.health = Health(self._specs.values(), self._folder)
         self._pace = Pace()
         self._idle = IdleWorkers()
+        self._native = NativeRuns(self._folder / NATIVE_NAME, environment_bytes_max, workers)
         self._folders: dict[bytes, Path] = {}
         """Working folders of runs that go by a name."""
         self._calls: set[trio.CancelScope] = set()
@@ -190,7 +196,7 @@ class Executor:
             verify=self._calls_https() and _choose_trust(),  # certificates take 30 ms to read
         ) as client:
             try:
-                specs = self._specs.values()
+                specs = [spec for spec in self._specs.values() if spec.target != NATIVE]
                 for is_sandbox in {s.target in FUELLED for s in specs if s.kind == "python"}:
                     self._idle.put(await self._start(is_sandbox=is_sandbox), is_sandbox)
                 self._client = client
@@ -198,6 +204,8 @@ class Executor:
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(self._idle.run)
                     nursery.start_soon(self.health.run)
+                    if any(spec.target == NATIVE for spec in self._specs.values()):
+                        nursery.start_soon(self._native.run)
             finally:
                 self._client = None
                 with trio.CancelScope(shield=True):
@@ -214,6 +222,7 @@ class Executor:
             self._last_call_ended = trio.Event()
             await self._last_call_ended.wait()
         await self._idle.close()
+        await self._native.close()
 
     def _clear_scratch(self) -> None:
         self._scratch.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -346,6 +355,9 @@ class Executor:
             return await self._run_one(spec, run, client, data) if refusal is None else refusal
 
         async def run_some(some: Sequence[bytes]) -> list[Ran]:
+            if spec.target == NATIVE:
+                fit = list(takewhile(lambda data: len(data) <= run.limits.input_bytes_max, some))
+                return await self._native.call(fit, run.limits, context, log) if fit else []
             is_python = spec.kind == "python" and spec.target not in FUELLED
             if is_python or ITEMS_HEADER in run.told:
                 return await self._run_several(spec, run, client, some)
@@ -421,6 +433,8 @@ class Executor:
     async def _run_one(
         self, spec: CapabilitySpec, run: _Run, client: httpx.AsyncClient, data: bytes
     ) -> Ran:
+        if spec.target == NATIVE:
+            return (await self._native.call([data], run.limits, run.context, run.log))[0]
         ran: Ran = fail_in_time(run.wall_s)
         with trio.move_on_after(run.wall_s):
             try:

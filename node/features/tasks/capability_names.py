@@ -4,8 +4,9 @@ capability's id.
 A name belongs to nobody: any agent may offer something else under it, by mistake or on purpose. So
 a name means what most agents offer by it; for another capability, give the version or the id.
 
-No seller can turn checks off. Built-in capabilities count only as `exact`, a minority's other
-description of an id is ignored, and what enough members verify comes before what is unchecked.
+No seller can turn checks off. Built-in capabilities count only as `exact` (`native`: as `judged`),
+a minority's other description of an id is ignored, and what enough members verify comes before what
+is unchecked.
 """
 
 from collections import Counter
@@ -13,12 +14,13 @@ from dataclasses import dataclass
 
 from crdt.facts import OfferedCapability, Verification
 from crdt.facts.votes import AnswerForm
-from node.home.built_in import BUILT_IN
+from node.home.built_in import BUILT_IN, NATIVE
 from node.home.capability import make_spec
 from node.problem import Problem
 from protocols.economy.state import EconomyState
 
 _BUILT_IN_IDS = frozenset(make_spec(item).id for item in BUILT_IN.values())
+_NATIVE_ID = make_spec(NATIVE).id
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,7 +92,7 @@ def _list_claims(state: EconomyState, buyer: bytes = b"") -> list[_Claim]:
     agents: dict[OfferedCapability, list[bytes]] = {}
     for agent, items in state.offers():
         for item in items:
-            if item.verification == "exact" or not _is_built_in(item):
+            if _is_rightly_verified(item):
                 agents.setdefault(item, []).append(agent)
     by_id: dict[bytes, list[_Claim]] = {}
     for item, keys in agents.items():
@@ -118,8 +120,11 @@ def _is_verifiable(state: EconomyState, claim: _Claim, buyer: bytes) -> bool:
     return claim.item.verification == "exact" and len(members) >= state.books.agreeing_min
 
 
-def _is_built_in(item: OfferedCapability) -> bool:
-    return item.name in BUILT_IN or item.id in _BUILT_IN_IDS
+def _is_rightly_verified(item: OfferedCapability) -> bool:
+    if item.name in BUILT_IN or item.id in _BUILT_IN_IDS:
+        return item.verification == "exact"
+    is_native = item.name == NATIVE.name or item.id == _NATIVE_ID
+    return not is_native or item.verification == NATIVE.verification
 
 
 def _explain_absence(state: EconomyState, named: str, verification: Verification | None) -> Problem:

@@ -8,7 +8,15 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
 
-from node.commands.common import HomeOption, JsonOption, hint, open_home, render_pairs, show
+from node.commands.common import (
+    BuyersOption,
+    HomeOption,
+    JsonOption,
+    hint,
+    open_home,
+    render_pairs,
+    show,
+)
 from node.commands.home import (
     ListenOption,
     choose_listening,
@@ -70,6 +78,7 @@ def join(
     home: HomeOption = None,
     json: JsonOption = False,
     light: LightOption = False,
+    buyers: BuyersOption = None,
 ) -> None:
     """Join a network with an invitation.
 
@@ -87,6 +96,8 @@ def join(
       econode join -
     """
     offer = offer or []
+    if buyers is not None and not offer:
+        raise typer.BadParameter("--buyers says whom an offer serves: add --offer NAME")
     if line is None:
         if listen or offer or member or no_start or light:
             raise typer.BadParameter(
@@ -103,7 +114,7 @@ def join(
     invitation = read_invitation(sys.stdin.read() if line == "-" else line)
     invitation = _choose_light(invitation, light, member)
     node_home = open_home(home)
-    new_offers = list_new_offers(node_home.config_path, offer) if offer else []
+    new_offers = list_new_offers(node_home.config_path, offer, buyers) if offer else []
     node_home.make_folder()
     with node_home.lock():
         node_home.check_key_kept()

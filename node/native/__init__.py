@@ -1,0 +1,1 @@
+"""Runs buyers' Python functions as native code: their environments, and their sandbox."""

@@ -1,0 +1,251 @@
+"""Builds the environments that locks name, from this machine's index, and keeps them in a quota.
+
+An environment is a folder named by its lock's digest. Beside it lies a folder of bytecode for each
+buyer that used it, which only that buyer's sandboxes write and read.
+"""
+
+import hashlib
+import os
+import re
+import subprocess
+import time
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from secrets import token_hex
+
+import trio
+
+from econode import package_index
+from econode.calling import RunFailed, name_limit
+from econode.environments import Lock
+from econode.errors import Error
+from node.native import folders
+
+BUILDS_MAX, WAITING_MAX = 2, 16
+BUILD_SECONDS_MAX = 1_800.0
+ENTRIES_MAX = 500_000
+BYTECODE_BYTES_MAX = 256 << 20
+_MEASURE_S = 1.0
+_SAID_BYTES_MAX = 1 << 14
+_KEPT_NAME = re.compile(r"[0-9a-f]{64}(-[0-9a-f]*)?")
+_PLACE = re.compile(r"[a-z+]+://[^\s`)]+|(?<![\w.])/[^\s`)]+")
+"""Addresses and paths in uv's messages, which may hold passwords and are not the buyer's affair."""
+
+
+@dataclass(slots=True)
+class _Entry:
+    size: int = 0
+    used_s: float = 0.0
+    users: int = 0
+
+
+@dataclass(slots=True)
+class _Build:
+    lock: Lock
+    ended: trio.Event = field(default_factory=trio.Event)
+    failure: str = "the node is stopping"
+
+
+@dataclass(frozen=True, slots=True)
+class Held:
+    """An environment in use: its packages, and one buyer's folder for their bytecode."""
+
+    packages: Path
+    bytecode: Path
+
+
+class Environments:
+    """The environments in `folder`; `run` it. `free_idle` ends the sandboxes that hold an
+    environment without working."""
+
+    def __init__(self, folder: Path, bytes_max: int, free_idle: Callable[[], Awaitable[None]]):
+        self._folder, self._bytes_max, self._free_idle = folder, bytes_max, free_idle
+        self._entries: dict[str, _Entry] = {}
+        self._builds: dict[str, _Build] = {}
+        self._queue, self._waiting = trio.open_memory_channel[str](WAITING_MAX)
+        self._loaded = trio.Event()
+
+    async def run(self) -> None:
+        """Build until cancelled. A build outlives the run that asked for it, so that the next
+        attempt of a task with a short lease finds it done."""
+        self._entries = await trio.to_thread.run_sync(self._load)
+        await self._evict(0)
+        self._loaded.set()
+        async with trio.open_nursery() as nursery:
+            for _ in range(BUILDS_MAX):
+                nursery.start_soon(self._keep_building)
+
+    def _load(self) -> dict[str, _Entry]:
+        """Removes unfinished builds, and those that a power cut has left with another size."""
+        entries = {}
+        for path in self._folder.glob("*"):
+            with suppress(OSError, ValueError, folders.Unmeasurable):
+                if named := _KEPT_NAME.fullmatch(path.name):
+                    size = folders.measure([path if named[1] else path / "packages"], ENTRIES_MAX)
+                    if named[1] or size == int((path / "size").read_text()):
+                        entries[path.name] = _Entry(size, path.stat().st_mtime)
+                        continue
+            folders.remove(path)
+        return entries
+
+    async def hold(self, lock: Lock, buyer: bytes) -> Held:
+        """The environment of a lock, which stays until `release`. Raises RunFailed."""
+        await self._loaded.wait()
+        name = hashlib.sha256(lock.encode()).hexdigest()
+        if name in self._entries and not (self._folder / name / "size").exists():
+            self._entries[name].size = 0  # the owner has removed it
+        entry = self._entries.setdefault(name, _Entry())
+        entry.users += 1
+        try:
+            if not entry.size:
+                await self._await_build(name, lock)
+        except BaseException:  # a failure or a cancellation: nobody will release it
+            self._let_go(name)
+            raise
+        held = Held(self._folder / name / "packages", self._folder / f"{name}-{buyer.hex()}")
+        self._entries.setdefault(held.bytecode.name, _Entry()).users += 1
+        return held
+
+    async def release(self, held: Held) -> None:
+        """Call this when the sandbox has ended. It cannot be cancelled."""
+        with trio.CancelScope(shield=True):
+            size = await trio.to_thread.run_sync(_trim_bytecode, held.bytecode)
+            self._entries[held.bytecode.name].size = size
+            for name in (held.bytecode.name, held.packages.parent.name):
+                self._let_go(name)
+            await self._evict(0)
+
+    def _let_go(self, name: str) -> None:
+        entry = self._entries[name]
+        entry.users, entry.used_s = entry.users - 1, time.time()
+        with suppress(OSError):  # only the order of eviction after a restart depends on it
+            os.utime(self._folder / name)
+        if not entry.users and not entry.size:
+            del self._entries[name]
+
+    async def _await_build(self, name: str, lock: Lock) -> None:
+        if name not in self._builds:
+            try:
+                self._queue.send_nowait(name)
+            except trio.WouldBlock:
+                detail = f"{WAITING_MAX} other environments wait to be built on this worker"
+                raise RunFailed("unreachable", detail, is_passing=True) from None
+            self._builds[name] = _Build(lock)
+        build = self._builds[name]
+        await build.ended.wait()
+        if build.failure:
+            detail = f"this worker cannot build the environment: {build.failure}"
+            raise RunFailed("unreachable", detail)
+
+    async def _keep_building(self) -> None:
+        while True:
+            name = await self._waiting.receive()
+            build, place = self._builds[name], self._folder / f"building-{token_hex(8)}"
+            try:
+                await self._commit(name, place, await self._install(build.lock, place))
+                build.failure = ""
+            except (RunFailed, Error, folders.Unmeasurable) as error:
+                build.failure = _PLACE.sub("…", str(error))
+            except OSError as error:
+                build.failure = error.strerror or type(error).__name__
+            finally:
+                del self._builds[name]
+                build.ended.set()
+                with trio.CancelScope(shield=True):
+                    await trio.to_thread.run_sync(folders.remove, place)
+
+    async def _install(self, lock: Lock, place: Path) -> int:
+        """Unpack the wheels, which runs none of their code, and return their size. Each build has
+        its own cache, since a lasting one would grow outside the quota."""
+        (place / "whole" / "packages").mkdir(parents=True)
+        lines = (
+            f"{name}=={version}" + "".join(f" --hash=sha256:{each}" for each in hashes)
+            for name, version, hashes in lock.packages
+        )
+        (place / "lock.txt").write_text("\n".join(lines))
+        command, environment = package_index.make_command("install")
+        command += ["--require-hashes", "--no-deps", "--no-compile-bytecode"]
+        command += ["--link-mode=hardlink", f"--cache-dir={place}/cache"]
+        command += [f"--target={place}/whole/packages", "-r", f"{place}/lock.txt"]
+        with (place / "said").open("w+b") as said:
+            with trio.CancelScope(shield=True):  # a half-started process has no owner
+                process = await trio.lowlevel.open_process(
+                    command,
+                    stdin=subprocess.DEVNULL,
+                    stdout=said,
+                    stderr=said,
+                    cwd=package_index.FOLDER,
+                    env=environment,
+                    start_new_session=True,
+                )
+            try:
+                await self._watch(process, place)
+            finally:
+                process.kill()
+                with trio.CancelScope(shield=True):
+                    await process.wait()
+            if process.returncode:
+                words = os.pread(said.fileno(), _SAID_BYTES_MAX, 0).decode(errors="replace").split()
+                told = " ".join(words).removeprefix("error: ") or "uv was killed"
+                raise RunFailed("unreachable", told)
+        return await self._measure(place / "whole" / "packages")
+
+    async def _watch(self, process: trio.Process, place: Path) -> None:
+        reserve, until_s = folders.Reserve(place), trio.current_time() + BUILD_SECONDS_MAX
+        while trio.current_time() < until_s:
+            with trio.move_on_after(_MEASURE_S):
+                await process.wait()
+                return
+            await self._measure(place / "cache")
+            if reserve.is_touched():
+                raise RunFailed("unreachable", "its disk is nearly full")
+        raise RunFailed("unreachable", f"it took more than {BUILD_SECONDS_MAX:.0f} s")
+
+    async def _measure(self, path: Path) -> int:
+        size = await trio.to_thread.run_sync(folders.measure, [path], ENTRIES_MAX)
+        if size > self._bytes_max:
+            raise self._fail_in_quota(f"it takes {size} bytes or more")
+        return size
+
+    def _fail_in_quota(self, what: str) -> RunFailed:
+        return RunFailed("unreachable", name_limit(what, "environment_bytes_max", self._bytes_max))
+
+    async def _commit(self, name: str, place: Path, size: int) -> None:
+        (place / "whole" / "size").write_text(str(size))
+        await trio.to_thread.run_sync(folders.remove, self._folder / name)
+        if not await self._evict(size):
+            await self._free_idle()
+            if not await self._evict(size):
+                raise self._fail_in_quota(f"running tasks leave no room for its {size} bytes")
+        (place / "whole").rename(self._folder / name)
+        entry = self._entries.setdefault(name, _Entry())
+        entry.size, entry.used_s = max(size, 1), time.time()
+
+    async def _evict(self, more_bytes: int) -> bool:
+        """Remove the least recently used until `more_bytes` fit. False if those in use leave no
+        room; then nothing is removed for their sake."""
+        entries = self._entries
+        while sum(each.size for each in entries.values()) + more_bytes > self._bytes_max:
+            unused = [name for name, each in entries.items() if not each.users]
+            held = sum(each.size for each in entries.values() if each.users)
+            if not unused or (more_bytes and held + more_bytes > self._bytes_max):
+                return False
+            name = min(unused, key=lambda name: entries[name].used_s)
+            del entries[name]
+            with suppress(OSError):
+                gone = (self._folder / name).rename(self._folder / f"removed-{token_hex(8)}")
+                await trio.to_thread.run_sync(folders.remove, gone)
+        return True
+
+
+def _trim_bytecode(folder: Path) -> int:
+    """Returns the folder's size, after emptying it if a function has stuffed it. It holds no
+    folders, so another sandbox that writes to it meanwhile can mislead nothing."""
+    with suppress(folders.Unmeasurable):
+        if (size := folders.measure([folder], ENTRIES_MAX // 25)) <= BYTECODE_BYTES_MAX:
+            return size + 1
+    with suppress(OSError):
+        folders.empty(folder)
+    return 1

@@ -1,0 +1,84 @@
+"""Finds out whether this machine can run buyers' native code safely, by trying the sandbox."""
+
+import os
+import subprocess
+import sys
+import tempfile
+from contextlib import suppress
+from pathlib import Path
+
+from econode.package_index import GLIBC_MIN, MACHINE
+from node.machine.installation import check_extra
+from node.native import child, confinement
+from node.native.process import make_command
+from node.native.promise import PROCESSOR_FLAGS
+from node.native.system_calls import MACHINES
+from node.problem import Problem
+
+CPU_INFO = Path("/proc/cpuinfo")
+_TEST_SECONDS_MAX = 120
+_ELSEWHERE = "offer native on another machine"
+
+
+def check_fitness(home: Path) -> None:
+    """Raise Problem, which says what is missing, unless the capability `native` can be offered."""
+    check_extra("uv", "native")
+    if sys.platform != "linux" or MACHINE not in MACHINES or sys.maxsize < 1 << 32:
+        found = f"{sys.platform} on {MACHINE}"
+        raise _refuse(f"expected 64-bit Linux on {' or '.join(MACHINES)}, got {found}", _ELSEWHERE)
+    if _read_glibc() < GLIBC_MIN:
+        raise _refuse("its wheels need glibc {}.{} or later".format(*GLIBC_MIN), _ELSEWHERE)
+    flags = set(CPU_INFO.read_text().split()) if CPU_INFO.exists() else set()
+    if missing := [flag.upper() for flag in PROCESSOR_FLAGS if flag not in flags]:
+        raise _refuse(
+            f"the processor lacks {' and '.join(missing)}, which all workers use so that their"
+            " numbers agree",
+            f"give a virtual machine its host's processor type, or {_ELSEWHERE}",
+        )
+    if (abi := confinement.read_landlock_abi()) < confinement.LANDLOCK_ABI_MIN:
+        raise _refuse(
+            f"its sandbox needs Landlock {confinement.LANDLOCK_ABI_MIN} or later, and this system"
+            f" offers {abi or 'none'}",
+            "use Linux 6.2 or later with landlock in the boot option lsm=; a container must permit"
+            " the landlock system calls",
+        )
+    if fault := _try_sandbox(home):
+        raise _refuse(
+            f"the test of its sandbox failed: {fault}",
+            "run the node as an ordinary user, with its home outside Python's and the system's"
+            " library folders; a container must permit seccomp filters",
+        )
+
+
+def _refuse(detail: str, remedy: str) -> Problem:
+    return Problem("cannot-run-native", f"native code cannot run here: {detail}", remedy=remedy)
+
+
+def _read_glibc() -> tuple[int, ...]:
+    with suppress(ValueError, OSError, IndexError):
+        return tuple(map(int, (os.confstr("CS_GNU_LIBC_VERSION") or "").split()[1].split(".")[:2]))
+    return ()
+
+
+def _try_sandbox(home: Path) -> str:
+    """What is wrong with the sandbox; nothing if it holds."""
+    try:
+        with tempfile.TemporaryDirectory(prefix="econode-sandbox-") as folder:
+            work, canary = Path(folder, "work"), Path(folder, "canary")
+            work.mkdir()
+            canary.touch()
+            canary.chmod(0o666)
+            command = make_command(
+                {work: confinement.WRITE}, {}, canary=canary, home=home.absolute()
+            )
+            done = subprocess.run(
+                command, capture_output=True, cwd=work, env={}, timeout=_TEST_SECONDS_MAX
+            )
+    except OSError as error:
+        return str(error)
+    except subprocess.TimeoutExpired:
+        return f"it took more than {_TEST_SECONDS_MAX} s"
+    if (done.returncode, done.stdout) == (0, child.SOUND.encode()):
+        return ""
+    last = done.stderr.decode(errors="replace").strip().rpartition("\n")[2]
+    return last or f"its process ended with code {done.returncode}"

@@ -1,0 +1,113 @@
+"""Measures, removes and copies from folders whose content a stranger chose.
+
+Nothing here follows a symbolic link or recurses, so neither links nor depth can harm the node.
+"""
+
+import os
+import shutil
+import stat
+from collections.abc import Iterable
+from contextlib import suppress
+from pathlib import Path
+from secrets import token_hex
+
+FREE_BYTES_MIN = 1 << 30
+"""A run or a build that brings the disk's free space below this is ended."""
+_FREE_FILES_MIN = 50_000
+_BLOCK_BYTES = 4_096
+_LEEWAY = 16
+"""On a disk that is below its reserve already, this fraction of the free space may be used."""
+
+
+class Unmeasurable(Exception):
+    """Raised for folders with too many entries, or with parts that cannot be looked into."""
+
+
+class Reserve:
+    """The part of a disk that stays free for the node, whatever hides from `measure`."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        wanted = zip(self._read_free(), (FREE_BYTES_MIN, _FREE_FILES_MIN), strict=True)
+        self._floors = [min(floor, free - free // _LEEWAY) for free, floor in wanted]
+
+    def _read_free(self) -> tuple[int, int]:
+        disk = os.statvfs(self._path)
+        return disk.f_bavail * disk.f_frsize, disk.f_favail
+
+    def is_touched(self, more_bytes: int = 0) -> bool:
+        free_bytes, free_files = self._read_free()
+        return free_bytes - more_bytes < self._floors[0] or free_files < self._floors[1]
+
+
+def measure(folders: Iterable[Path], entries_max: int) -> int:
+    """The bytes below these folders, with a block more for each entry, and holes counted as data.
+    Entries may come and go meanwhile. Raises Unmeasurable."""
+    waiting, size, entries = list(map(str, folders)), 0, 0
+    try:
+        while waiting:
+            with suppress(FileNotFoundError), os.scandir(waiting.pop()) as found:
+                for entry in found:
+                    if (entries := entries + 1) > entries_max:
+                        raise Unmeasurable(f"more than {entries_max} files")
+                    size += _BLOCK_BYTES
+                    if entry.is_dir(follow_symlinks=False):
+                        waiting.append(entry.path)
+                        continue
+                    with suppress(FileNotFoundError):
+                        size += entry.stat(follow_symlinks=False).st_size
+    except OSError as error:
+        raise Unmeasurable(f"a folder that cannot be read ({error.strerror})") from None
+    return size
+
+
+def empty(folder: Path) -> None:
+    """Remove all that is in `folder`, which nothing else may change meanwhile. Inner folders are
+    first moved to the top, so no path grows long. Raises OSError."""
+    waiting = [folder]
+    while waiting:
+        current = waiting.pop()
+        for name in os.listdir(current):
+            path = current / name
+            if not stat.S_ISDIR(path.lstat().st_mode):
+                path.unlink(missing_ok=True)
+                continue
+            if not os.access(path, os.R_OK | os.W_OK | os.X_OK):
+                path.chmod(0o700)
+            waiting.append(path.rename(folder / token_hex(8)))
+        if current != folder:
+            current.rmdir()
+
+
+def remove(folder: Path) -> None:
+    """Remove `folder`; what resists is left for the next start."""
+    with suppress(OSError):
+        empty(folder)
+        folder.rmdir()
+
+
+def open_regular(folder: Path, parts: list[str]) -> int:
+    """Open the regular file at `parts` below `folder` for reading. Raises OSError."""
+    if {"", ".", ".."}.intersection(parts):
+        raise OSError(0, "it is not below the working folder")
+    place = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        for part in parts:
+            above = place
+            place = os.open(part, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=above)
+            os.close(above)
+        if not stat.S_ISREG(os.fstat(place).st_mode):
+            raise OSError(0, "it is not a regular file")
+    except OSError:
+        os.close(place)
+        raise
+    return place
+
+
+def link(source: Path, target: Path) -> None:
+    """Give a file a second name; on another file system, a copy. Raises OSError."""
+    target.parent.mkdir(exist_ok=True)
+    try:
+        os.link(source, target)
+    except OSError:
+        shutil.copyfile(source, target)

@@ -1,0 +1,116 @@
+"""Builds the seccomp filter of the sandbox: the system calls that a buyer's code may make.
+
+Landlock decides which files are opened. This filter closes what Landlock leaves open: sockets, new
+processes, signals to others, files' modes and times, and all that is not listed. A call is written
+as NAME:NUMBER ON X86_64:NUMBER ON AARCH64. The module needs only the standard library.
+"""
+
+import errno
+import signal
+import struct
+
+MACHINES = {"x86_64": (1, 0xC000003E), "aarch64": (2, 0xC00000B7)}
+"""By architecture: its column in the tables, and the kernel's name for its calling convention."""
+
+_ALLOWED = """
+    read:0:63 write:1:64 readv:19:65 writev:20:66 pread64:17:67 pwrite64:18:68 preadv:295:69
+    pwritev:296:70 lseek:8:62 open:2: openat:257:56 close:3:57 stat:4: fstat:5:80 lstat:6:
+    newfstatat:262:79 statx:332:291 statfs:137:43 fstatfs:138:44 access:21: faccessat:269:48
+    faccessat2:439:439 readlink:89: readlinkat:267:78 getdents64:217:61 getcwd:79:17 chdir:80:49
+    fchdir:81:50 mkdir:83: mkdirat:258:34 rmdir:84: unlink:87: unlinkat:263:35 rename:82:
+    renameat:264:38 truncate:76:45 ftruncate:77:46 fsync:74:82 fdatasync:75:83 flock:73:32
+    fadvise64:221:223 umask:95:166 dup:32:23 dup2:33: dup3:292:24 pipe:22: pipe2:293:59
+    eventfd2:290:19 poll:7: ppoll:271:73 select:23: pselect6:270:72 epoll_create1:291:20
+    epoll_ctl:233:21 epoll_wait:232: epoll_pwait:281:22 sendto:44:206 recvfrom:45:207
+    getsockname:51:204 getpeername:52:205 shutdown:48:210 brk:12:214 mmap:9:222 munmap:11:215
+    mremap:25:216 mprotect:10:226 madvise:28:233 msync:26:227 futex:202:98
+    set_robust_list:273:99 set_tid_address:218:96 rseq:334:293 membarrier:324:283
+    sched_yield:24:124 sched_getaffinity:204:123 getcpu:309:168 rt_sigaction:13:134
+    rt_sigprocmask:14:135 rt_sigreturn:15:139 rt_sigpending:127:136 rt_sigsuspend:130:133
+    rt_sigtimedwait:128:137 sigaltstack:131:132 restart_syscall:219:128 pause:34: alarm:37:
+    getitimer:36:102 setitimer:38:103 nanosleep:35:101 clock_nanosleep:230:115
+    clock_gettime:228:113 clock_getres:229:114 gettimeofday:96:169 time:201: times:100:153
+    getrusage:98:165 getrlimit:97:163 getpid:39:172 getppid:110:173 gettid:186:178
+    getuid:102:174 geteuid:107:175 getgid:104:176 getegid:108:177 getgroups:115:158 uname:63:160
+    sysinfo:99:179 getrandom:318:278 exit:60:93 exit_group:231:94
+    getresuid:118:148 getresgid:120:150
+"""
+_IGNORED = """
+    chmod:90: fchmod:91:52 fchmodat:268:53 fchmodat2:452:452
+"""
+_SET_TIMES = "utimensat:280:88"
+"""These do nothing and report success. Landlock would allow them on any file of the node's user,
+and an error would break `shutil.copy2`. Without times the last one fails: `Path.touch` tries it
+first, and would take a success for an existing file."""
+_REFUSED = """
+    socket:41:198 fork:57: vfork:58: execve:59:221 execveat:322:281 link:86: linkat:265:37
+    symlink:88: symlinkat:266:36
+"""
+_UNSUPPORTED = """
+    fallocate:285:47 listxattr:194:11 llistxattr:195:12 flistxattr:196:13
+"""
+
+_LOAD, _AND, _IF_EQUAL, _RETURN = 0x20, 0x54, 0x15, 0x06
+_ALLOW, _ERROR, _KILL = 0x7FFF0000, 0x00050000, 0x80000000
+_ALL = 0xFFFFFFFF
+_THREAD = 0x00010F00  # CLONE_VM, FS, FILES, SIGHAND and THREAD
+_THREAD_OPTIONS = 0x017C0000  # CLONE_SYSVSEM, SETTLS, DETACHED and the three for thread ids
+_FCNTLS = (0, 1, 2, 3, 4, 5, 6, 7, 36, 37, 38, 1030)
+"""Duplicates, flags and locks. F_SETOWN would send signals to other processes."""
+_IOCTLS = (0x541B, 0x5421, 0x5450, 0x5451)  # FIONREAD, FIONBIO, FIONCLEX, FIOCLEX
+_THREAD_NAMES = (15, 16)  # PR_SET_NAME, PR_GET_NAME
+
+_Step = tuple[int, int, int, int]
+_Condition = tuple[int, int, tuple[int, ...]]
+"""A word of the arguments (two for each, the low one first), a mask, and the permitted values."""
+
+
+def _list_conditions(pid: int) -> list[tuple[str, int, list[_Condition]]]:
+    """The calls that depend on their arguments, each with its error."""
+    signals = tuple(each for each in range(65) if each != signal.SIGCONT)  # it would undo a pause
+    return [
+        ("clone:56:220", errno.EPERM, [(0, _ALL & ~_THREAD_OPTIONS, (_THREAD,))]),
+        ("kill:62:129", errno.EPERM, [(0, _ALL, (pid,)), (2, _ALL, signals)]),
+        ("tgkill:234:131", errno.EPERM, [(0, _ALL, (pid,)), (4, _ALL, signals)]),
+        ("fcntl:72:25", errno.EINVAL, [(2, _ALL, _FCNTLS)]),
+        ("ioctl:16:29", errno.ENOTTY, [(2, _ALL, _IOCTLS)]),
+        ("prctl:157:167", errno.EINVAL, [(0, _ALL, _THREAD_NAMES)]),
+        # Only to read its own limits.
+        ("prlimit64:302:261", errno.EPERM, [(word, _ALL, (0,)) for word in (0, 4, 5)]),
+        # For asyncio. A pair of datagram sockets could send to named sockets.
+        ("socketpair:53:199", errno.EPERM, [(0, _ALL, (1,)), (2, 0xF, (1,))]),
+    ]
+
+
+def build_filter(machine: str, pid: int) -> bytes:
+    """The BPF program for the process `pid`. Unlisted calls fail with ENOSYS, on which libraries
+    fall back to older ones."""
+    column, convention = MACHINES[machine]
+    steps = [(_LOAD, 0, 0, 4), (_IF_EQUAL, 1, 0, convention), _answer(_KILL), (_LOAD, 0, 0, 0)]
+
+    def add(calls: str, body: list[_Step]) -> None:
+        for number in filter(None, (call.split(":")[column] for call in calls.split())):
+            steps.extend([(_IF_EQUAL, 0, len(body), int(number)), *body])
+
+    add(_ALLOWED, [_answer(_ALLOW)])
+    add(_IGNORED, [_answer(_ERROR)])
+    add(_REFUSED, [_answer(_ERROR | errno.EPERM)])
+    add(_UNSUPPORTED, [_answer(_ERROR | errno.EOPNOTSUPP)])
+    add(_SET_TIMES, _choose([(4, _ALL, (0,)), (5, _ALL, (0,))], _ERROR | errno.EPERM, _ERROR))
+    for call, error, conditions in _list_conditions(pid):
+        add(call, _choose(conditions, _ALLOW, _ERROR | error))
+    steps.append(_answer(_ERROR | errno.ENOSYS))
+    return b"".join(struct.pack("=HBBI", *step) for step in steps)
+
+
+def _answer(action: int) -> _Step:
+    return _RETURN, 0, 0, action
+
+
+def _choose(conditions: list[_Condition], if_all_hold: int, otherwise: int) -> list[_Step]:
+    steps: list[_Step] = []
+    for word, mask, values in conditions:
+        steps += [(_LOAD, 0, 0, 16 + 4 * word), (_AND, 0, 0, mask)]
+        steps += [(_IF_EQUAL, len(values) - at, 0, value) for at, value in enumerate(values)]
+        steps.append(_answer(otherwise))
+    return [*steps, _answer(if_all_hold)]
