@@ -49,6 +49,7 @@ nav:
           - graphs.md
           - ask.md
           - selling.md
+          - native.md
           - market.md
       - Connect programs:
           - cells.md

@@ -7,6 +7,7 @@ writes is hostile.
 
 import json
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -36,10 +37,10 @@ THREADS_MAX = 256
 SPARE_ADDRESS_BYTES = 4 << 30
 """Address space beyond the memory limit, for libraries, stacks and what allocators reserve."""
 _LOOK_S, _MEASURE_S, _PAUSE_S_MAX = 0.05, 1.0, 30.0
-_LOG_PAUSE_S = 0.005
+_LOG_PAUSE_S, _NAP_S_MAX = 0.005, 0.1
 _READ_BYTES = 1 << 16
 _NAMES_BYTES_MAX = FILES_MAX * 4_096
-_MEMORY_KEYS = ("RssAnon", "RssShmem", "VmSwap", "VmPTE")
+_STATUS = re.compile(rb"\n(Threads|RssAnon|RssShmem|VmSwap|VmPTE):\s+(\d+)")
 _SETTINGS = {
     "USER": "econode",
     "PYTHONUNBUFFERED": "1",
@@ -107,6 +108,21 @@ def parse_names(data: bytes) -> list[str]:
     if len(names) > FILES_MAX:
         raise _fail_in_protocol()
     return names
+
+
+def _read_proc(path: str) -> bytes:
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        return os.read(descriptor, _READ_BYTES)
+    finally:
+        os.close(descriptor)
+
+
+def _choose_nap(taken_s: float, done: int, left: int, size: int) -> float:
+    """How long replies may gather in their pipe: waking for each costs more than a short call's
+    other overhead. It ends well before the turn does, or the pipe is full, at the pace so far."""
+    rest_s = min(taken_s * left / done, child.TURN_S - taken_s)
+    return min(rest_s / 2, taken_s * _READ_BYTES / 2 / (size + done * child.REPLY.size), _NAP_S_MAX)
 
 
 def _fail_in_protocol() -> RunFailed:
@@ -253,8 +269,8 @@ class Sandbox:
         is_over = False
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._follow, listen)
-            nursery.start_soon(self._watch, self._look, nursery.cancel_scope)
-            nursery.start_soon(self._watch, self._measure_if_due, nursery.cancel_scope)
+            nursery.start_soon(self._watch, self._look, _LOOK_S)
+            nursery.start_soon(self._watch, self._measure_if_due, _MEASURE_S)
             try:
                 await self._exchange(calls, replies)
                 is_over = True
@@ -278,8 +294,11 @@ class Sandbox:
         parts = [part for each in calls for part in (child.COUNT.pack(len(each)), each)]
         with suppress(trio.BrokenResourceError):  # it has ended: reading tells why
             await self._requests.send_all(b"".join([child.COUNT.pack(len(calls)), *parts]))
-        is_last, size = False, 0
+        is_last, size, sent_s = False, 0, trio.current_time()
         while not is_last:
+            if replies and not self._unread:
+                taken_s, done = trio.current_time() - sent_s, len(replies)
+                await trio.sleep(max(0.0, _choose_nap(taken_s, done, len(calls) - done, size)))
             head = await self._read(child.REPLY.size)
             is_last, names_bytes, body_bytes = parse_head(head, self._bounds)
             size += body_bytes
@@ -333,38 +352,36 @@ class Sandbox:
 
     # --- limits ---------------------------------------------------------------------------------
 
-    async def _watch(self, check: Callable[[], Any], scope: trio.CancelScope) -> None:
+    async def _watch(self, check: Callable[[], Any], every_s: float) -> None:
+        """Kill the process once `check` fails. Its earlier replies are still read, so that the
+        failure falls on the call that was running."""
         try:
             while True:
-                await trio.sleep(_LOOK_S)
+                await trio.sleep(every_s)
                 await check()
         except RunFailed as failed:
             self._failure = self._failure or failed
         except OSError as error:
             detail = f"the function's limits cannot be watched: {error.strerror}"
             self._failure = self._failure or RunFailed("crashed", detail)
-        scope.cancel()
+        self._process.kill()
 
     async def _look(self) -> None:
         """Check time, threads, memory and the disk's reserve. Raises RunFailed."""
         bounds, place = self._bounds, f"/proc/{self._process.pid}"
         if self._process.returncode is not None:
             return
-        try:
-            status = Path(place, "status").read_text("latin-1")
-            times = Path(place, "stat").read_bytes().rpartition(b")")[2].split()[11:13]
-        except (FileNotFoundError, ProcessLookupError):
-            raise await self._explain_end() from None
-        fields = dict(line.partition(":")[::2] for line in status.split("\n"))
-        if "RssAnon" not in fields:  # its first thread has ended, and others would go unwatched
-            raise await self._explain_end()
-        if int(fields["Threads"]) > THREADS_MAX:
-            detail = f"expected at most {THREADS_MAX} threads, got {fields['Threads'].strip()}"
-            raise RunFailed("crashed", detail)
-        self.memory_bytes = sum(int(fields.get(key, "0").split()[0]) << 10 for key in _MEMORY_KEYS)
+        fields = {key: int(value) for key, value in _STATUS.findall(_read_proc(f"{place}/status"))}
+        if b"RssAnon" not in fields:  # its first thread has ended, and others would go unwatched
+            self._process.kill()
+            return
+        if (threads := fields.pop(b"Threads")) > THREADS_MAX:
+            raise RunFailed("crashed", f"expected at most {THREADS_MAX} threads, got {threads}")
+        self.memory_bytes = sum(fields.values()) << 10
         if self.memory_bytes > bounds.memory_bytes:
             what = f"the function used {self.memory_bytes} bytes of memory"
             raise _hit("memory", what, "memory_bytes", bounds)
+        times = _read_proc(f"{place}/stat").rpartition(b")")[2].split()[11:13]
         self._cpu_s = sum(map(int, times)) / os.sysconf("SC_CLK_TCK")
         if self._began_cpu_s is None:
             self._began_cpu_s = self._cpu_s
@@ -376,7 +393,7 @@ class Sandbox:
 
     async def _measure_if_due(self, is_due: bool = False) -> None:
         """Check the sum of its files. Raises RunFailed."""
-        if is_due or trio.current_time() - self._measured_s > _MEASURE_S:
+        if is_due or trio.current_time() - self._measured_s >= _MEASURE_S:
             self._measured_s = trio.current_time()
             self._check_disk(await trio.to_thread.run_sync(self._measure, abandon_on_cancel=True))
 

@@ -104,6 +104,8 @@ async def test_a_bad_item_of_a_pack_fails_alone(tmp_path):
     def work(number):
         if number == 3:
             os.abort()
+        if number == 30:
+            return b"x" * (300 << 20), signal.pause()
         found = os.listdir()
         if number == 5:
             Path("litter").touch()
@@ -120,7 +122,7 @@ async def test_a_bad_item_of_a_pack_fails_alone(tmp_path):
         )
         assert "item 3: the function's process was killed by SIGABRT" in seller.read_log()
     bad = {at: status for at, (status, _) in enumerate(done.results) if status != OUTPUT}
-    assert bad == {3: LEFT_OUT, 7: REJECTED, 9: LEFT_OUT, 13: LEFT_OUT}
+    assert bad == {3: LEFT_OUT, 7: REJECTED, 9: LEFT_OUT, 13: LEFT_OUT, 30: LEFT_OUT}
     good = [read_result(output) for status, output in done.results if status == OUTPUT]
     assert good == [number for number in range(200) if number not in bad]
 

@@ -54,6 +54,12 @@ def test_an_offer_that_does_not_come_with_the_program(person):
     assert not person.home.exists()
 
 
+def test_native_code_is_offered_only_with_its_buyers(person):
+    person.fail("buyers-missing", "join", write(), "--offer", "native")
+    person.fail("invalid-buyers", "join", write(), "--offer", "native", "--buyers", "bob")
+    assert not person.home.exists()
+
+
 def test_the_line_comes_from_standard_input(person):
     done = subprocess.run(
         [sys.executable, "-m", "node.cli", "join", "-", "--home", person.home],

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from crdt.facts import OfferedCapability
 from node.features.tasks.capability_names import choose_capability, list_names
-from node.home.built_in import BUILT_IN
+from node.home.built_in import BUILT_IN, NATIVE
 from node.home.capability import CapabilitySpec, make_spec
 from node.problem import Problem
 
@@ -98,3 +98,11 @@ def test_what_is_built_in_is_always_exact(name):
         for named in (item.name, item.id.hex()):
             with pytest.raises(Problem, match="no agent offers"):
                 choose_capability(_state(item), named)
+
+
+@pytest.mark.parametrize("verification", ["exact", "accepted"])
+def test_native_code_is_always_judged(verification):
+    spec = make_spec(NATIVE)
+    judged = OfferedCapability(spec.id, spec.name, spec.version, "judged")
+    other = OfferedCapability(spec.id, spec.name, spec.version, verification)
+    assert choose_capability(_state(judged, other, other), "native").verification == "judged"
