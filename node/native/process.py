@@ -36,8 +36,8 @@ THREADS_MAX = 256
 """The kernel counts threads by user, so one sandbox must not use up those of the others."""
 SPARE_ADDRESS_BYTES = 4 << 30
 """Address space beyond the memory limit, for libraries, stacks and what allocators reserve."""
-_LOOK_S, _MEASURE_S, _PAUSE_S_MAX = 0.05, 1.0, 30.0
-_LOG_PAUSE_S, _NAP_S_MAX = 0.005, 0.1
+_LOOK_S, _MEASURE_S, _PAUSE_S_MAX = 0.1, 1.0, 30.0
+_LOG_PAUSE_S, _NAP_S_MAX = 0.005, 0.2
 _READ_BYTES = 1 << 16
 _NAMES_BYTES_MAX = FILES_MAX * 4_096
 _STATUS = re.compile(rb"\n(Threads|RssAnon|RssShmem|VmSwap|VmPTE):\s+(\d+)")
@@ -120,9 +120,11 @@ def _read_proc(path: str) -> bytes:
 
 def _choose_nap(taken_s: float, done: int, left: int, size: int) -> float:
     """How long replies may gather in their pipe: waking for each costs more than a short call's
-    other overhead. It ends well before the turn does, or the pipe is full, at the pace so far."""
+    other overhead. It ends well before the turn does, or the pipe is full, at the pace so far.
+    It is never longer than the turn so far, since its first calls may be the slowest."""
     rest_s = min(taken_s * left / done, child.TURN_S - taken_s)
-    return min(rest_s / 2, taken_s * _READ_BYTES / 2 / (size + done * child.REPLY.size), _NAP_S_MAX)
+    full_s = taken_s * _READ_BYTES / (size + done * child.REPLY.size)
+    return min(0.75 * rest_s, 0.5 * full_s, taken_s, _NAP_S_MAX)
 
 
 def _fail_in_protocol() -> RunFailed:

@@ -96,10 +96,8 @@ def join(
       econode join -
     """
     offer = offer or []
-    if buyers is not None and not offer:
-        raise typer.BadParameter("--buyers says whom an offer serves: add --offer NAME")
     if line is None:
-        if listen or offer or member or no_start or light:
+        if listen or offer or member or no_start or light or buyers:
             raise typer.BadParameter(
                 "give the invitation: the line that `econode invite` printed", param_hint="LINE"
             )
@@ -107,8 +105,7 @@ def join(
 
         list_networks(json)
         return
-    if (member or offer) and no_start:
-        raise typer.BadParameter("--offer and --member need a running node: omit --no-start")
+    _check_roles(offer, buyers, member, no_start)
     from node.home.built_in import add_offers, list_new_offers, price_offers
 
     invitation = read_invitation(sys.stdin.read() if line == "-" else line)
@@ -132,6 +129,13 @@ def join(
     code = run_home(node_home, load_for_start(node_home, []))
     show({**document, "stopped": True, "exit_code": code}, json, list)
     raise typer.Exit(code)
+
+
+def _check_roles(offer: list[str], buyers: str | None, member: bool, no_start: bool) -> None:
+    if (member or offer) and no_start:
+        raise typer.BadParameter("--offer and --member need a running node: omit --no-start")
+    if buyers is not None and not offer:
+        raise typer.BadParameter("--buyers says whom an offer serves: add --offer NAME")
 
 
 def _hint_next(home: "Home", is_selling: bool, as_json: bool) -> None:
