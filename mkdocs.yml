@@ -50,6 +50,7 @@ nav:
           - graphs.md
           - ask.md
           - selling.md
+          - native.md
           - market.md
       - Connect programs:
           - cells.md

@@ -8,7 +8,15 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
 
-from node.commands.common import HomeOption, JsonOption, hint, open_home, render_pairs, show
+from node.commands.common import (
+    BuyersOption,
+    HomeOption,
+    JsonOption,
+    hint,
+    open_home,
+    render_pairs,
+    show,
+)
 from node.commands.home import (
     ListenOption,
     choose_listening,
@@ -70,6 +78,7 @@ def join(
     home: HomeOption = None,
     json: JsonOption = False,
     light: LightOption = False,
+    buyers: BuyersOption = None,
 ) -> None:
     """Join a network with an invitation.
 
@@ -88,7 +97,7 @@ def join(
     """
     offer = offer or []
     if line is None:
-        if listen or offer or member or no_start or light:
+        if listen or offer or member or no_start or light or buyers:
             raise typer.BadParameter(
                 "give the invitation: the line that `econode invite` printed", param_hint="LINE"
             )
@@ -96,14 +105,13 @@ def join(
 
         list_networks(json)
         return
-    if (member or offer) and no_start:
-        raise typer.BadParameter("--offer and --member need a running node: omit --no-start")
+    _check_roles(offer, buyers, member, no_start)
     from node.home.built_in import add_offers, list_new_offers, price_offers
 
     invitation = read_invitation(sys.stdin.read() if line == "-" else line)
     invitation = _choose_light(invitation, light, member)
     node_home = open_home(home)
-    new_offers = list_new_offers(node_home.config_path, offer) if offer else []
+    new_offers = list_new_offers(node_home.config_path, offer, buyers) if offer else []
     node_home.make_folder()
     with node_home.lock():
         node_home.check_key_kept()
@@ -121,6 +129,13 @@ def join(
     code = run_home(node_home, load_for_start(node_home, []))
     show({**document, "stopped": True, "exit_code": code}, json, list)
     raise typer.Exit(code)
+
+
+def _check_roles(offer: list[str], buyers: str | None, member: bool, no_start: bool) -> None:
+    if (member or offer) and no_start:
+        raise typer.BadParameter("--offer and --member need a running node: omit --no-start")
+    if buyers is not None and not offer:
+        raise typer.BadParameter("--buyers says whom an offer serves: add --offer NAME")
 
 
 def _hint_next(home: "Home", is_selling: bool, as_json: bool) -> None:
