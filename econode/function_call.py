@@ -41,7 +41,7 @@ class Function:
             self._function = pickle.loads(pickled)
         except MemoryError:
             raise
-        except BaseException as error:
+        except BaseException as error:  # whatever the buyer's code raises is its result
             self._failure = _encode_error(error)
 
     def call(self, arguments: bytes) -> tuple[bytes, list[Path]]:
@@ -68,7 +68,7 @@ class Function:
             return values.encode((RETURNED, self._function(*positional, **keywords)), attach), files
         except MemoryError:
             raise
-        except BaseException as error:
+        except BaseException as error:  # whatever the buyer's code raises is its result
             return _encode_error(error), []
 
 
@@ -78,7 +78,7 @@ def _encode_error(error: BaseException) -> bytes:
     lines = traceback.format_exception(kind, error, frames and frames.tb_next)
     try:
         message = str(error)
-    except Exception:
+    except Exception:  # `__str__` is the buyer's code, too
         message = ""
     texts = message[:_TEXT_CHARS_MAX], "".join(lines)[-_TEXT_CHARS_MAX:]
     base = next(each.__name__ for each in kind.__mro__ if each.__module__ == "builtins")

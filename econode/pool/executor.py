@@ -31,6 +31,7 @@ from econode.pool.programs import Programs
 from econode.pool.progress import Progress, is_watched
 from econode.pool.purse import Purse
 from econode.transport import finish
+from econode.work import Terms
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -51,6 +52,7 @@ class Executor(concurrent.futures.Executor):
             requirements file. Installed packages that a function or its arguments name are added.
             Default: only those.
         needs: What each call needs of a machine, as in `Terms`. Default: nothing.
+        avoid: The PeerIds of accounts that neither run nor check a call. Default: none.
         budget: The most credits for all calls together, including checks and fees. Default: no
             limit.
         checks: Whether other nodes run a `"spot"` sample of the calls again, or `"all"` of them.
@@ -78,6 +80,7 @@ class Executor(concurrent.futures.Executor):
         packages: Sequence[str] | str | os.PathLike[str] = (),
         *,
         needs: Mapping[str, Any] | None = None,
+        avoid: Sequence[str] = (),
         budget: int | None = None,
         checks: Literal["spot", "all"] = "spot",
         tolerance: float = TOLERANCE,
@@ -90,7 +93,8 @@ class Executor(concurrent.futures.Executor):
         node: Connection | None = None,
     ) -> None:
         checks = "all" if sealed else checks
-        terms = setup.make_terms(needs, checks, tolerance, sealed, seconds)
+        terms = Terms(checks=checks, tolerance=tolerance, sealed=sealed, seconds=seconds)
+        terms.update({"needs": needs or {}, "avoid": avoid})
         setup.check_counts(budget=budget, local=local)
         with ExitStack() as stack:
             client = stack.enter_context((node or Connection(None, None, None, None)).copy())

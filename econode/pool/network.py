@@ -26,7 +26,6 @@ from econode.pool.purse import Purse
 from econode.pool.setup import NATIVE, check_market
 from econode.pool.watcher import Watcher
 
-AVOIDED_MAX = 16
 FIRST_TASKS = 4
 """The tasks that are opened before the node has said how many the sellers hold."""
 _UNPACKED_SLOTS = 32
@@ -215,13 +214,11 @@ class Network:
         result checked instead."""
         wrong = self._disputes.wrong[:]
         self._wrong_known, terms = len(wrong), self._terms.copy()
-        terms["avoid"] = wrong[-AVOIDED_MAX:]
+        terms["avoid"] = list(dict.fromkeys([*terms["avoid"], *wrong]))
         try:
             await check_market(self._caller, terms)
         except Error:
             terms = self._terms.copy()
-            terms["checks"] = "all"
-        if len(wrong) > AVOIDED_MAX:
             terms["checks"] = "all"
         self._terms = terms
         for lane in self._lanes.values():

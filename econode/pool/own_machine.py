@@ -14,7 +14,7 @@ import econode
 from econode.errors import FunctionFailed
 from econode.file_list import decode_with_files
 from econode.function_call import locate
-from econode.numeric_profile import NUMERIC_PROFILE
+from econode.numeric_profile import NUMERIC_PROFILE, list_missing_flags
 from econode.pool.calls import Call, Outcome
 
 
@@ -82,6 +82,6 @@ class OwnWorker:
                     [sys.executable, "-P", "-c", f"{begin}; w.main()", str(self._scratch)],
                     stdin=subprocess.PIPE,
                     stdout=subprocess.PIPE,
-                    env={**os.environ, **NUMERIC_PROFILE},
+                    env={**os.environ, **({} if list_missing_flags() else NUMERIC_PROFILE)},
                 )
             return self._process

@@ -3,7 +3,7 @@
 import os
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any, Literal
+from typing import Any
 
 from econode import environments
 from econode.caller import Caller
@@ -14,20 +14,6 @@ from econode.work import Terms
 NATIVE = f"{CAPABILITY}@{environments.CAPABILITY_VERSION}"
 """The capability that runs this Python's pickles."""
 _UNITS = {"k": 1, "m": 2, "g": 3, "t": 4}
-
-
-def make_terms(
-    needs: Mapping[str, Any] | None,
-    checks: Literal["spot", "all"],
-    tolerance: float,
-    sealed: bool,
-    seconds: float | None,
-) -> Terms:
-    """Collect the terms of an Executor's tasks. The node checks their values."""
-    terms: Terms = {"checks": checks, "tolerance": tolerance, "sealed": sealed, "seconds": seconds}
-    if needs:
-        terms["needs"] = needs
-    return terms
 
 
 def check_counts(**counts: object) -> None:

@@ -2,9 +2,12 @@
 may use only the standard library and `econode.values`."""
 
 import contextlib
+import filecmp
 import importlib
 import io
+import linecache
 import os
+import shutil
 import sys
 import traceback
 import types
@@ -47,7 +50,7 @@ def run_script(
     """Run a script with `files` in its folder and the file `given` as its standard input. Returns
     its exit code, its output, its errors, and the files that it wrote."""
     for name, path in files.items():
-        os.symlink(path, name)
+        shutil.copyfile(path, name)  # the sandbox allows no links
     output, errors = io.BytesIO(), io.StringIO()
     stdout = io.TextIOWrapper(output, "utf-8", write_through=True)
     folder = Path.cwd()
@@ -56,14 +59,16 @@ def run_script(
         with contextlib.redirect_stdout(stdout):
             code = _execute(source, argv[0])
     os.chdir(folder)
-    found = (each for each in sorted(Path().rglob("*")) if each.is_file() and not each.is_symlink())
-    written = {str(each): each for each in found if not any(x[0] == "." for x in each.parts)}
+    written = {}
+    for parent, folders, names in os.walk("."):
+        folders[:] = sorted(each for each in folders if not each.startswith("."))
+        for path in (Path(parent, name) for name in sorted(names)):
+            if str(path) not in files or not filecmp.cmp(path, files[str(path)], shallow=False):
+                written[str(path)] = path
     return code, output.getvalue(), Unchecked(errors.getvalue()), written
 
 
 def _execute(source: str, name: str) -> int:
-    import linecache
-
     linecache.cache[name] = (len(source), None, source.splitlines(keepends=True), name)
     module = sys.modules["__main__"] = types.ModuleType("__main__")
     module.__file__, sys.dont_write_bytecode = name, True
@@ -77,7 +82,7 @@ def _execute(source: str, name: str) -> int:
         return 1
     except MemoryError:
         raise
-    except Exception as error:
+    except Exception as error:  # as Python itself ends a script
         frames = error.__traceback__
         traceback.print_exception(type(error), error, frames and frames.tb_next)
         return 1

@@ -7,9 +7,8 @@ from pathlib import Path
 
 import msgspec
 
-from identity.errors import EconodeError
-from identity.keys import parse_peer_id
 from node import file_stats
+from node.home.buyers import read_buyers
 from node.home.config import Capability
 from node.home.config_file import CONFIG_BYTES_MAX, load_config, render_table
 from node.home.folder import Home
@@ -117,11 +116,7 @@ def _read_buyers(text: str) -> tuple[str, ...]:
     if not 1 <= len(buyers) <= _BUYERS_MAX:
         detail = f"expected 1 to {_BUYERS_MAX} buyers, got {len(buyers)}"
         raise Problem("invalid-buyers", detail, where="--buyers", remedy=remedy)
-    for buyer in () if buyers == ("all",) else buyers:
-        try:
-            parse_peer_id(buyer)
-        except EconodeError as error:
-            raise Problem("invalid-buyers", str(error), where="--buyers", remedy=remedy) from None
+    read_buyers(buyers, "--buyers")
     return buyers
 
 

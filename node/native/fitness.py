@@ -7,15 +7,14 @@ import tempfile
 from contextlib import suppress
 from pathlib import Path
 
+from econode.numeric_profile import list_missing_flags
 from econode.package_index import GLIBC_MIN, MACHINE
 from node.machine.installation import check_extra
 from node.native import child, confinement
 from node.native.process import make_command
-from node.native.promise import PROCESSOR_FLAGS
 from node.native.system_calls import MACHINES
 from node.problem import Problem
 
-CPU_INFO = Path("/proc/cpuinfo")
 _TEST_SECONDS_MAX = 120
 _ELSEWHERE = "offer native on another machine"
 
@@ -28,8 +27,7 @@ def check_fitness(home: Path) -> None:
         raise _refuse(f"expected 64-bit Linux on {' or '.join(MACHINES)}, got {found}", _ELSEWHERE)
     if _read_glibc() < GLIBC_MIN:
         raise _refuse("its wheels need glibc {}.{} or later".format(*GLIBC_MIN), _ELSEWHERE)
-    flags = set(CPU_INFO.read_text().split()) if CPU_INFO.exists() else set()
-    if missing := [flag.upper() for flag in PROCESSOR_FLAGS if flag not in flags]:
+    if missing := list_missing_flags():
         raise _refuse(
             f"the processor lacks {' and '.join(missing)}, which all workers use so that their"
             " numbers agree",

@@ -24,9 +24,9 @@ import trio
 from econode.calling import RunFailed, fail_in_output, fail_in_time, name_limit
 from econode.file_list import FILES_MAX, InvalidFileList, check_name
 from econode.function_call import SHARED_FOLDER
+from econode.numeric_profile import NUMERIC_PROFILE
 from econode.rlimits import name_signal
 from node.native import child, confinement, folders
-from node.native.promise import NUMERIC_PROFILE
 
 ENTRIES_MAX = 50_000
 """Files and folders of one sandbox, with its buyer's bytecode."""

@@ -7,6 +7,7 @@ as `cp` would give them: nothing takes its place.
 
 import contextlib
 import os
+import shutil
 import stat
 from collections.abc import Iterator
 from pathlib import Path
@@ -78,15 +79,20 @@ class OutputFolder:
             remedy = "name another folder, or add --force; finished tasks are paid again if rerun"
             raise _refuse(where, "the file already exists", remedy)
 
-    def write(self, name: Path, data: bytes) -> Path:
-        """Write a file; where it is. Raises Problem."""
+    def write(self, name: Path, data: bytes | Path) -> Path:
+        """Write these bytes, or a copy of this file; where it is. Raises Problem."""
         self.check(name)
         where = self._path / name
         try:
             where.parent.mkdir(parents=True, exist_ok=True)
         except OSError as error:
             raise _refuse(where.parent, f"cannot make the folder: {error.strerror}") from None
-        write_output(where, data)
+        with open_output(where) as file:
+            if isinstance(data, Path):
+                with data.open("rb") as source:
+                    shutil.copyfileobj(source, file)
+            else:
+                file.write(data)
         return where
 
 

@@ -51,8 +51,9 @@ class _Warm:
 
 
 def _choose_memory(context: RunContext, limits: Limits) -> int:
-    """The memory limit of a task's run. A task's own need belongs here, capped by `limits`."""
-    return limits.memory_bytes
+    """The memory limit of a task's run: what it needs, if it says so, within `limits`."""
+    needs = context.terms.needs
+    return min(limits.memory_bytes, (needs and needs.memory_bytes) or limits.memory_bytes)
 
 
 def _reject(code: str, detail: str) -> RunFailed:

@@ -5,7 +5,8 @@ from contextlib import suppress
 from dataclasses import replace
 
 import pytest
-from hypothesis import given
+
+from econode import numeric_profilefrom hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace as change
 from typer.testing import CliRunner
@@ -91,8 +92,8 @@ def test_doctor_says_that_landlock_is_missing(home, monkeypatch):
 
 def test_doctor_says_what_the_processor_lacks(home, monkeypatch):
     (home.path / "cpuinfo").write_text("flags : avx fma\n")
-    monkeypatch.setattr(fitness, "CPU_INFO", home.path / "cpuinfo")
-    monkeypatch.setattr(fitness, "PROCESSOR_FLAGS", ("avx2", "fma"))
+    monkeypatch.setattr(numeric_profile, "CPU_INFO", home.path / "cpuinfo")
+    monkeypatch.setattr(numeric_profile, "PROCESSOR_FLAGS", ("avx2", "fma"))
     assert "the processor lacks AVX2," in _examine(home)
 
 

@@ -9,6 +9,7 @@ a minority's other description of an id is ignored, and what enough members veri
 is unchecked.
 """
 
+import re
 from collections import Counter
 from dataclasses import dataclass
 
@@ -21,6 +22,8 @@ from protocols.economy.state import EconomyState
 
 _BUILT_IN_IDS = frozenset(make_spec(item).id for item in BUILT_IN.values())
 _NATIVE_ID = make_spec(NATIVE).id
+_NATIVE_VERSION = re.compile(r"3\.[0-9]+-\w+-[0-9]+")
+"""An owner's own capability may be called `native`, too; it has another version."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,7 +126,8 @@ def _is_verifiable(state: EconomyState, claim: _Claim, buyer: bytes) -> bool:
 def _is_rightly_verified(item: OfferedCapability) -> bool:
     if item.name in BUILT_IN or item.id in _BUILT_IN_IDS:
         return item.verification == "exact"
-    is_native = item.name == NATIVE.name or item.id == _NATIVE_ID
+    is_named_so = item.name == NATIVE.name and _NATIVE_VERSION.fullmatch(item.version)
+    is_native = is_named_so or item.id == _NATIVE_ID
     return not is_native or item.verification == NATIVE.verification
 
 

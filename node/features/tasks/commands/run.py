@@ -1,8 +1,12 @@
 """econode run: runs a Python script or a WASI module on the network."""
 
+import re
+import secrets
 import sys
+import tempfile
+from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, cast
+from typing import TYPE_CHECKING, Annotated, NamedTuple, cast
 
 import typer
 
@@ -30,12 +34,14 @@ from node.features.tasks.commands.wait import tell_goes_on, tell_unsure
 from node.problem import Problem
 
 if TYPE_CHECKING:
+    from econode.connection import Connection
     from econode.node import Node
     from econode.script import ScriptResult
     from econode.work import Terms
 
 SCRIPT_BYTES_MAX = 1 << 20
 STANDARD_INPUT = "-"
+_NAMES_PACKAGES = re.compile(r"(?ms)^# /// script\s*$.*?^#\s*dependencies\s*=\s*\[[#\s]*[^\]#\s]")
 CRASH_REMEDY = "look for infinite recursion; in a module, also for functions too large to compile"
 InputOption = Annotated[
     str | None,
@@ -79,6 +85,16 @@ BudgetOption = Annotated[
 ]
 
 
+class _Program(NamedTuple):
+    """What `run` was asked to run. `data` names the standard input."""
+
+    source: str | bytes
+    argv: list[str]
+    data: str | None
+    files: list[Path]
+    fuel: int | None
+
+
 def run(
     script: Annotated[
         Path, typer.Argument(metavar="SCRIPT", help="A Python file, or a WASI module.")
@@ -103,8 +119,9 @@ def run(
 ) -> None:
     """Run Python or WebAssembly on the network.
 
-    The program gets its input, arguments and files, but no network access; a script has Python's
-    standard library. This command prints the program's output and exits with its exit code.
+    The program gets its input, arguments and files, but no network access. A script has Python's
+    standard library, and the packages that its `# /// script` header names. This command prints the
+    program's output and exits with its exit code.
 
     \b
     Example:
@@ -114,30 +131,59 @@ def run(
     """
     import econode
     from econode.graphs import check_names
+
+    source, terms = _read_script(script), _make_terms(budget, deadline, sealed, checks)
+    terms.update(cast("Terms", read_fit(needs, avoid)))
+    program = _Program(source, [script.name, *(arguments or ())], data, files or [], fuel)
+    try:
+        check_names(program.files, "--file")
+        node = econode.connect(open_home(home).path, committee=committee)
+        is_native = isinstance(source, str) and _NAMES_PACKAGES.search(source)
+        code = (_run_native if is_native else _run_wasm)(node, program, terms, out, force)
+    except econode.Error as error:
+        remedy = CRASH_REMEDY if error.detail.endswith("crashed") else error.remedy
+        raise Problem(error.type, error.detail, where=error.where, remedy=remedy) from None
+    raise typer.Exit(code)
+
+
+def _run_wasm(
+    connection: "Connection", program: _Program, terms: "Terms", out: Path | None, force: bool
+) -> int:
     from econode.script import pack
     from econode.script_terms import choose_terms
     from node.scripts.python import OUT_OF_FUEL
 
-    source = _read_script(script)
+    source, argv, data, files, fuel = program
     given = b"" if data is None else _read(data)
-    held = {path.name: _read(path) for path in files or ()}
-    capability, terms = choose_terms(source, fuel, _make_terms(budget, deadline, sealed, checks))
-    terms.update(cast("Terms", read_fit(needs, avoid)))
-    try:
-        check_names(files or (), "--file")
-        with econode.connect(open_home(home).path, committee=committee) as node:
-            done = _have_run(
-                node, capability, pack(source, given, arguments or (), held, fuel), terms
-            )
-    except econode.Error as error:
-        remedy = CRASH_REMEDY if error.detail.endswith("crashed") else error.remedy
-        raise Problem(error.type, error.detail, where=error.where, remedy=remedy) from None
+    held = {path.name: _read(path) for path in files}
+    capability, terms = choose_terms(source, fuel, terms)
+    with connection as node:
+        done = _have_run(node, capability, pack(source, given, argv[1:], held, fuel), terms)
     show_bytes({}, done.output, None, False)
     typer.echo(done.errors, nl=False, err=True)
     if done.exit_code == OUT_OF_FUEL:
         hint("raise --fuel", False)
-    _save(done, out, force)
-    raise typer.Exit(done.exit_code)
+    _save(done.files, f"task-{shorten(done.task)}", out, force)
+    return done.exit_code
+
+
+def _run_native(
+    connection: "Connection", program: _Program, terms: "Terms", out: Path | None, force: bool
+) -> int:
+    from node.features.tasks.commands.run_native import run_native
+
+    source, argv, data, files, fuel = program
+    if fuel is not None:
+        detail = "a script whose header names packages runs natively, and uses no fuel"
+        raise Problem("invalid-option", detail, where="--fuel", remedy="leave it out")
+    given = b"" if data is None else _read(data) if data == STANDARD_INPUT else Path(data)
+    with tempfile.TemporaryDirectory(prefix="econode-run-") as folder:
+        options = {"checks": "all", **terms, "node": connection, "folder": folder}
+        done = run_native(str(source), argv, given, files, options)
+        show_bytes({}, done.output, None, False)
+        typer.echo(done.errors, nl=False, err=True)
+        _save(done.files, f"run-{secrets.token_hex(4)}", out, force)
+    return done.exit_code
 
 
 def _have_run(node: "Node", capability: str, request: bytes, terms: "Terms") -> "ScriptResult":
@@ -212,22 +258,22 @@ def _read(path: Path | str) -> bytes:
         ) from None
 
 
-def _save(done: "ScriptResult", out: Path | None, force: bool) -> None:
-    """Write its files below `out`, and nowhere else. They are paid: where one cannot take its
-    place, all go into a new folder named after the task."""
+def _save(written: Mapping[str, bytes | Path], label: str, out: Path | None, force: bool) -> None:
+    """Write a program's files below `out`, and nowhere else. They are paid: where one cannot take its
+    place, all go into a new folder named `label`."""
     from node.text.outputs import OutputFolder
 
     if out is None:
-        if done.files:
-            hint(f"it wrote {', '.join(done.files)}: --out DIR saves them", False)
+        if written:
+            hint(f"it wrote {', '.join(written)}: --out DIR saves them", False)
         return
     folder, refusal = OutputFolder(out, replaces=force), None
-    files = {Path(name): content for name, content in done.files.items()}
+    files = {Path(name): content for name, content in written.items()}
     try:
         for name in files:
             folder.check(name)
     except Problem as problem:
-        aside = out / f"task-{shorten(done.task)}"
+        aside = out / label
         folder, refusal = OutputFolder(aside, replaces=False), problem
         problem.remedy = f"the script's files are in {aside} instead; --force replaces files"
     for name, content in files.items():

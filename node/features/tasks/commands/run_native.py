@@ -1,15 +1,14 @@
 """Runs a script whose header names packages, in the sandboxes of the capability `native`."""
 
-import tempfile
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import econode
+from econode.environments import read_script_header
 from econode.pool import travelling
 from node.problem import Problem
-from node.text.outputs import OutputFolder
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,17 +26,16 @@ def run_native(
     argv: list[str],
     given: Path | bytes,
     files: Sequence[Path],
-    packages: Sequence[str],
-    **options: Any,
+    options: dict[str, Any],
 ) -> Ran:
     """`given` is the script's standard input, and `options` are those of `econode.Executor`. Raises
     econode.Error, or Problem for a file that cannot be read."""
-    with (
-        tempfile.NamedTemporaryFile() as spooled,
-        econode.Executor(packages, local=0, **options) as pool,
-    ):
+    packages = read_script_header(source)
+    with econode.Executor(packages, local=0, **options) as pool:
         if isinstance(given, bytes):
-            given, _ = Path(spooled.name), Path(spooled.name).write_bytes(given)
+            spooled = Path(options["folder"], "input")
+            spooled.write_bytes(given)
+            given = spooled
         try:
             stdin, shared = pool.share(given), {path.name: pool.share(path) for path in files}
         except OSError as error:
