@@ -6,7 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from econode import numeric_profilefrom hypothesis import given
+from econode import numeric_profile
+from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace as change
 from typer.testing import CliRunner
