@@ -64,6 +64,8 @@ STATES = (
 ENDED_STATES = ("settled", "failed", "cancelled")
 REJECTED = "the input was rejected: "
 """Begins the reason of a task whose capability rejected its input; the code follows."""
+NOT_REPRODUCIBLE = "not reproducible: runs of the same input differ beyond the tolerance"
+"""The reason of a task with a tolerance whose result has no majority."""
 
 _DESERTED = "the agents that could do it, or check it, have stopped or withdrawn their offers"
 _PERCENT_PPM = 10_000
@@ -115,7 +117,8 @@ def _change_row(row: TaskRow, fact: Fact, time_ms: int) -> TaskRow:
         case facts.Unsold():
             return replace(row, state="opened", reason="no bid that counts")
         case facts.Undecided():
-            few = "too few scores" if row.verification == "judged" else "too few identical results"
+            is_scored = row.verification == "judged" and not row.spot_checks
+            few = "too few scores" if is_scored else "too few identical results"
             return replace(row, state="opened", reason=row.reason or few)
         case facts.Progressed(progress_ppm=progress_ppm):
             return replace(row, progress_ppm=progress_ppm)
@@ -135,8 +138,11 @@ def _change_row(row: TaskRow, fact: Fact, time_ms: int) -> TaskRow:
             return replace(row, reason=f"the executor's capability failed: {reason}")
         case facts.WorkFailed(reason=reason) if row.verification == "votes":
             return replace(row, reason=f"too few agents gave answers; the last one: {reason}")
-        case facts.SpotChecked(wrong=(_, *_)):
-            return replace(row, reason="spot checks found a wrong result")
+        case facts.SpotChecked(wrong=(_, *_), checks=checks):
+            kind = "spot checks" if checks.startswith("spot") else "checks"
+            return replace(row, reason=f"{kind} found a wrong result")
+        case facts.NotReproduced():
+            return replace(row, reason=NOT_REPRODUCIBLE)
         case facts.KeyWithheld():
             return replace(row, reason="its requester gave agents no key to the sealed input")
         case facts.VerifiersDrawn(verifiers=drawn, round=number):
@@ -199,7 +205,7 @@ def _open_row(fact: facts.TaskOpened, time_ms: int) -> TaskRow:
         holders=b"",
         output_bytes=0,
         reason="",
-        verification=fact.verification,
+        verification=fact.terms.verification if fact.terms.checks else fact.verification,
         progress_ppm=0,
         scores=b"",
         score=None,

@@ -52,6 +52,7 @@ SECTIONS = {
         "econode.Refused",
         "econode.TaskFailed",
         "econode.InputRejected",
+        "econode.NotReproducible",
         "econode.GraphFailed",
         "econode.ActorFailed",
         "econode.LeaseLost",

@@ -34,9 +34,10 @@ request holds them."""
 MUST_WAIT = "must-wait"
 TOO_MUCH = (
     *("insufficient-credits", "too-dear", "limit-reached"),
-    *("not-offered", "too-few-verifiers", "bonds-too-small-to-sample"),
+    *("not-offered", "too-few-verifiers", "too-few-to-compare", "bonds-too-small-to-sample"),
 )
 """Refusals of a pack that smaller tasks may not meet. Each says that nothing was opened."""
+_ABSENT = ("not-offered", "too-few-verifiers", "too-few-judges", "too-few-to-compare")
 AWAY_S_MAX, AWAY_RETRY_S = 120.0, 5.0
 """How long a batch that has begun waits for sellers that withdrew, and how often it tries again."""
 T = TypeVar("T")
@@ -58,7 +59,7 @@ class Absence:
     def may_pass(self, refusal: str) -> bool:
         """Record that the node refused tasks with this error type. Returns whether the batch
         should wait and submit them again."""
-        if refusal not in ("not-offered", "too-few-verifiers", "too-few-judges"):
+        if refusal not in _ABSENT:
             return False
         now_s = time.monotonic()
         if self._since_s is None:

@@ -103,6 +103,41 @@ class InputRejected(TaskFailed):
         self.code = code
 
 
+class NotReproducible(TaskFailed):
+    """Runs of a task with a tolerance differ beyond it, and no result has a majority. The runs were
+    paid. The constructor's arguments become attributes.
+
+    Args:
+        task: The task's id.
+        detail: The reason for the failure.
+        executor: The PeerId of the agent that ran the task.
+        disputed: True if a verifier contradicts the result of this input. False if that happened to
+            another input of its pack, and this one is not confirmed.
+        difference: How a verifier's result for this input differs; empty if that is not known.
+        output: The executor's result, which may be wrong; None if it has none that can be read.
+        outvoted: The PeerIds of the agents whose results for the task lost a vote.
+    """
+
+    def __init__(
+        self,
+        task: str,
+        detail: str,
+        executor: str,
+        disputed: bool,
+        difference: str,
+        output: bytes | None,
+        outvoted: tuple[str, ...],
+    ) -> None:
+        super().__init__(task, detail)
+        self.type = "not-reproducible"
+        self.remedy = "give random numbers a seed, raise the tolerance, or run it on another agent"
+        self.executor = executor
+        self.disputed = disputed
+        self.difference = difference
+        self.output = output
+        self.outvoted = outvoted
+
+
 class LeaseLost(Error):
     """A program lost its lease (the expiring claim on a lock, a leadership or a one-time job) while
     it was still working.

@@ -196,6 +196,7 @@ def capability(
     jobs: int = 1,
     sample: bytes = SAMPLE,
     limits: Mapping[str, float] | None = None,
+    tolerance: float | None = None,
 ) -> Any:
     """Decorate a function so that it can be offered to the network as paid work.
 
@@ -226,6 +227,9 @@ def capability(
             line of English.
         limits: Limits per task: `wall_s` in seconds, `input_bytes_max` and `output_bytes_max` in
             bytes. Default: the node's `[limits]` configuration.
+        tolerance: By how much numbers in two results may differ, relative to their size, such as
+            `1e-9`. Other agents then run a task again and compare, and nobody is fined. Default:
+            none.
 
     Returns:
         A `Capability`, or a decorator that makes one if `function` is omitted.
@@ -245,6 +249,7 @@ def capability(
     terms |= {
         "verification": verification,
         "answers": answers,
+        "tolerance": tolerance,
         "limits": dict(limits) if limits else None,
     }
 

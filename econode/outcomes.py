@@ -1,7 +1,7 @@
 """Turns tasks that have ended into results and errors, one for each of their inputs."""
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from os import PathLike
@@ -10,7 +10,7 @@ from typing import Any
 from econode.batches import Item
 from econode.caller import Caller
 from econode.calling import make_code
-from econode.errors import InputRejected, Refused, TaskFailed
+from econode.errors import InputRejected, NotReproducible, Refused, TaskFailed
 from econode.pack_format import (
     LEFT_OUT,
     OUTPUT,
@@ -21,6 +21,7 @@ from econode.pack_format import (
 )
 
 REJECTED = "the input was rejected: "
+_NOT_REPRODUCIBLE = "not reproducible: "
 _NOT_ACCEPTED = "the result was not accepted, and not paid"
 _PPM = 1_000_000
 
@@ -44,8 +45,12 @@ class Result(bytes):
             for an `"exact"` result that was not drawn for an audit.
         checks: The checks that the result had. `"all"`: members ran it again. `"spot"`: members ran
             a sample of one in 32 inputs again, probably not this one. `"spot_by_workers"`: workers
-            did, and a lie would have cost no fine. `"none"`: it was not drawn for an audit.
-            Otherwise the verification: `"judged"`, `"accepted"` or `"votes"`.
+            did, and a lie would have cost no fine. `"all_within_tolerance"`,
+            `"spot_within_tolerance"`: agents ran it, or a sample, again and compared within the
+            tolerance; that finds wrong results, but fines nobody. `"none"`: it was not drawn for an
+            audit. Otherwise the verification: `"judged"`, `"accepted"` or `"votes"`.
+        outvoted: With a tolerance, the PeerIds of the agents whose results for this task lost a
+            vote: executors of earlier rounds, and verifiers.
     """
 
     task: str
@@ -54,6 +59,7 @@ class Result(bytes):
     sure_ppm: int
     checked: bool
     checks: str = "all"
+    outvoted: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,6 +102,13 @@ class OpenTask:
     """The numbers, within the task, of the results that `accept` refused."""
     is_invalid: bool = False
     """The executor delivered something that is not the result of this pack."""
+    outvoted: tuple[str, ...] = ()
+    is_disputed: bool = False
+    """The task failed as not reproducible."""
+
+    def note_outvoted(self, agents: Iterable[str]) -> None:
+        """Record that the results of these agents lost a vote."""
+        self.outvoted = tuple(dict.fromkeys((*self.outvoted, *agents)))
 
     def update(self, found: Any) -> None:
         """Update this record from the task's status, as returned by the node."""
@@ -104,6 +117,8 @@ class OpenTask:
         self.is_checked = bool(found["verifiers"] or found.get("checked"))
         usual = "all" if found["verification"] == "exact" else found["verification"]
         self.checks = found.get("checks", usual)  # older nodes name none
+        self.note_outvoted(found.get("outvoted", ()))
+        self.is_disputed = found.get("reason", "").startswith(_NOT_REPRODUCIBLE)
         self.is_answered &= found["state"] == "delivered"
         if found["verification"] == "votes" and found["score"] is not None:
             self.sure_ppm = 10_000 * found["score"]
@@ -127,6 +142,9 @@ class OpenTask:
             raise TaskFailed(self.task, "the seller delivered no valid result, and was not paid")
         if self.refused:
             raise TaskFailed(self.task, _NOT_ACCEPTED)
+        if self.is_disputed:
+            dispute, output = await self._fetch_dispute(caller)
+            raise self._doubt(self.task, int(self.task.partition(".")[2] or 0), dispute, output)
         if self.state != "settled":
             found = await caller.ask_json("GET", f"/v1/tasks/{self.task}")
             raise _explain(self.task, found["reason"], self.state)
@@ -135,10 +153,12 @@ class OpenTask:
     async def end_all(self, caller: Caller) -> tuple[list[Done], list[Item[Input]]]:
         """Fetch the outcomes of a batch's task that has ended. Also returns the inputs of a pack
         that have no outcome and were not paid for."""
-        if len(self.inputs) > 1 and self.state == "failed":
+        if len(self.inputs) > 1 and self.state == "failed" and not self.is_disputed:
             return [], list(self.inputs)
         outcome: Result | TaskFailed
         try:
+            if len(self.inputs) > 1 and self.is_disputed:
+                return await self._unpack_disputed(caller)
             if len(self.inputs) > 1 and self.state == "settled" and not self.is_invalid:
                 return await self._unpack(caller)
             outcome = await self.end(caller)
@@ -175,10 +195,58 @@ class OpenTask:
             outcomes.append(Done(item.number, item.given, outcome))
         return outcomes, left_out
 
+    async def _unpack_disputed(self, caller: Caller) -> tuple[list[Done], list[Item[Input]]]:
+        """`_unpack` for a pack that is not reproducible. Only confirmed items have results."""
+        dispute, output = await self._fetch_dispute(caller)
+        results: Sequence[ItemResult | None] = [None] * len(self.inputs)
+        with suppress(InvalidPack):
+            results = decode_results(output or b"", len(self.inputs))
+        outcomes, left_out = [], []
+        for at, (item, result) in enumerate(zip(self.inputs, results, strict=True)):
+            name, (status, payload) = f"{self.task}.{at}", result or (None, b"")
+            outcome: Result | TaskFailed
+            if status == LEFT_OUT:
+                left_out.append(item)
+                continue
+            if status is None or at in dispute["items"] or not dispute["others_confirmed"]:
+                outcome = self._doubt(name, at, dispute, payload if status == OUTPUT else None)
+            elif status == OUTPUT:
+                price = share_price(self.price, len(results), at)
+                outcome = self._make_result(payload, name, price)
+            else:
+                code = make_code(payload.decode(errors="replace"))
+                outcome = _explain(name, REJECTED + code, "failed")
+            outcomes.append(Done(item.number, item.given, outcome))
+        return outcomes, left_out
+
+    async def _fetch_dispute(self, caller: Caller) -> tuple[dict[str, Any], bytes | None]:
+        """Why the task is not reproducible, and the executor's output if it can be had."""
+        dispute = await caller.ask_json("GET", f"/v1/tasks/{self.task.partition('.')[0]}/dispute")
+        dispute["items"] = set(dispute["items"])
+        self.note_outvoted(dispute["outvoted"])
+        with suppress(Refused):
+            path = f"/v1/tasks/{self.task}/dispute/result"
+            return dispute, (await caller.send("GET", path)).content
+        return dispute, None
+
+    def _doubt(
+        self, task: str, number: int, dispute: dict[str, Any], output: bytes | None
+    ) -> NotReproducible:
+        executor, is_disputed = dispute["executor"], number in dispute["items"]
+        difference = dispute["difference"] if number == dispute["item"] else ""
+        which = "this input" if is_disputed else "another input of the same pack"
+        detail = (
+            f"{_NOT_REPRODUCIBLE}the result of agent {executor} for {which} has no majority among"
+            f" its verifiers{f': {difference}' if difference else ''}"
+        )
+        found = (executor, is_disputed, difference, output, self.outvoted)
+        return NotReproducible(task, detail, *found)
+
     def _make_result(self, output: bytes, task: str, price: int) -> Result:
         result = Result(output)
         result.task, result.executor, result.price = task, self.executor, price
         result.sure_ppm, result.checked = self.sure_ppm, self.is_checked
+        result.outvoted = self.outvoted
         result.checks = "none" if self.checks == "all" and not self.is_checked else self.checks
         return result
 

@@ -82,6 +82,9 @@ class Terms(TypedDict, total=False):
         checks: Whether the verifiers of an `"exact"` result run `"all"` inputs again, or each a
             `"spot"` sample of one in 32. Spot checks make a lie a loss, but prove no single result.
             Default: `"all"`.
+        tolerance: By how much numbers in two results may differ, relative to their size, such as
+            `1e-9`; 0 means equal. With a tolerance nobody is fined, and a result without a majority
+            raises `NotReproducible`. Default: the capability's, if it declares one.
     """
 
     budget: int | None
@@ -106,6 +109,7 @@ class Terms(TypedDict, total=False):
     pool: int
     check_fee: int
     checks: Literal["all", "spot"]
+    tolerance: float | None
 
 
 def name_limits(budget: int | None, seconds: float | None) -> dict[str, int]:
@@ -327,6 +331,9 @@ async def _listen(
             match fact["kind"]:
                 case "spot_checked":
                     opened.checks = fact["checks"]
+                    opened.note_outvoted(fact.get("outvoted") or ())
+                case "not_reproduced":
+                    opened.is_disputed = True
                 case "judged":
                     opened.checks = "judged"
                 case "work_answered":

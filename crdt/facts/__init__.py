@@ -54,7 +54,9 @@ from crdt.facts.market import VariableOpened as VariableOpened
 from crdt.facts.market import VariableSet as VariableSet
 from crdt.facts.members import AccountSucceeded as AccountSucceeded
 from crdt.facts.members import MemberVoted as MemberVoted
+from crdt.facts.samples import ChecksAnswered as ChecksAnswered
 from crdt.facts.samples import ItemsDisputed as ItemsDisputed
+from crdt.facts.samples import NotReproduced as NotReproduced
 from crdt.facts.samples import RecheckOpened as RecheckOpened
 from crdt.facts.samples import SampleOpened as SampleOpened
 from crdt.facts.samples import SpotChecked as SpotChecked
@@ -525,6 +527,8 @@ AnyFact = (
     | ItemsDisputed
     | RecheckOpened
     | SpotChecked
+    | ChecksAnswered
+    | NotReproduced
 )
 
 

@@ -1,5 +1,6 @@
 """Log records of spot checks, in which verifiers run a random sample of a task's items again."""
 
+from collections.abc import Iterable
 from typing import Annotated
 
 import msgspec
@@ -7,7 +8,7 @@ import msgspec
 from crdt.facts.tasks import SpotChecks
 from crdt.subjects import RoundFact
 from econode.pack_format import PACK_ITEMS_MAX
-from identity.schema import Amount, Key, Salt, TimeMs
+from identity.schema import Amount, Digest, Key, Salt, TimeMs
 
 LEAF_BYTES = 65
 
@@ -15,6 +16,36 @@ Leaf = Annotated[bytes, msgspec.Meta(min_length=LEAF_BYTES, max_length=LEAF_BYTE
 """The result of one item: its status, the SHA-256 of its input, and the SHA-256 of its payload."""
 ItemNumber = Annotated[int, msgspec.Meta(ge=0, le=PACK_ITEMS_MAX)]
 """Counts from 0. The number after a pack's last item stands for the form of the pack's output."""
+ItemSet = Annotated[bytes, msgspec.Meta(max_length=PACK_ITEMS_MAX // 8 + 1)]
+"""A set of item numbers: number n is bit n % 8 of byte n // 8, counted from the lowest bit."""
+
+
+def encode_item_set(numbers: Iterable[int]) -> bytes:
+    """The shortest `ItemSet` of these numbers."""
+    bits = bytearray()
+    for number in numbers:
+        bits.extend(bytes(max(0, number // 8 + 1 - len(bits))))
+        bits[number // 8] |= 1 << number % 8
+    return bytes(bits)
+
+
+def decode_item_set(bits: bytes) -> list[int]:
+    """The numbers in an `ItemSet`, ascending."""
+    return [8 * at + n for at, byte in enumerate(bits) if byte for n in range(8) if byte >> n & 1]
+
+
+class Comparison(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A verifier's verdict on the items that it ran, for a task with a tolerance.
+
+    Its results for the `differing` items are not within the tolerance of the executor's, and it has
+    none for the `skipped` ones. Its result for the proven item has `found_bytes` bytes. `near` is a
+    verifier that has disputed that item with a result within the tolerance of this one.
+    """
+
+    differing: ItemSet = b""
+    skipped: ItemSet = b""
+    found_bytes: Amount = 0
+    near: Key | msgspec.UnsetType = msgspec.UNSET
 
 
 class ComparedItem(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -30,19 +61,22 @@ class SampleOpened(RoundFact, frozen=True, tag="sample_opened"):
     the executor's result for one of them.
 
     The sample follows from `salt`, and has `sampled` items. An empty sample has no `compared`.
+    With a tolerance, a missing `comparison` says that all results agree with the executor's.
     """
 
     party: Key
     salt: Salt
     sampled: Amount
     compared: ComparedItem | msgspec.UnsetType = msgspec.UNSET
+    comparison: Comparison | msgspec.UnsetType = msgspec.UNSET
 
 
 class ItemsDisputed(RoundFact, frozen=True, tag="items_disputed"):
     """Records that verifiers and the executor have different results for these items of a task, so
     that further verifiers must run them.
 
-    With `deadline_ms` the requester decides them instead, until that time.
+    With `deadline_ms` the requester decides them instead, until that time. With a tolerance the
+    requester or the executor compares their results until then.
     """
 
     items: tuple[ItemNumber, ...]
@@ -62,10 +96,44 @@ class SpotChecked(RoundFact, frozen=True, tag="spot_checked"):
     they made.
 
     `wrong` are the items that were decided against the executor. If there are any, its result is
-    discarded.
+    discarded. With a tolerance, `outvoted` are the agents whose results lost a vote.
     """
 
     checks: SpotChecks
     verifiers: tuple[Key, ...]
     runs: Amount
     wrong: tuple[ItemNumber, ...]
+    outvoted: tuple[Key, ...] | msgspec.UnsetType = msgspec.UNSET
+
+
+class ChecksAnswered(RoundFact, frozen=True, tag="checks_answered"):
+    """Records that the requester or the executor of a task compared the results that verifiers
+    called close to the executor's. The results of the `refused` verifiers are not, or are missing.
+
+    `silent`: the `party` did not answer in time.
+    """
+
+    party: Key
+    refused: tuple[Key, ...]
+    silent: bool
+
+
+class NotReproduced(RoundFact, frozen=True, tag="not_reproduced"):
+    """Records that a task with a tolerance fails because the executor's results for these `items`
+    have no majority.
+
+    `holders` have the executor's `output`. `others_confirmed`: verifiers ran all its other items,
+    and agree with them. As an example, `verifier` has the leaf `found` for `item`, and that result
+    has `found_bytes` bytes.
+    """
+
+    executor: Key
+    output: Digest
+    output_bytes: Amount
+    holders: tuple[Key, ...]
+    items: ItemSet
+    others_confirmed: bool
+    verifier: Key
+    item: ItemNumber
+    found: Leaf
+    found_bytes: Amount

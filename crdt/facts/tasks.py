@@ -34,9 +34,14 @@ Verification = Literal["exact", "judged", "accepted", "votes"]
 output. accepted: the requester says what it is worth, and pays in full if it does not answer.
 votes: several agents answer, and what most of them say counts."""
 Mechanism = Literal["vickrey", "first_price"]
-SpotChecks = Literal["spot", "spot_by_workers"]
+SpotChecks = Literal["spot", "spot_by_workers", "spot_within_tolerance", "all_within_tolerance"]
 """Verifiers run a sample of a task's items. They are members, or else bonded workers, whose results
-fine nobody."""
+fine nobody. With a tolerance they run a sample or all items, and nobody is fined either."""
+TOLERANCE_ONE = 10**15
+Tolerance = Annotated[int, msgspec.Meta(ge=0, le=TOLERANCE_ONE)]
+"""By how much the numbers in two results may differ, relative to their size, in units of 10^-15."""
+Way = Verification | Literal["tolerance"]
+"""What matches a task with an offer: the verification, or that the capability has a tolerance."""
 
 
 class FileRef(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
@@ -79,6 +84,8 @@ class TaskTerms(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only
     - `checks`: verifiers of an `exact` task run only a sample of its items, and each gets the share
       of the check fee for its runs; from version 5 on. Left out, they run all. Whichever value a
       requester names, the committee sets the one that fits the agents that offer the work.
+    - `tolerance`: verifiers run the task again and compare results within it, and nobody is fined;
+      from version 5 on. `verification` is `exact`, or `judged` for a capability with a tolerance.
     - `files`: the files that the input may name, from version 5 on; left out if there are none.
     """
 
@@ -97,7 +104,18 @@ class TaskTerms(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only
     check_fee: Amount | msgspec.UnsetType = msgspec.UNSET
     items: Items | msgspec.UnsetType = msgspec.UNSET
     checks: SpotChecks | msgspec.UnsetType = msgspec.UNSET
+    tolerance: Tolerance | msgspec.UnsetType = msgspec.UNSET
     files: FileRefs | msgspec.UnsetType = msgspec.UNSET
+
+    @property
+    def has_tolerance(self) -> bool:
+        return self.tolerance is not msgspec.UNSET
+
+    @property
+    def way(self) -> Way:
+        """The `way` of the offers that may take the task."""
+        is_declared = self.has_tolerance and self.verification == "judged"
+        return "tolerance" if is_declared else self.verification
 
 
 class PackRoot(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -117,7 +135,8 @@ class OfferedCapability(msgspec.Struct, frozen=True, forbid_unknown_fields=True)
     how its results are checked.
 
     If results are voted on, `answers` gives their form. `packs`: the agent runs packs, which are
-    tasks with many inputs; from version 5 of the rules on.
+    tasks with many inputs; from version 5 of the rules on. With a `tolerance` the offer is only for
+    tasks that name one, and this is their default; from version 5 on, too.
     """
 
     id: Digest
@@ -126,6 +145,11 @@ class OfferedCapability(msgspec.Struct, frozen=True, forbid_unknown_fields=True)
     verification: Verification = "exact"
     answers: AnswerForm | msgspec.UnsetType = msgspec.UNSET
     packs: Literal[True] | msgspec.UnsetType = msgspec.UNSET
+    tolerance: Tolerance | msgspec.UnsetType = msgspec.UNSET
+
+    @property
+    def way(self) -> Way:
+        return self.verification if self.tolerance is msgspec.UNSET else "tolerance"
 
 
 class OfferedQuote(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):

@@ -23,7 +23,7 @@ NAMES = (
     *("membership", "credits", "forming"),
     *("sale", "purchase", "delivery", "undelivered"),
     *("sealed-input", "long-work", "rejected-input", "strikes", "reserved-cells"),
-    *("packs", "spot-checks", "drawn-bidders", "held-acceptance"),
+    *("packs", "spot-checks", "tolerance", "drawn-bidders", "held-acceptance"),
 )
 
 

@@ -324,6 +324,23 @@ def spot_checks() -> Village:
     return village
 
 
+def tolerance() -> Village:
+    """Version 5: two sellers run packs with a tolerance. In the first, their digests differ, and
+    the requester confirms that the results are close. In the second the verifier says that they
+    differ: the task is not reproducible, and both runs are paid."""
+    village = Village(semantics=5)
+    offer = Offer((msgspec.structs.replace(OFFERED, packs=True),))
+    village.act(*((name, offer) for name in ("m1", "m2")))
+    for is_close in (True, False):
+        village.is_close = is_close
+        village.open_task(4 * 150, items=4, tolerance=10**6, check_fee=4 * 110)
+        village.play(_say(village, RIGHT, m2=WRONG))
+        if is_close:
+            (task,) = village.chain.state.tasks()
+            village.act(("alice", AcceptWork(task.task, task.round, 1_000_000)))
+    return village
+
+
 STORIES: dict[str, Callable[[], Village]] = {
     "commit-reveal": commit_reveal,
     "silent-bidder": silent_bidder,
@@ -348,5 +365,6 @@ LATER_STORIES: dict[str, Callable[[], Village]] = {
     "reserved-cells": reserved_cells,
     "spot-checks": spot_checks,
     "held-acceptance": held_acceptance,
+    "tolerance": tolerance,
 }
 """By newer versions of the rules: told as traces alone, so that other vectors stay as they are."""

@@ -17,7 +17,7 @@ from identity import keys, schema
 from identity.keys import PrivateKey
 from protocols.agents.packs import finish_pack
 from protocols.agents.plan import Failure, Findings, Outcome, Output, Planner, Rejection
-from protocols.agents.spot import Sample, name_run
+from protocols.agents.spot import Finding, Sample, choose_shown, name_run
 from protocols.agents.strategies import Cost, cost_plus
 from protocols.agents.workload import Load
 from protocols.economy.chain import Chain
@@ -78,6 +78,8 @@ class Village:
         self.chain = Chain(self.genesis, self.committee, partial(check_receipt, self.committee))
         self.time_ms = CREATED_MS
         self.steps: list[tuple[StepCase, tuple[Fact, ...]]] = []
+        self.is_close = True
+        """Whether verifiers call results with other digests close, in tasks with a tolerance."""
         self._outputs: dict[bytes, list[bytes]] = {}
         """The leaves of packs' outputs, by digest."""
         costs = {CAPABILITY: Cost(base=100), SERVICE: Cost(base=100)}
@@ -195,8 +197,12 @@ class Village:
             root = PackRoot(compute_root(leaves), 0)
             outcomes[duty.task] = Output(digest(said), OUTPUT_BYTES, root)
             found = tuple(leaves[number] for number in planner.list_sampled(state, duty))
-            run = name_run(state.books.tasks[duty.task])
-            samples[run] = Sample(found, self._outputs.get(duty.output))
+            task, finding = state.books.tasks[duty.task], None
+            if task.has_tolerance and duty.kind == "open_sample":
+                differing = () if self.is_close else tuple(range(len(found)))
+                shown = choose_shown(task, planner.derive_spot_salt(task), differing)
+                finding = Finding(differing, shown, OUTPUT_BYTES)
+            samples[name_run(task)] = Sample(found, self._outputs.get(duty.output), finding)
         findings = Findings(receipts=receipts, loads=loads, samples=samples)
         planned = planner.plan_operations(state, outcomes, findings=findings)
         return [(name, body) for body in planned]

@@ -19,6 +19,7 @@ from node.home.config import Config
 from node.logger.lines import about
 from node.machine.beat import await_beat
 from node.scripts.forms import FUELLED
+from node.text.tolerances import encode_tolerance
 from node.work.executor import Executor, Limits
 from protocols.agents.samples import Sample
 from protocols.agents.strategies import STRATEGIES, Cost, Strategy
@@ -109,7 +110,8 @@ class Offers:
         return tuple(
             OfferedCapability(
                 *(s.id, s.name, s.version, s.verification, s.form or msgspec.UNSET),
-                packs=s.verification in PACKED or msgspec.UNSET,
+                packs=s.verification in PACKED or s.tolerance is not None or msgspec.UNSET,
+                tolerance=encode_tolerance(s.tolerance),
             )
             for s in self._specs.values()
             if self._is_sound(s.id, look)

@@ -40,7 +40,9 @@ class Samples:
         self._node, self._offers = node, offers
         entries = node.config.capability if node.config.agent.enabled else ()
         self._unsampled = {
-            make_spec(item).id: item.sample for item in entries if item.verification == "exact"
+            spec.id: item.sample
+            for item in entries
+            if (spec := make_spec(item)).verification == "exact"
         }
         self._running: set[bytes] = set()
         self._configured: dict[bytes, Sample] = {}

@@ -35,7 +35,7 @@ def find_specification(
         found = directory.get_data(agent, *SPECIFICATIONS)
         text = decode_specifications(found.value).get(offered.id.hex()) if found else None
         promised = (offered.name, offered.version, text or "", offered.verification, form)
-        if compute_id(*promised) == offered.id:
+        if compute_id(*promised, offered.tolerance) == offered.id:
             return text or ""
     return ""
 

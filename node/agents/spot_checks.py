@@ -18,7 +18,11 @@ from econode.pack_format import (
     decode_items,
     decode_results,
 )
+from identity.errors import InvalidSeal
+from identity.sealing import seal_result
+from node.agents.comparisons import Comparer
 from node.agents.contexts import make_context
+from node.agents.findings import refuse_unreadable
 from node.agents.runs import Runs
 from node.logger.lines import about
 from node.monitoring.spans import TellRun
@@ -28,8 +32,9 @@ from node.replication.blobs import BlobUnavailable
 from node.work.executor import Failed
 from protocols.agents.packs import list_leaves
 from protocols.agents.plan import Failure, Planner
-from protocols.agents.spot import RunName, Sample, find_form_leaf, name_run
+from protocols.agents.spot import Finding, RunName, Sample, find_form_leaf, name_run
 from protocols.economy.model import Duty, Task
+from protocols.economy.tasks.spot import make_claimed_leaf
 
 logger = logging.getLogger("econode.agent")
 
@@ -45,6 +50,8 @@ class SpotChecker:
         self, place: Place, planner: Planner, wake: Callable[[], None], tell_run: TellRun
     ) -> None:
         self.samples: dict[RunName, Sample | Failure] = {}
+        self._results: dict[RunName, list[ItemResult]] = {}
+        """Of samples with a tolerance, until they are compared."""
         self._place, self._planner = place, planner
         self._runs = Runs(place, tell_run, wake, SAMPLES_MAX)
 
@@ -58,6 +65,11 @@ class SpotChecker:
             for name, found in self.samples.items()
             if name[0] in tasks and tasks[name[0]].round == name[1]
         }
+        self._results = {
+            name: results
+            for name, results in self._results.items()
+            if isinstance(found := self.samples.get(name), Sample) and found.claimed is None
+        }
         duties = list(filter(self._is_unfinished, state.duties(self._planner.me)))
         self._runs.drop_others(duties)
         for duty in duties:
@@ -66,7 +78,8 @@ class SpotChecker:
             if given_up is not None and duty.kind == "sample":
                 keep(duty, given_up)
             else:
-                self._runs.start(nursery, duty, partial(self._check, task), keep)
+                check = self._check_within_tolerance if task.has_tolerance else self._check
+                self._runs.start(nursery, duty, partial(check, task), keep)
 
     def _is_unfinished(self, duty: Duty) -> bool:
         state = self._place.chain.state
@@ -107,6 +120,51 @@ class SpotChecker:
         leaves = await trio.to_thread.run_sync(list_leaves, chosen, results)
         return Sample((*leaves, *form), claimed), False
 
+    async def _check_within_tolerance(
+        self, task: Task, duty: Duty
+    ) -> tuple[Sample | Failure, bool]:
+        """`_check` for a task with a tolerance. A sample is run first, and compared by a second
+        call once the executor has delivered."""
+        name, comparer = name_run(task), Comparer(self._place, task, duty)
+        try:
+            if duty.kind == "accept":
+                return Sample((), refused=await comparer.list_refused()), False
+            if isinstance(known := self.samples.get(name), Sample):
+                return await self._compare(task, duty, known, self._results[name]), False
+            numbers = self._planner.list_sampled(self._place.chain.state, duty)
+            items = await self._fetch_items(duty) if numbers else []
+            chosen = [items[number] if items else b"" for number in numbers]
+            results = await self._run(duty, chosen) if items else [_NO_RESULT] * len(chosen)
+        except InvalidSeal as error:
+            return refuse_unreadable(duty, error), False
+        except (BlobUnavailable, StoreFull) as error:
+            _warn(duty, str(error))
+            return Failure("blob"), True
+        if isinstance(results, Failed):
+            _warn(duty, f"{results.reason}: {results.detail}")
+            return Failure(results.reason.value), results.is_passing
+        leaves = await trio.to_thread.run_sync(list_leaves, chosen, results)
+        self._results[name] = results
+        return Sample(tuple(leaves)), False
+
+    async def _compare(
+        self, task: Task, duty: Duty, known: Sample, own: Sequence[ItemResult]
+    ) -> Sample:
+        """The sample with the executor's leaves and this agent's verdict. Raises BlobUnavailable or
+        StoreFull."""
+        leaves, comparer = [make_claimed_leaf(task)], Comparer(self._place, task, duty)
+        if duty.items == 1 and known.leaves in ((), tuple(leaves)):
+            return Sample(known.leaves, leaves, Finding())
+        claimed = await comparer.fetch_claimed()
+        if duty.items > 1:
+            items = await self._fetch_items(duty) if claimed else []
+            leaves = await trio.to_thread.run_sync(list_leaves, items, claimed) if items else []
+        if not leaves:  # the opening disputes the output's form
+            return Sample(known.leaves, leaves)
+        salt = self._planner.derive_spot_salt(task)
+        finding = await comparer.judge(salt, own, known.leaves, claimed, leaves)
+        return Sample(known.leaves, leaves, finding)
+
     async def _fetch_items(self, duty: Duty) -> list[bytes]:
         """The task's inputs; none if it is no valid pack. Raises BlobUnavailable or StoreFull."""
         members = [key for key in self._place.committee.members if key != self._planner.me]
@@ -133,15 +191,17 @@ class SpotChecker:
         if duty.items > 1:
             done = await executor.execute_items(duty.capability, items, *of_task)
             return done if isinstance(done, Failed) else done.results
-        outcome = await executor.execute(duty.capability, items[0], *of_task)
+        key, data = self._place.node.seals.open_given(duty.key, items[0])
+        outcome = await executor.execute(duty.capability, data, *of_task)
         if not isinstance(outcome, Failed):
-            return [(OUTPUT, outcome.output)]
+            return [(OUTPUT, seal_result(key, items[0], outcome.output) if key else outcome.output)]
         return outcome if outcome.rejection is None else [(REJECTED, outcome.rejection.encode())]
 
 
 def _compares(task: Task, duty: Duty) -> bool:
     """Whether the duty needs the results of all items in the executor's output."""
-    return duty.kind == "open_sample" and duty.items > 1 and not task.spot.disputed
+    is_needed = task.has_tolerance or (duty.items > 1 and not task.spot.disputed)
+    return duty.kind == "open_sample" and is_needed
 
 
 def _warn(duty: Duty, why: str) -> None:

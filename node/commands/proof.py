@@ -192,6 +192,9 @@ def _render(proven: "Proven", main: bytes) -> list[str]:
         account = proven.account
         pairs += [(name, getattr(account, name)) for name in account.__struct_fields__]
     for fact in proven.facts:
+        if fact["kind"] == "spot_checked":
+            note = "" if fact["checks"] == "spot" else "; they find wrong results, but fine nobody"
+            pairs.append(("checks", fact["checks"] + note))
         if fact["kind"] == "answers_counted":
             pairs.append(("voters", "invited by the requester" if "invited" in fact else "drawn"))
             pairs += [("", seat["party"]) for seat in fact["seats"]]

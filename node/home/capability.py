@@ -4,10 +4,11 @@ import hashlib
 import re
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
-from typing import Literal, get_args
+from typing import Any, Literal, get_args
 from urllib.parse import urlsplit
 
 import httpx
+from msgspec import UNSET, UnsetType
 
 from crdt.facts.tasks import Verification
 from crdt.facts.votes import AnswerForm
@@ -16,6 +17,7 @@ from identity.errors import EconodeError
 from node.home.config import Capability, Config
 from node.scripts.promises import renew_promise
 from node.text.redact import hide_secrets
+from node.text.tolerances import encode_tolerance
 from protocols.votes.answers import InvalidAnswers, parse_form, write_form
 
 CAPABILITY_ID_BYTES = 32
@@ -48,6 +50,19 @@ def check_answers(name: str, verification: Verification, answers: str) -> None:
         )
 
 
+def check_tolerance(name: str, verification: str | None, tolerance: float | None) -> None:
+    """Raises InvalidCapability for a tolerance that does not fit."""
+    if tolerance is not None and not 0 <= tolerance <= 1:
+        raise InvalidCapability(
+            f"capability {name}: expected a tolerance from 0 to 1, got {tolerance}"
+        )
+    if tolerance is not None and verification not in (None, "exact", "judged"):
+        raise InvalidCapability(
+            f"capability {name}: results with a tolerance are run again and compared, so expected"
+            f" verification judged or none, got {verification}"
+        )
+
+
 def is_http_url(text: str) -> bool:
     """True for what can be called over HTTP."""
     try:
@@ -73,6 +88,7 @@ class CapabilitySpec:
     verification: Verification = "exact"
     specification: str = ""
     answers: str = ""
+    tolerance: float | None = None
     _id: bytes = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
@@ -86,6 +102,9 @@ class CapabilitySpec:
                 f"verification must be one of {VERIFICATIONS}, got {self.verification!r}"
             )
         check_answers(self.name, self.verification, self.answers)
+        check_tolerance(self.name, self.verification, self.tolerance)
+        if self.tolerance is not None:
+            object.__setattr__(self, "verification", "judged")
         if self.kind == "python":
             if not isinstance(self.target, str) or not _PYTHON_TARGET.fullmatch(self.target):
                 raise self._wrong(f"expected module:function, got {self.target!r}")
@@ -96,7 +115,7 @@ class CapabilitySpec:
         else:
             raise self._wrong(f"kind must be python, command or http, got {self.kind!r}")
         promised = (self.name, self.version, self.specification, self.verification, self.form)
-        object.__setattr__(self, "_id", compute_id(*promised))
+        object.__setattr__(self, "_id", compute_id(*promised, encode_tolerance(self.tolerance)))
 
     def _wrong(self, reason: str) -> InvalidCapability:
         return InvalidCapability(f"capability {self.name}: {reason}")
@@ -126,11 +145,23 @@ class CapabilitySpec:
 
 
 def compute_id(
-    name: str, version: str, specification: str, verification: str, form: AnswerForm | None
+    name: str,
+    version: str,
+    specification: str,
+    verification: str,
+    form: AnswerForm | None,
+    tolerance: int | UnsetType = UNSET,
 ) -> bytes:
-    promised = [name, version, hashlib.sha256(specification.encode()).digest(), verification]
+    promised: list[Any] = [
+        name,
+        version,
+        hashlib.sha256(specification.encode()).digest(),
+        verification,
+    ]
     if form is not None:
         promised.append(write_form(form))
+    if tolerance is not UNSET:
+        promised.append(tolerance)
     return hashlib.sha256(cbor.encode(promised)).digest()
 
 
@@ -145,6 +176,7 @@ def make_spec(item: Capability) -> CapabilitySpec:
         verification=item.verification,
         specification=specification,
         answers=item.answers,
+        tolerance=item.tolerance,
     )
 
 

@@ -50,6 +50,15 @@ class Capability(Section, frozen=True, kw_only=True, forbid_unknown_fields=True)
             " several agents answer, and the majority wins."
         ),
     ] = "exact"
+    tolerance: Annotated[
+        Annotated[float, Meta(ge=0, le=1)] | None,
+        Meta(
+            description="By how much numbers in two results may differ, relative to their size,"
+            " such as 1e-9. The capability is then offered as judged and needs no judge: other"
+            " agents run it again and compare, and nobody is fined. It is part of the capability's"
+            " identity."
+        ),
+    ] = None
     answers: Annotated[
         str,
         Meta(
@@ -64,7 +73,7 @@ class Capability(Section, frozen=True, kw_only=True, forbid_unknown_fields=True)
         Meta(
             description="The target, of any kind, that scores other agents' results from 0 to 100."
             ' It receives a JSON object with "input" and "output" in base64, and returns a number.'
-            " Required for judged."
+            " Required for judged without a tolerance."
         ),
     ] = None
     specification: Annotated[

@@ -308,8 +308,13 @@ class Task(Answer, frozen=True):
     """True for an input of a pack that got no result and cost nothing; submit it alone."""
     checks: Checks = "all"
     """The checks of its result. "all": members run every input again. "spot": they run a sample.
-    "spot_by_workers": workers run a sample, and nobody is fined. "none": an audit spared it. Else
-    the `verification`."""
+    "spot_by_workers": workers run a sample, and nobody is fined. "all_within_tolerance" and
+    "spot_within_tolerance": agents compare all inputs or a sample within the `tolerance`, and
+    nobody is fined. "none": an audit spared it. Else the `verification`."""
+    tolerance: float | None = None
+    """By how much numbers may differ between runs; set only where one task is shown."""
+    outvoted: tuple[str, ...] = ()
+    """With a tolerance, the agents whose results for it lost a vote; set as `tolerance` is."""
     committee: str | None = None
     """The grown committee that has the task, if the request named `main`."""
 

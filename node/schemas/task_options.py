@@ -5,7 +5,14 @@ from typing import Annotated, Literal, get_args
 
 import msgspec
 
-from crdt.facts.tasks import PANEL_MAX, PPM, Mechanism, TaskTerms, Verification
+from crdt.facts.tasks import (
+    PANEL_MAX,
+    PPM,
+    Mechanism,
+    SpotChecks,
+    TaskTerms,
+    Verification,
+)
 from crdt.facts.votes import (
     QUESTIONS_MAX,
     SEATS_MAX,
@@ -17,6 +24,7 @@ from crdt.facts.votes import (
 )
 from identity.schema import U63_MAX
 from node.schemas.answer import Answer
+from node.text.tolerances import encode_tolerance
 from protocols.votes.fold import CHANCE_SINCE
 
 TaskState = Literal[
@@ -30,7 +38,18 @@ TaskState = Literal[
     "failed",
     "cancelled",
 ]
-Checks = Literal["all", "spot", "spot_by_workers", "none", "judged", "accepted", "votes"]
+Checks = Literal[
+    "all",
+    "spot",
+    "spot_by_workers",
+    "all_within_tolerance",
+    "spot_within_tolerance",
+    "none",
+    "judged",
+    "accepted",
+    "votes",
+]
+Tolerance = Annotated[float, msgspec.Meta(ge=0, le=1)]
 VERIFICATIONS: tuple[Verification, ...] = get_args(Verification)
 VOTES_DEFAULT = 5
 _Amount = Annotated[int, msgspec.Meta(ge=0, le=U63_MAX)]
@@ -43,7 +62,8 @@ class TaskOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_on
     are checked by the method that the sellers offer. Most other fields are explained under `Terms`
     in the Python reference. `pool` credits are split among the request's tasks that are graded
     excellent. The node chooses `mechanism` and `check_fee` if they are None. `checks`: verifiers of
-    an `exact` task run "all" inputs again, or each a "spot" sample of one in 32.
+    an `exact` task run "all" inputs again, or each a "spot" sample of one in 32. With a
+    `tolerance` they compare numbers within it, and nobody is fined; None: the capability's, if any.
 
     If several nodes run the task and vote on its result, `votes` is the number of voters (None:
     five, or as many as there are), and `votes_max` the limit if the outcome is unclear (None: add
@@ -73,6 +93,7 @@ class TaskOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_on
     voters: Annotated[tuple[str, ...], msgspec.Meta(max_length=SEATS_MAX)] = ()
     check_fee: _Amount | None = None
     checks: Literal["all", "spot"] = "all"
+    tolerance: Tolerance | None = None
 
     def get_verification(self) -> Verification | None:
         return self.verification or ("votes" if self.votes or self.voters else None)
@@ -94,6 +115,9 @@ class TaskOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_on
 
     def make_terms(self, offered: Verification, votes: VoteTerms | None = None) -> TaskTerms:
         """The terms of a task on a capability that agents offer like this."""
+        checks: SpotChecks | None = "spot" if self.checks == "spot" else None
+        if self.tolerance is not None:
+            checks = "spot_within_tolerance" if checks else "all_within_tolerance"
         return TaskTerms(
             verification=offered,
             or_judged=self.or_judged,
@@ -107,7 +131,8 @@ class TaskOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_on
             bonus_ppm=self.bonus_ppm,
             votes=votes or msgspec.UNSET,
             check_fee=msgspec.UNSET if self.check_fee is None else self.check_fee,
-            checks="spot" if self.checks == "spot" else msgspec.UNSET,
+            checks=checks or msgspec.UNSET,
+            tolerance=encode_tolerance(self.tolerance),
         )
 
 

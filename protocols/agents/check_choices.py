@@ -8,7 +8,7 @@ from crdt.facts import TaskTerms
 from protocols.economy.books import Books
 from protocols.economy.sampling import ONE_IN, WORKERS_DRAWN, compute_spot_fine
 from protocols.economy.task_terms import compute_bond_min, compute_check_fee
-from protocols.economy.tasks.spot_terms import choose_checks
+from protocols.economy.tasks.spot_terms import choose_checks, has_comparers
 from protocols.genesis import PPM
 
 STAGES = 6
@@ -36,6 +36,8 @@ def list_choices(
     """Checking all and spot checks, for `count` tasks with one input each."""
     rules, needed = books.parameters, books.agreeing_min
     fees = count * compute_check_fee(rules, terms, budget)
+    if terms.has_tolerance:
+        return _list_within_tolerance(books, capability, requester, terms, fees)
     checks = choose_checks(books, capability, requester, terms)
     promise = f"every result is right: {needed} members agree on it"
     obstacle = "" if checks == "spot" else "too_few_verifiers"
@@ -57,3 +59,23 @@ def list_choices(
         )
     costs = (-(-needed * fees // ONE_IN), needed * PPM // ONE_IN, STAGES + 1)
     return every, Choice(checks or "spot", promise, *costs, obstacle)
+
+
+def _list_within_tolerance(
+    books: Books, capability: bytes, requester: bytes, terms: TaskTerms, fees: int
+) -> tuple[Choice, Choice]:
+    """`list_choices` for tasks with a tolerance. `fees` are those of one verifier for all runs."""
+    sellers = books.list_eligible(capability, requester, terms.verification)
+    drawn = min(WORKERS_DRAWN, max(0, len(sellers) - 1))
+    obstacle = "" if has_comparers(books, capability, requester, terms) else "too_few_to_compare"
+
+    def describe(checks: str, inputs: str, one_in: int) -> Choice:
+        promise = (
+            f"verifiers each run {inputs} again and compare within the tolerance; that finds wrong "
+            "results but does not deter them, since nobody is fined"
+        )
+        costs = (-(-drawn * fees // one_in), drawn * PPM // one_in, STAGES + 1)
+        return Choice(checks, promise, *costs, obstacle)
+
+    every = describe("all_within_tolerance", "every input", 1)
+    return every, describe("spot_within_tolerance", f"one input in {ONE_IN}", ONE_IN)

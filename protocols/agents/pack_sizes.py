@@ -7,7 +7,9 @@ every worker has one, that the buyer's credits cover several, and that a wrong g
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from crdt.facts import TaskOpened, TaskTerms
+from msgspec.structs import replace
+
+from crdt.facts import TaskOpened
 from econode.pack_format import PACK_BYTES_MAX, PACK_ITEMS_MAX, PACK_ITEMS_MIN, compute_item_bytes
 from protocols.economy.sampling import count_items_min
 from protocols.economy.semantics import WORK_SINCE
@@ -65,12 +67,12 @@ def choose_pack_size(
     if not is_packable(terms) or terms.lease_ms or terms.grace_ms:
         return PackSize(1, 0, "tasks with these options are not packed")
     eligible = books.list_eligible(opened.capability, opened.requester, terms.verification)
-    able = books.select_able(eligible, opened.capability, TaskTerms(items=PACK_ITEMS_MIN))
+    able = books.select_able(eligible, opened.capability, replace(terms, items=PACK_ITEMS_MIN))
     able = [key for key in able if not books.agents[key].paused]
     is_checked = sum(map(state.committee.is_member, able)) >= books.agreeing_min
-    if terms.checks == "spot_by_workers":
+    if terms.checks == "spot_by_workers" or terms.has_tolerance:
         is_checked = len(able) > 1
-    if not able or (terms.verification == "exact" and not is_checked):
+    if not able or (terms.verification != "accepted" and not is_checked):
         return PackSize(1, 0, "too few agents run packs")
     slots = sum(
         min(books.agents[key].slots.get(opened.capability, 1), books.count_awards_max(key))

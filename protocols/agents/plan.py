@@ -70,6 +70,7 @@ from protocols.economy.semantics import WORK_SINCE
 from protocols.economy.state import EconomyState
 from protocols.economy.tasks.spot import list_disputes
 from protocols.economy.tasks.strikes import drop_struck, is_struck
+from protocols.economy.tasks.tolerance import list_run
 from protocols.votes.sealing import derive_salt
 
 T = TypeVar("T")
@@ -358,11 +359,13 @@ class Planner:
     def list_sampled(self, state: EconomyState, duty: Duty) -> list[int]:
         """The numbers of the items that a duty of a spot check asks this agent to run."""
         task = state.books.tasks[duty.task]
+        if task.has_tolerance:
+            return [] if duty.kind == "accept" else list_run(task, self.derive_spot_salt(task))
         if duty.kind == "accept":
             return list(list_disputes(task))
-        return list(task.spot.disputed) or list_sample(self._derive_spot_salt(task), task.items)
+        return list(task.spot.disputed) or list_sample(self.derive_spot_salt(task), task.items)
 
-    def _derive_spot_salt(self, task: Task) -> bytes:
+    def derive_spot_salt(self, task: Task) -> bytes:
         """The salt of a sample is public by the time of a recheck, which needs another."""
         return self.derive_salt(task.id, task.round, "recheck" if task.spot.disputed else "sample")
 
@@ -379,7 +382,7 @@ class Planner:
 
     def _compute_sample_seal(self, task: Task, sample: spot.Sample) -> bytes:
         where = (self.committee.network, self.committee.id, task.id, task.round, self.me)
-        return compute_work_commitment(*where, sample.root, 0, self._derive_spot_salt(task))
+        return compute_work_commitment(*where, sample.root, 0, self.derive_spot_salt(task))
 
     def _open_samples(
         self, state: EconomyState, duties: list[Duty], findings: Findings
@@ -391,14 +394,17 @@ class Planner:
             if not isinstance(found, spot.Sample):
                 continue
             if self._compute_sample_seal(task, found) == duty.commitment:
-                openings.append(spot.make_opening(task, self._derive_spot_salt(task), found))
+                openings.append(spot.make_opening(task, self.derive_spot_salt(task), found))
         return spot.join_openings(_drop_none(openings))
 
     def _settle_disputes(
         self, state: EconomyState, duties: list[Duty], findings: Findings
     ) -> Iterator[AnyBody]:
         for task in (state.books.tasks[duty.task] for duty in duties if duty.kind == "accept"):
-            if task.is_spot and (found := findings.samples.get(spot.name_run(task))):
+            found = findings.samples.get(spot.name_run(task))
+            if task.has_tolerance and isinstance(found, spot.Sample):
+                yield spot.answer_checks(task, found)
+            elif task.is_spot and not task.has_tolerance and found:
                 yield spot.settle_dispute(task, found if isinstance(found, spot.Sample) else None)
 
     def _seal_score(self, duty: Duty, findings: Findings) -> WorkCommitment | None:

@@ -112,7 +112,7 @@ def make_quote(state: EconomyState, supply: Supply, wanted: Wanted) -> Quote:
     rules, semantics, terms = state.parameters, state.committee.semantics, wanted.terms
     asks = supply.list_asks(wanted.input_bytes, terms.lease_ms)
     budget = wanted.budget or choose_budget(supply, wanted.input_bytes, terms)
-    if terms.checks:
+    if terms.checks and not terms.has_tolerance:
         budget = _fit_least_bond(state, asks, budget)
     duration_ms = wanted.duration_ms or choose_duration_ms(state, terms)
     terms = replace(terms, mechanism=wanted.mechanism or choose_mechanism(state, supply))

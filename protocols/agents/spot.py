@@ -4,7 +4,10 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import TypeVar
 
-from crdt.facts.samples import ComparedItem
+from msgspec import UNSET
+from msgspec.structs import replace
+
+from crdt.facts.samples import ComparedItem, Comparison, encode_item_set
 from crdt.log import compute_path, compute_root
 from econode.pack_format import LEFT_OUT
 from protocols.economy import sampling
@@ -18,13 +21,28 @@ from protocols.economy.operations.samples import (
     SampleOpening,
 )
 from protocols.economy.operations.tasks import AcceptWork
+from protocols.economy.tasks import tolerance
 from protocols.economy.tasks.packs import sum_up
 from protocols.economy.tasks.spot import list_disputes, make_claimed_leaf
 from protocols.genesis import PPM
 
 T = TypeVar("T")
-RunName = tuple[bytes, int, bool]
-"""Task, round, and whether the run is of disputed items."""
+RunName = tuple[bytes, int, int]
+"""Task, round, and the step: 0 for a sample, 1 for disputed items, more for comparing checks."""
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """What a verifier found by comparing its results within a task's tolerance.
+
+    `differing` and `shown` are indexes in its sample: of the results that differ, and of the one
+    that it proves. That has `shown_bytes` bytes, and is close to the result of the verifier `near`.
+    """
+
+    differing: tuple[int, ...] = ()
+    shown: int = 0
+    shown_bytes: int = 0
+    near: bytes | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,11 +50,14 @@ class Sample:
     """The leaves of the items that a verifier ran, in their order.
 
     `claimed` are the leaves of all items in the output of a pack, once the verifier has read that.
-    They are empty if the output is no result of the pack.
+    They are empty if the output is no result of the pack. With a tolerance a verifier also needs
+    its `finding`; the party that compares checks has only the `refused` verifiers.
     """
 
     leaves: tuple[bytes, ...]
     claimed: Sequence[bytes] | None = None
+    finding: Finding | None = None
+    refused: tuple[bytes, ...] = ()
 
     @property
     def root(self) -> bytes:
@@ -44,6 +65,8 @@ class Sample:
 
 
 def name_run(task: Task) -> RunName:
+    if task.has_tolerance and task.stage == "acceptance":
+        return task.id, task.round, 2 + len(task.spot.checks)
     return task.id, task.round, bool(task.spot.disputed) or task.stage == "acceptance"
 
 
@@ -57,7 +80,7 @@ def find_form_leaf(task: Task, claimed: Sequence[bytes]) -> bytes:
 
 def make_opening(task: Task, salt: bytes, sample: Sample) -> SampleOpening | RecheckOpening | None:
     """The opening of a sealed sample; None until the executor's output has been read."""
-    if task.spot.disputed:
+    if task.spot.disputed and not task.has_tolerance:
         return RecheckOpening(task.id, task.round, salt, sample.leaves)
     own = make_claimed_leaf(task)
     claimed = sample.claimed if task.terms.items else (own,)
@@ -67,7 +90,43 @@ def make_opening(task: Task, salt: bytes, sample: Sample) -> SampleOpening | Rec
         return SampleOpening(
             task.id, task.round, salt, sample.root, ComparedItem(task.items, form, own)
         )
+    if task.has_tolerance:
+        finding = sample.finding
+        return _open_finding(task, salt, sample, finding, claimed) if finding else None
     return open_sample(task, salt, sample.leaves, claimed)
+
+
+def choose_shown(task: Task, salt: bytes, differing: Sequence[int]) -> int:
+    """The index of the item that a verifier proves, in a sample that is not empty and whose results
+    at the indexes `differing` differ beyond the tolerance. Verifiers can only agree with each other
+    on an item that both prove."""
+    numbers, result = tolerance.list_run(task, salt), get_result(task)
+    assert result is not None
+    proven = {each.item for each in tolerance.list_dissents(task)}
+    challenged = sampling.choose_challenge(result[0], salt, len(numbers))
+    return min(differing, key=lambda at: (numbers[at] not in proven, at), default=challenged)
+
+
+def _open_finding(
+    task: Task, salt: bytes, sample: Sample, finding: Finding, claimed: Sequence[bytes]
+) -> SampleOpening:
+    opening = SampleOpening(task.id, task.round, salt, sample.root)
+    numbers, leaves, at = tolerance.list_run(task, salt), sample.leaves, finding.shown
+    if not numbers:
+        return opening
+    comparison = Comparison(
+        encode_item_set(numbers[each] for each in finding.differing),
+        encode_item_set(n for n, leaf in zip(numbers, leaves, strict=True) if leaf[0] == LEFT_OUT),
+        finding.shown_bytes,
+        finding.near or UNSET,
+    )
+    return replace(
+        opening,
+        compared=ComparedItem(numbers[at], leaves[at], claimed[numbers[at]]),
+        found_path=compute_path(leaves, at),
+        claimed_path=compute_path(claimed, numbers[at]),
+        comparison=UNSET if comparison == Comparison() else comparison,
+    )
 
 
 def open_sample(
@@ -119,6 +178,11 @@ def settle_dispute(task: Task, own: Sample | None) -> AcceptWork:
             counted = [found[number]]
         is_right &= 2 * counted.count(leaves.get(task.executor or b"", b"")) > len(counted)
     return AcceptWork(task.id, task.round, PPM if is_right else 0)
+
+
+def answer_checks(task: Task, own: Sample) -> AcceptWork:
+    """The answer of the party that has compared the checks of a task with a tolerance."""
+    return AcceptWork(task.id, task.round, PPM, own.refused or UNSET)
 
 
 def split(items: Sequence[T], count_max: int) -> Iterator[tuple[T, ...]]:

@@ -30,6 +30,8 @@ from protocols.votes.answers import find_fault
 
 VOTE_STAGES = 3
 """Batches of a task at least, where agents vote: opening, sealed answers, their opening."""
+_CHECKS_LINE = 3
+"""The line of `_explain` that says how results are checked."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,23 +117,28 @@ def plan_tasks(
     if demand.votes is not None:
         return _plan_votes(state, requester, demand, demand.votes)
     plan = _plan_auctions(state, requester, demand, recent_prices)
-    if demand.verification != "exact" or state.committee.semantics < WORK_SINCE:
-        return plan
     terms = demand.terms or TaskTerms()
+    is_run_again = demand.verification == "exact" or terms.has_tolerance
+    if not is_run_again or state.committee.semantics < WORK_SINCE:
+        return plan
     tasks = (demand.capability, requester, terms, demand.budget, demand.count)
     choices = list_choices(state.books, *tasks)
     if not terms.checks:
         return replace(plan, choices=choices)
-    spot = choices[-1]
-    others = [reason for reason in plan.obstacles if reason != "too_few_verifiers"]
+    spot = choices[0 if terms.checks == "all_within_tolerance" else -1]
+    others = [each for each in plan.obstacles if not each.startswith("too_few_")]
     obstacles = (*filter(None, [spot.obstacle]), *others)
-    why = tuple(spot.promise if "equal results" in line else line for line in plan.why)
+    why = tuple(spot.promise if at == _CHECKS_LINE else line for at, line in enumerate(plan.why))
     plan = replace(plan, checks=spot.checks, choices=choices, obstacles=obstacles, why=why)
     if spot.checks == "spot":
         return plan
-    drawn = min(WORKERS_DRAWN, len(plan.bidders) - 1)
+    drawn = min(WORKERS_DRAWN, max(0, len(plan.bidders) - 1))
     plan = replace(plan, verifiers=drawn, verifiers_eligible=len(plan.bidders))
-    return replace(plan, verifiers_min=drawn, verifiers_max=drawn)
+    has_member = any(map(state.committee.is_member, plan.bidders))
+    least = (
+        min(drawn, state.books.agreeing_min - 1) if terms.has_tolerance and has_member else drawn
+    )
+    return replace(plan, verifiers_min=least, verifiers_max=drawn)
 
 
 def _plan_auctions(

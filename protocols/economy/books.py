@@ -354,15 +354,18 @@ class Books(Stages):
     def list_workers(self, task: Task) -> list[bytes]:
         """Agents that may execute a task, ascending: eligible, with the bond that it needs."""
         eligible = self.list_eligible(task.capability, task.requester, task.terms.verification)
-        return [key for key in eligible if self.get_standing_bond(key) >= task.bond_min]
+        able = self.select_able(eligible, task.capability, task.terms)
+        return [key for key in able if self.get_standing_bond(key) >= task.bond_min]
 
     def select_able(self, keys: list[bytes], capability: bytes, terms: TaskTerms) -> list[bytes]:
         """Those of these agents that can run a task with such terms: a pack goes only to
-        agents that announce packs."""
-        if not terms.items:
-            return keys
-        offers = ((key, self.agents[key].capabilities) for key in keys)
-        return [key for key, all_ in offers if any(c.packs for c in all_ if c.id == capability)]
+        agents that announce packs, and an offer with a tolerance takes only tasks with one."""
+        return [
+            key
+            for key in keys
+            for each in self.agents[key].capabilities
+            if each.id == capability and each.way == terms.way and (each.packs or not terms.items)
+        ]
 
     def has_verifiers(self, capability: bytes, requester: bytes, terms: TaskTerms) -> bool:
         """Whether t members could run a task with such terms, so that they can agree on it."""

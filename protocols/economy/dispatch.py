@@ -66,11 +66,11 @@ from protocols.economy.operations.variables import (
 from protocols.economy.tasks import (
     bidding,
     leases,
-    outputs,
     panel,
     sealed,
     slashing,
     spot,
+    tolerance,
     verification,
 )
 from protocols.economy.tasks import votes as task_votes
@@ -144,7 +144,7 @@ def execute(books: Books, ordered: OrderedOperation) -> list[tuple[int, str]]:
         case RevealReport() as body:
             reports.reveal_report(books, ordered.signer, body)
         case AcceptWork() as body:
-            outputs.accept_work(books, ordered.signer, body)
+            tolerance.accept_work(books, ordered.signer, body)
         case CancelTask() as body:
             leases.cancel(books, ordered, body)
         case WriteCell() | NameWriter() | Prepay():

@@ -307,7 +307,8 @@ class Task:
 
     @property
     def is_spot(self) -> bool:
-        """Whether verifiers run only a sample of the items; see `spot.py`."""
+        """Whether verifiers run only a sample of the items, or compare within a tolerance; see
+        `spot.py`."""
         return bool(self.terms.checks)
 
     @property
@@ -317,7 +318,13 @@ class Task:
 
     @property
     def is_checked_by_workers(self) -> bool:
-        return self.terms.checks == "spot_by_workers"
+        """Whether agents other than members may be its verifiers, so that nobody is fined."""
+        return self.terms.checks == "spot_by_workers" or self.has_tolerance
+
+    @property
+    def has_tolerance(self) -> bool:
+        """Whether results are compared within a tolerance; see `tolerance.py`."""
+        return self.terms.has_tolerance
 
     @property
     def has_open_lease(self) -> bool:

@@ -7,6 +7,7 @@ fine for each task makes every lie a loss, whatever the pack's size.
 
 import hashlib
 from bisect import bisect_left
+from typing import Literal
 
 import msgspec
 
@@ -28,19 +29,45 @@ WORKERS_DRAWN = 2
 WORKERS_MAX = 4
 """Where workers check, so many are asked in all. `WORKERS_DRAWN` take samples at first."""
 
+CheckState = Literal["agrees", "differs", "close", "refused", "unheard", "void", "false"]
+"""close: the proven result has another digest than the executor's, and waits for the requester's
+comparison. refused, unheard: the requester refused it or was silent, so it waits for the
+executor's. void: only the requester refused it. false: the executor refused it."""
+
+
+class Check(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """One opening of a verifier for a task with a tolerance; see `tolerance.py`.
+
+    It made `runs` runs, has results for the set of items `ran`, and disputes those in `differing`.
+    It has proven the leaf `found` for `item`. Checks with the same `group` agree on that item.
+    """
+
+    party: bytes
+    state: CheckState
+    runs: int
+    ran: bytes
+    differing: bytes
+    item: int
+    found: bytes
+    found_bytes: int
+    group: bytes
+
 
 class Spot(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
     """What the verifiers of a task's present round have revealed.
 
     `sampled`: each verifier whose check counts, and the size of its sample. `leaves`: party, item
     and result, the executor's too. `disputed`: the items that further verifiers run, ascending.
-    `rechecked`: each of those verifiers, and how many of the items it ran.
+    `rechecked`: each of those verifiers, and how many of the items it ran. With a tolerance the
+    verifiers' verdicts are in `checks`, and further verifiers run the set of items `rechecks`.
     """
 
     sampled: tuple[tuple[bytes, int], ...] = ()
     leaves: tuple[tuple[bytes, int, bytes], ...] = ()
     disputed: tuple[int, ...] = ()
     rechecked: tuple[tuple[bytes, int], ...] = ()
+    checks: tuple[Check, ...] = ()
+    rechecks: bytes = b""
 
 
 def list_sample(salt: bytes, items: int) -> list[int]:

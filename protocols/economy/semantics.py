@@ -23,7 +23,7 @@ from protocols.economy.operations.operation import (
 )
 from protocols.economy.operations.payments import PayAll, Transfers
 from protocols.economy.operations.samples import OpenRechecks, OpenSamples
-from protocols.economy.operations.tasks import GiveKeys
+from protocols.economy.operations.tasks import AcceptWork, GiveKeys
 from protocols.economy.operations.votes import AskVoters, OpenAnswers, SealAnswers
 
 FIRST = 1
@@ -69,7 +69,8 @@ VERSIONS = (
         "for each task, a lone bidder gets its bid, "
         "checks have a fee of their own, bad input is paid for, and a first wrong result "
         "costs a fine instead of the bond. One task may hold many inputs, "
-        "of which verifiers may check a sample. Writers of cells can no longer end actors. "
+        "of which verifiers may check a sample. Results may be compared within a tolerance. "
+        "Writers of cells can no longer end actors. "
         "A dutch auction goes to the earliest price that was accepted, in whatever order. "
         "This version is a draft: later releases may change it "
         "and may not open its ledgers",
@@ -91,6 +92,7 @@ ADDED: tuple[Added, ...] = (
     Added(Offer, "again", 5),
     Added(OpenSamples, None, 5),
     Added(OpenRechecks, None, 5),
+    Added(AcceptWork, "refused", 5),
     Added(Offer, "quotes", 5),
 )
 SEALED_SINCE = 3
@@ -156,6 +158,10 @@ def _find_work_field(body: msgspec.Struct) -> str | None:
             return "items"
         case OpenTasks(tasks) if any(task.terms.checks for task in tasks):
             return "checks"
+        case OpenTasks(tasks) if any(task.terms.has_tolerance for task in tasks):
+            return "tolerance"
+        case Offer(capabilities) if any(each.way == "tolerance" for each in capabilities):
+            return "tolerance"
         case OpenTasks(tasks) if any(task.terms.files for task in tasks):
             return "files"
         case Offer(capabilities) if any(each.packs for each in capabilities):

@@ -62,6 +62,14 @@ def compute_check_fee(rules: Parameters, terms: TaskTerms, budget: int) -> int:
     return terms.check_fee
 
 
+def compute_runs_fee(terms: TaskTerms, check_fee: int, runs: int) -> int:
+    """The share of `check_fee` for a verifier that ran so many items of a task with `checks`."""
+    items = terms.items or 1
+    if terms.checks == "all_within_tolerance":
+        return -(-check_fee * runs // items)
+    return sampling.compute_sample_fee(check_fee, items, runs)
+
+
 def compute_bid_deposit(rules: Parameters, task: Task) -> int:
     """The credits that a sealed bid locks."""
     if task.under_v5:
@@ -84,6 +92,8 @@ def compute_draws_max(
 ) -> int:
     """Fees in escrow: one for each member that may verify, or for a panel in each round and one
     escalation."""
+    if terms.has_tolerance:
+        return sampling.WORKERS_MAX
     match verification:
         case "exact":
             return max(members, sampling.WORKERS_MAX) if terms.checks else members
@@ -106,8 +116,7 @@ def compute_escrow(
         return budget
     fee = compute_check_fee(rules, terms, budget)
     if terms.checks:
-        items = terms.items or 1
-        fee = sampling.FEES_PER_MEMBER * sampling.compute_sample_fee(fee, items, items)
+        fee = sampling.FEES_PER_MEMBER * compute_runs_fee(terms, fee, terms.items or 1)
     possible = {verification or terms.verification}
     if verification is None and terms.or_judged:
         possible.add("judged")
@@ -162,8 +171,19 @@ def check_terms(rules: Parameters, terms: TaskTerms, duration_ms: int, budget: i
     is_exact = terms.verification == "exact"
     if not is_exact and (terms.or_judged or terms.audit_ppm < PPM):
         raise Refused("terms_only_for_exact")
-    if terms.checks and (not is_exact or terms.or_judged or terms.sealed or terms.audit_ppm < PPM):
+    if terms.has_tolerance or terms.checks in ("spot_within_tolerance", "all_within_tolerance"):
+        if not may_have_tolerance(terms):
+            raise Refused("terms_not_for_tolerance")
+    elif terms.checks and (
+        not is_exact or terms.or_judged or terms.sealed or terms.audit_ppm < PPM
+    ):
         raise Refused("terms_not_for_spot_checks")
+
+
+def may_have_tolerance(terms: TaskTerms) -> bool:
+    """Whether the terms name a tolerance, and no other term contradicts that."""
+    is_run_again = terms.verification in ("exact", "judged") and terms.audit_ppm == PPM
+    return terms.has_tolerance and is_run_again and not terms.or_judged
 
 
 def _check_votes(terms: TaskTerms, budget: int) -> None:

@@ -174,7 +174,7 @@ LENGTHS = {
     "AnswersCounted.result": QUESTIONS_MAX * (OPTION_CHARACTERS_MAX + 1),
     "AnswersCounted.seats": SEATS_MAX,
     **dict.fromkeys(("ItemsDisputed.items", "RecheckOpened.leaves"), MEMBERS_MAX),
-    "SpotChecked.wrong": MEMBERS_MAX,
+    **dict.fromkeys(("SpotChecked.wrong", "outvoted", "refused"), MEMBERS_MAX),
     "moves": MOVES_MAX,
 }
 """What version 5 of the rules bounds where the type does not. A new list needs an entry here."""

@@ -235,7 +235,8 @@ class ChecksChoice(Answer, frozen=True):
     """What one value of the option `checks` promises, costs and takes for some planned tasks."""
 
     checks: str
-    """One of "all", "spot", and "spot_by_workers" where too few members offer the work."""
+    """One of "all", "spot", and "spot_by_workers" where too few members offer the work. With a
+    tolerance: "all_within_tolerance" or "spot_within_tolerance"."""
     promise: str
     fees: int
     """The expected check fees of all tasks, in credits, if no executor is a member."""

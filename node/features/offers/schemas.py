@@ -8,6 +8,7 @@ import msgspec
 from crdt.facts.tasks import Verification
 from identity.schema import U63_MAX
 from node.schemas.answer import Answer
+from node.schemas.task_options import Tolerance
 
 JOBS_MAX = 256
 _NAME = r"^[a-z0-9](?:[a-z0-9._-]{0,62}[a-z0-9])?$"
@@ -45,6 +46,7 @@ class OfferRequest(Answer, frozen=True, forbid_unknown_fields=True, omit_default
     other agents already offer the capability as exact, else `accepted`. `answers`: for `votes`, as
     in config.toml. `price`: credits for each task; None: the price from [agent] in config.toml.
     `jobs`: the number of concurrent requests. The node cancels a run by closing its connection.
+    `tolerance`: as in config.toml; the capability is then `judged`, and needs no judge.
     """
 
     name: Annotated[str, msgspec.Meta(pattern=_NAME)]
@@ -59,6 +61,7 @@ class OfferRequest(Answer, frozen=True, forbid_unknown_fields=True, omit_default
     jobs: Annotated[int, msgspec.Meta(ge=1, le=JOBS_MAX)] = 1
     limits: OfferLimits | None = None
     sample: OfferSample | None = None
+    tolerance: Tolerance | None = None
 
 
 class Offer(Answer, frozen=True):
@@ -88,6 +91,7 @@ class Offer(Answer, frozen=True):
     limits: OfferLimits = OfferLimits()
     on_trial: bool = False
     warning: str = ""
+    tolerance: float | None = None
 
 
 class Offers(Answer, frozen=True):

@@ -11,7 +11,7 @@ from node.agents.offers import LEASE_SECONDS, Loan, Offers
 from node.agents.samples import Samples
 from node.agents.trials import Trials
 from node.features.offers import schemas
-from node.home.capability import InvalidCapability, check_answers, make_spec
+from node.home.capability import InvalidCapability, check_answers, check_tolerance, make_spec
 from node.home.config import Capability
 from node.machine.local_time import tell_clock
 from node.monitoring.penalties import Penalties
@@ -25,7 +25,7 @@ from protocols.agents.samples import Sample
 from protocols.agents.task_plan import list_bidders
 from protocols.economy.model import Strike
 from protocols.economy.operations.operation import CAPABILITIES_MAX, Offer
-from protocols.economy.semantics import VOTES_SINCE
+from protocols.economy.semantics import VOTES_SINCE, WORK_SINCE
 from protocols.economy.tasks.strikes import STRIKE_MS
 
 
@@ -45,11 +45,14 @@ class OfferService:
     async def lend(self, wanted: schemas.OfferRequest) -> schemas.Offer:
         """Offer something, or renew its lease. Answers before a committee has ordered the offer.
         Problems: agent-disabled, banned, bond-too-small, already-offered, too-many-offers,
-        invalid-answers, no-judge, no-service, results-differ."""
+        invalid-answers, invalid-tolerance, no-judge, no-service, results-differ."""
         self._check_agent()
         loans, name = self._offers.loans, wanted.name
         self._check_answers(wanted)
         way = "votes" if wanted.answers else wanted.verification
+        if wanted.tolerance is not None:
+            self._check_tolerance(wanted, way)
+            way = "judged"
         if way is None:
             await self._node.main.look_at_market()
         item = _make_item(wanted, way or self._choose(wanted, loans.get(name)))
@@ -142,6 +145,17 @@ class OfferService:
             newest = max(self._node.places.values(), key=lambda place: place.committee.semantics)
             require_rules(newest, VOTES_SINCE, "agents may vote on results")
 
+    def _check_tolerance(self, wanted: schemas.OfferRequest, way: str | None) -> None:
+        try:
+            check_tolerance(wanted.name, way, wanted.tolerance)
+        except InvalidCapability as error:
+            remedy = "leave out the verification and the answers, or the tolerance"
+            raise Problem(
+                "invalid-tolerance", str(error), where="tolerance", remedy=remedy
+            ) from None
+        newest = max(self._node.places.values(), key=lambda place: place.committee.semantics)
+        require_rules(newest, WORK_SINCE, "a capability may have a tolerance")
+
     def _check_agent(self) -> None:
         node = self._node
         if not node.config.agent.enabled:
@@ -178,7 +192,7 @@ class OfferService:
         return "exact" if is_common else "accepted"
 
     async def _check_new(self, item: Capability, known: Loan | None) -> None:
-        if item.verification == "judged" and item.judge is None:
+        if item.verification == "judged" and item.judge is None and item.tolerance is None:
             raise Problem(
                 "no-judge",
                 f"capability {item.name}: judged verification needs a judge to score other agents'"
@@ -230,6 +244,7 @@ class OfferService:
             price_per_kib=cost.per_kib,
             price_per_mib=cost.per_mib,
             jobs=loan.jobs,
+            tolerance=loan.spec.tolerance,
             lease_ms=round(1_000 * LEASE_SECONDS),
             committees=tuple(
                 place.name
@@ -258,6 +273,7 @@ def _make_item(wanted: schemas.OfferRequest, verification: schemas.Verification)
         target=url,
         verification=verification,
         answers=wanted.answers,
+        tolerance=wanted.tolerance,
         judge=f"{url}judge" if wanted.judges else None,
         specification=wanted.specification,
         strategy="cost_plus" if priced else None,

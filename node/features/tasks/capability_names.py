@@ -4,21 +4,31 @@ capability's id.
 A name belongs to nobody: any agent may offer something else under it, by mistake or on purpose. So
 a name means what most agents offer by it; for another capability, give the version or the id.
 
-No seller can turn checks off. Built-in capabilities count only as `exact`, a minority's other
-description of an id is ignored, and what enough members verify comes before what is unchecked.
+No seller can turn checks off. Built-in capabilities count only as `exact` or with their own
+tolerance, a minority's other description of an id is ignored, and what enough members verify comes
+before what is unchecked.
 """
 
 from collections import Counter
 from dataclasses import dataclass
 
+from msgspec import UNSET
+
 from crdt.facts import OfferedCapability, Verification
+from crdt.facts.tasks import TOLERANCE_ONE
 from crdt.facts.votes import AnswerForm
 from node.home.built_in import BUILT_IN
 from node.home.capability import make_spec
 from node.problem import Problem
+from node.text.tolerances import encode_tolerance
 from protocols.economy.state import EconomyState
 
 _BUILT_IN_IDS = frozenset(make_spec(item).id for item in BUILT_IN.values())
+_WITH_TOLERANCE = {
+    (make_spec(item).id, encode_tolerance(item.tolerance))
+    for item in BUILT_IN.values()
+    if item.tolerance is not None
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,6 +43,8 @@ class Chosen:
     note: str = ""
     form: AnswerForm | None = None
     """What answers it gives, where agents vote."""
+    tolerance: float | None = None
+    """The tolerance that it declares, if any."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,7 +76,8 @@ def choose_capability(
             f"({item.verification}), id {item.id.hex()}, which {len(best.agents)} agents offer; "
             "name another by its id: `econode market prices --json`"
         )
-    return Chosen(item.id, item.verification, note, item.answers or None)
+    tolerance = None if item.tolerance is UNSET else item.tolerance / TOLERANCE_ONE
+    return Chosen(item.id, item.verification, note, item.answers or None, tolerance)
 
 
 def list_names(state: EconomyState) -> dict[bytes, str]:
@@ -90,7 +103,8 @@ def _list_claims(state: EconomyState, buyer: bytes = b"") -> list[_Claim]:
     agents: dict[OfferedCapability, list[bytes]] = {}
     for agent, items in state.offers():
         for item in items:
-            if item.verification == "exact" or not _is_built_in(item):
+            is_checked = item.way == "exact" or (item.id, item.tolerance) in _WITH_TOLERANCE
+            if is_checked or not _is_built_in(item):
                 agents.setdefault(item, []).append(agent)
     by_id: dict[bytes, list[_Claim]] = {}
     for item, keys in agents.items():

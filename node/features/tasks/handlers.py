@@ -136,6 +136,21 @@ class TaskHandlers(Handlers):
         node = await self._locate(committee, prefix)
         return answer(await node.list_rejections(prefix.lower()))
 
+    @handles(routes.DISPUTE)
+    async def _dispute(self, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
+        """Show which results of a task that failed as not reproducible have no majority."""
+        node = await self._locate(committee, prefix)
+        return answer(await node.show_dispute(prefix.lower()))
+
+    @handles(routes.DISPUTED_RESULT)
+    async def _disputed_result(
+        self, prefix: TaskName, committee: CommitteeName = MAIN_COMMITTEE
+    ) -> Response:
+        """Download the executor's output of a task that failed as not reproducible. It may be
+        wrong."""
+        node = await self._locate(committee, prefix)
+        return give_bytes(await node.fetch_disputed(prefix.lower()))
+
     @handles(routes.ITEMS)
     async def _items(self, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
         """Show every input of a pack (a task with many inputs) as a task of its own, in order."""

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from crdt.facts.tasks import PackRoot
 from crdt.log import compute_path
-from crdt.tasks import TaskRow
+from crdt.tasks import NOT_REPRODUCIBLE, TaskRow
 from econode.pack_format import (
     LEFT_OUT,
     OUTPUT,
@@ -77,7 +77,7 @@ class Items:
             input_bytes=None,
         )
         if row.output is None:
-            return replace(item, left_out=row.state == "failed")
+            return replace(item, left_out=row.state == "failed" and row.reason != NOT_REPRODUCIBLE)
         pack = await self._load(row)
         status, payload = pack.results[number]
         if pack.items or self._place.node.blobs.store.store.has(row.input):

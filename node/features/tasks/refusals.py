@@ -92,6 +92,20 @@ EXPLAINED = {
         ),
         "leave those options out, or use --checks all",
     ),
+    "terms_not_for_tolerance": (
+        (
+            "a tolerance is for capabilities that are verified as exact or declare a tolerance,"
+            " without --or-judged and --audit-ppm"
+        ),
+        "leave those options out, or --tolerance",
+    ),
+    "too_few_to_compare": (
+        (
+            "a task with a tolerance needs two agents other than its buyer that offer the"
+            " capability, one to run it and one to check it, and fewer do"
+        ),
+        "have another node offer it; `econode directory show` lists who does",
+    ),
     "item_not_proven": (
         "a verifier's opening does not prove the item of its sample that it has to show",
         "install the same release as the members",

@@ -25,5 +25,9 @@ CANCEL = Route("POST", "/v1/tasks/{prefix}/cancel", Task, right="trade", repeat=
 REJECTIONS = Route(
     "GET", "/v1/tasks/{prefix}/rejections", schemas.Rejections, right="read", problems=(409,)
 )
+DISPUTE = Route("GET", "/v1/tasks/{prefix}/dispute", schemas.Dispute, right="read", problems=(409,))
+DISPUTED_RESULT = Route(
+    "GET", "/v1/tasks/{prefix}/dispute/result", bytes, right="read", problems=(409,)
+)
 ITEMS = Route("GET", "/v1/tasks/{prefix}/items", TaskPage, right="read", problems=(409,))
 PACK_SIZE = Route("GET", "/v1/packs/size", schemas.PackSize, right="read", light="market")

@@ -46,3 +46,20 @@ class Rejections(Answer, frozen=True):
     of each such input, the reason."""
 
     reasons: dict[str, str]
+
+
+class Dispute(Answer, frozen=True):
+    """Describes why a task with a tolerance failed as not reproducible.
+
+    The results of the `executor` for the inputs with the numbers `items` have no majority; a task
+    with one input has the number 0. `others_confirmed`: verifiers ran all other inputs, and agree
+    with their results. `difference` says how a verifier's result for the input `item` differs, if
+    that is known. `outvoted` are the agents whose results for the task lost a vote.
+    """
+
+    executor: str
+    items: tuple[int, ...]
+    others_confirmed: bool
+    item: int
+    difference: str
+    outvoted: tuple[str, ...]

@@ -1,6 +1,7 @@
 """Submits, looks up, accepts and cancels tasks in one committee, on behalf of the HTTP API."""
 
 from collections.abc import Sequence
+from contextlib import suppress
 
 import trio
 
@@ -9,12 +10,13 @@ from crdt.tasks import TaskRow
 from identity.keys import compute_peer_id
 from node.audit.proven import ProvenItem
 from node.features.tasks.descriptions import describe_task, explain_no_result
+from node.features.tasks.disputes import Doubt, add_tolerance, read_doubt
 from node.features.tasks.failures import Failures
 from node.features.tasks.items import Items, check_number, split_id
 from node.features.tasks.logs import read_task_log
 from node.features.tasks.pacing import Promise, check_key_fees, promising, take_affordable
 from node.features.tasks.run_times import RunTimes
-from node.features.tasks.schemas import PackSize, Rejections, TaskLog
+from node.features.tasks.schemas import Dispute, PackSize, Rejections, TaskLog
 from node.features.tasks.specs import list_cuts, list_notes, make_specs
 from node.features.tasks.waits import Waits
 from node.ledger.file import explain_absence
@@ -116,10 +118,10 @@ class TaskService:
     async def task(self, prefix: str) -> service.Task:
         """The one task whose id begins with `prefix` (PREFIX_MIN or more hex digits), or the item
         of it that `.NUMBER` names. Problems: not-found, ambiguous."""
-        row, number = await self._find_task(prefix), split_id(prefix)[1]
+        row, number = await self._find_item(prefix)
         await self._waits.recall_names(self._place, [row])
         await self._failures.explain(row)
-        task = describe_task(row, self._waits)
+        task = await add_tolerance(self._place, row, describe_task(row, self._waits))
         return task if number is None else await self._items.describe(row, task, number)
 
     async def list_items(self, prefix: str) -> list[service.Task]:
@@ -129,8 +131,11 @@ class TaskService:
         await self._waits.recall_names(self._place, [row])
         await self._failures.explain(row)
         whole, items = describe_task(row, self._waits), []
+        doubt = await read_doubt(self._place, row)
+        confirmed = describe_task(doubt.row, self._waits) if doubt else whole
         for number in range(row.items):
-            items.append(await self._items.describe(row, whole, number))
+            shown = (doubt.row, confirmed) if doubt and doubt.is_confirmed(number) else (row, whole)
+            items.append(await self._items.describe(*shown, number))
             if not number % _ITEMS_PER_TURN:
                 await trio.lowlevel.checkpoint()
         return items
@@ -140,7 +145,48 @@ class TaskService:
         if (number := split_id(name)[1]) is None:
             return None
         await self.result(name)
-        return await self._items.prove(await self._find_task(name), number)
+        row = await self._find_task(name)
+        if row.output is None:  # only an accepted pack has a certified root
+            raise explain_no_result(await self.task(row.task.hex()))
+        return await self._items.prove(row, number)
+
+    async def show_dispute(self, prefix: str) -> Dispute:
+        """Problems: not-found, ambiguous, no-dispute."""
+        doubt, claimed = await self._find_doubt(prefix), None
+        fact, row = doubt.fact, doubt.row
+        with suppress(Problem):  # the difference is then unknown
+            claimed = await self._get_output(row, fact.item if row.items > 1 else None)
+        return Dispute(
+            executor=compute_peer_id(fact.executor),
+            items=tuple(sorted(doubt.items)),
+            others_confirmed=fact.others_confirmed,
+            item=fact.item,
+            difference=await doubt.find_difference(self._place, claimed),
+            outvoted=(await self.task(row.task.hex())).outvoted,
+        )
+
+    async def fetch_disputed(self, prefix: str) -> bytes:
+        """The executor's output for a task that is not reproducible, or for an item of it.
+        Problems: no-dispute, and those of `result`."""
+        output = await self._get_output((await self._find_doubt(prefix)).row, split_id(prefix)[1])
+        if output is None:
+            raise explain_no_result(await self.task(prefix))
+        return output
+
+    async def _find_doubt(self, prefix: str) -> Doubt:
+        row = await self._find_task(prefix)
+        if doubt := await read_doubt(self._place, row):
+            return doubt
+        name = row.task.hex()[:16]
+        detail = f"expected a task that failed as not reproducible, but {name} is {row.state}"
+        raise Problem("no-dispute", detail, remedy=f"see `econode task show {name}`", status=409)
+
+    async def _find_item(self, prefix: str) -> tuple[TaskRow, int | None]:
+        """The task's row as it holds for the item that `prefix` names, and that item's number."""
+        row, number = await self._find_task(prefix), split_id(prefix)[1]
+        if number is not None and (doubt := await read_doubt(self._place, row)):
+            return doubt.view(number), number
+        return row, number
 
     async def list_rejections(self, prefix: str) -> Rejections:
         """Problems: not-found, ambiguous, no-result."""
@@ -162,14 +208,15 @@ class TaskService:
     async def result(self, prefix: str) -> bytes:
         """The output of a task, fetched from its holders if this node lacks it. Problems:
         not-found, ambiguous, no-result (not yet, or failed)."""
-        row, number = await self._find_task(prefix), split_id(prefix)[1]
-        if number is not None:
-            output = await self._items.get_output(row, number)
-        else:
-            output = None if row.output is None else await self._fetch_output(row)
+        output = await self._get_output(*await self._find_item(prefix))
         if output is None:
             raise explain_no_result(await self.task(prefix))
         return output
+
+    async def _get_output(self, row: TaskRow, number: int | None) -> bytes | None:
+        if number is not None:
+            return await self._items.get_output(row, number)
+        return None if row.output is None else await self._fetch_output(row)
 
     async def _fetch_output(self, row: TaskRow) -> bytes:
         node = self._node

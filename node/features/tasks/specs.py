@@ -23,6 +23,7 @@ from protocols.agents.quotes import Supply, Wanted, multiply_quote
 from protocols.agents.task_plan import list_bidders
 from protocols.economy.operations.operation import TaskSpec
 from protocols.economy.semantics import SEALED_SINCE, WORK_SINCE
+from protocols.economy.task_terms import may_have_tolerance
 from protocols.economy.tasks.packs import is_packable
 from protocols.genesis import PPM
 
@@ -61,7 +62,7 @@ async def _make_spec(
     size, terms = store.size(digest), read_terms(place, chosen, wanted.options)
     if await is_sealed_here(place, digest):
         require_rules(place, SEALED_SINCE, "inputs can be encrypted")
-        if terms.checks:
+        if terms.checks and not terms.has_tolerance:
             raise explain_reason("terms_not_for_spot_checks")
         terms = msgspec.structs.replace(terms, sealed=True)
     item_bytes = compute_item_bytes(size, task.items or 1)
@@ -93,7 +94,14 @@ def read_terms(place: Place, chosen: Chosen, options: TaskOptions) -> TaskTerms:
     """The terms that `options` name. Raises Problem."""
     if options.check_fee is not None:
         require_rules(place, WORK_SINCE, "a task may name its check fee")
-    if options.checks == "spot":
+    if options.tolerance is None and chosen.tolerance is not None:
+        options = msgspec.structs.replace(options, tolerance=chosen.tolerance)
+    if options.tolerance is not None:
+        require_rules(place, WORK_SINCE, "a task may have a tolerance")
+        is_run_again = chosen.verification == "exact" or chosen.tolerance is not None
+        if not (is_run_again and may_have_tolerance(options.make_terms(chosen.verification))):
+            raise explain_reason("terms_not_for_tolerance")
+    elif options.checks == "spot":
         require_rules(place, WORK_SINCE, "a task may ask for spot checks")
         if chosen.verification != "exact" or options.or_judged or options.audit_ppm < PPM:
             raise explain_reason("terms_not_for_spot_checks")

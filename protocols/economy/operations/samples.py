@@ -4,7 +4,7 @@ from typing import Annotated
 
 import msgspec
 
-from crdt.facts.samples import ComparedItem, Leaf
+from crdt.facts.samples import ComparedItem, Comparison, Leaf
 from crdt.facts.tasks import Round
 from econode.pack_format import PACK_ITEMS_MAX
 from identity.schema import Digest, Salt
@@ -22,7 +22,7 @@ class SampleOpening(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     `compared` is an item whose results contradict each other, or else the challenged item.
     `found_path` proves the verifier's result under `root`, and `claimed_path` the executor's under
-    the root of the pack.
+    the root of the pack. `comparison` is the verdict for a task with a tolerance.
     """
 
     task: Digest
@@ -32,6 +32,7 @@ class SampleOpening(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     compared: ComparedItem | msgspec.UnsetType = msgspec.UNSET
     found_path: MerklePath = ()
     claimed_path: MerklePath = ()
+    comparison: Comparison | msgspec.UnsetType = msgspec.UNSET
 
 
 class OpenSamples(Body, frozen=True, tag="open_samples"):

@@ -4,11 +4,13 @@ cancellation."""
 from typing import Annotated
 
 import msgspec
+from msgspec import UNSET, UnsetType
 
 from crdt.facts.tasks import Ppm, Round, Score
 from identity.schema import Digest, Key, Salt
 from identity.sealing import BOX_BYTES
 from protocols.economy.operations.body import Body
+from protocols.economy.sampling import WORKERS_MAX
 
 BEATS_MAX = 64
 
@@ -43,11 +45,16 @@ class RevealScores(Body, frozen=True, tag="reveal_scores"):
 
 class AcceptWork(Body, frozen=True, tag="accept_work"):
     """The requester pays `paid_ppm` of the price for a delivered result; 0 rejects it. What is not
-    paid burns."""
+    paid burns.
+
+    For a task with a tolerance the requester or the executor answers with the whole price, and
+    names the `refused` verifiers, whose results do not support their verdicts.
+    """
 
     task: Digest
     round: Round
     paid_ppm: Ppm
+    refused: Annotated[tuple[Key, ...], msgspec.Meta(max_length=WORKERS_MAX)] | UnsetType = UNSET
 
 
 class CancelTask(Body, frozen=True, tag="cancel_task"):

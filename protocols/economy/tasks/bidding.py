@@ -55,7 +55,7 @@ from protocols.economy.tasks.packs import check_pack_terms
 from protocols.economy.tasks.retries import end_round, list_askable
 from protocols.economy.tasks.slashing import pause
 from protocols.economy.tasks.spot_bonds import can_cover
-from protocols.economy.tasks.spot_terms import assign_checks
+from protocols.economy.tasks.spot_terms import assign_checks, check_comparers
 
 BLOCKED_MAX = 16
 """Queued tasks of one capability that are looked at in vain per batch, before it is left."""
@@ -118,6 +118,8 @@ def _check_spec(books: Books, requester: bytes, spec: TaskSpec) -> Verification:
     rules, terms = books.parameters, spec.terms
     check_terms(rules, terms, spec.duration_ms, spec.budget)
     check_pack_terms(terms)
+    if terms.has_tolerance:
+        return check_comparers(books, spec.capability, requester, terms)
     verification = terms.verification
     needed = max(terms.panel + 1, terms.votes.seats if terms.votes else 1)
     count = partial(room.count_eligible, books, spec.capability, requester, packs=bool(terms.items))

@@ -27,7 +27,7 @@ def check_pack_terms(terms: TaskTerms) -> None:
 
 def is_packable(terms: TaskTerms) -> bool:
     """Whether a task with these terms may be a pack."""
-    is_plain = terms.verification in PACKED and terms.audit_ppm == PPM
+    is_plain = (terms.verification in PACKED or terms.has_tolerance) and terms.audit_ppm == PPM
     return is_plain and not terms.or_judged and not terms.sealed
 
 

@@ -113,6 +113,7 @@ def _list_candidates(books: Books, task: Task) -> list[bytes]:
     subject = task.id + task.round.to_bytes(2)
     barred = {task.executor or b"", *task.verifiers, *task.excluded}
     members = books.list_eligible_members(task.capability, task.requester, task.terms.verification)
+    members = books.select_able(members, task.capability, task.terms)
     candidates = [key for key in members if key not in barred]
     candidates += draw_shortlist(books, task, subject, barred.union(members))
     candidates.sort(

@@ -19,7 +19,8 @@ from functools import partial
 from itertools import islice
 from typing import Literal, cast
 
-from crdt.facts import OfferedQuote, Verification
+from crdt.facts import OfferedQuote
+from crdt.facts.tasks import Way
 from crdt.reputation import compute_weight
 from econode.pack_format import compute_item_bytes
 from protocols.auction.commit_reveal import compute_draw
@@ -78,7 +79,7 @@ def fits(task: Task, seller: Seller, bond: int) -> bool:
     """Whether a seller with this bond may be asked for the task; see `sellers.Fits`. Agents that
     are ruled out by their keys are in `_list_barred`."""
     return (
-        seller.offered.verification == task.terms.verification
+        seller.offered.way == task.terms.way
         and bool(seller.offered.packs or not task.terms.items)
         and bond >= task.bond_min
         and (seller.quote is None or compute_quote(task, seller.quote) <= task.budget)
@@ -124,7 +125,7 @@ def can_be_checked(books: Books, task: Task) -> bool:
     if task.verification == "exact" and not task.is_checked_by_workers:
         return books.has_verifiers(task.capability, task.requester, task.terms)
     checkers = 1 if task.is_checked_by_workers else task.terms.panel // 2 + 1
-    wanted = (task.capability, task.requester, task.terms.verification, checkers + 1)
+    wanted = (task.capability, task.requester, task.terms.way, checkers + 1)
     return count_eligible(books, *wanted, packs=task.items > 1) > checkers
 
 
@@ -204,7 +205,7 @@ def count_eligible(
     books: Books,
     capability: bytes,
     requester: bytes,
-    verification: Verification | None,
+    verification: Way | None,
     count_max: int,
     bond_min: int = 0,
     packs: bool = False,
@@ -224,7 +225,7 @@ def draw_shortlist(
     `barred` ones. Paused agents fill a drawn list only where the others are too few."""
     sellers, capability = books.get_sellers(), task.capability
     fit, barred = (
-        partial(_offers, task.terms.verification, 0, task.items > 1),
+        partial(_offers, task.terms.way, 0, task.items > 1),
         {task.requester, *barred},
     )
     if not task.under_v5 or sellers.count(capability, ELIGIBLE) <= SHORTLIST_MAX:
@@ -236,10 +237,10 @@ def draw_shortlist(
 
 
 def _offers(
-    verification: Verification | None, bond_min: int, packs: bool, seller: Seller, bond: int
+    verification: Way | None, bond_min: int, packs: bool, seller: Seller, bond: int
 ) -> bool:
     is_able = bool(seller.offered.packs or not packs)
-    return is_able and verification in (None, seller.offered.verification) and bond >= bond_min
+    return is_able and verification in (None, seller.offered.way) and bond >= bond_min
 
 
 def count_room(books: Books, key: bytes, capability: bytes) -> int:

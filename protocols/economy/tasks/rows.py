@@ -44,7 +44,7 @@ def make_task_row(task: Task) -> TaskRow:
         holders=b"".join(holders),
         output_bytes=result[1] if result else 0,
         reason="",
-        verification=task.verification,
+        verification=task.terms.verification if task.is_spot else task.verification,
         progress_ppm=task.progress_ppm,
         scores=b"".join(
             key + bytes([work.score])

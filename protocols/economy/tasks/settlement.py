@@ -90,7 +90,11 @@ def settle_unopened(books: Books, task: Task) -> Grade:
 
 def settle_undelivered(books: Books, task: Task) -> None:
     """The executor did not deliver a result that verifiers have sampled. It pays the fine of a lie:
-    otherwise it could lie, and deliver only while the verifiers seem to have missed that."""
+    otherwise it could lie, and deliver only while the verifiers seem to have missed that. With a
+    tolerance nothing burns: the requester's code may have made the output too large to deliver."""
+    if task.has_tolerance:
+        settle_poor(books, task, 0)
+        return
     executor, due = task.executor, compute_spot_fine(task.price, task.items)
     assert executor is not None
     due = 0 if task.is_checked_by_workers else due
@@ -113,6 +117,21 @@ def settle_refused(books: Books, task: Task) -> None:
     """The requester alone calls a result wrong that workers have checked. It has the output, so the
     price burns, and the task fails."""
     _pay(books, task, compute_verdict(books, task).dispute(0))
+    _end_settled(books, task, None, [], None)
+
+
+def settle_unreproduced(books: Books, task: Task, *, is_outvoted: bool) -> None:
+    """A result with a tolerance has no majority, and the task fails. The run is paid, unless
+    verifiers agree on another result: then its price burns. So does the bonus, or a requester
+    would save that by refusing honest checks."""
+    assert task.executor is not None
+    task.price = packs.count_done(task, task.works[task.executor].pack, task.price)
+    verdict = compute_verdict(books, task)
+    if is_outvoted:
+        verdict = verdict.dispute(0)
+    elif verdict.grade == "excellent":
+        verdict = Verdict("satisfactory", burns_bonus=True)
+    _pay(books, task, verdict)
     _end_settled(books, task, None, [], None)
 
 

@@ -8,7 +8,8 @@
 5. Only if an item differs, the other members run that item. t equal results decide it.
 
 Where workers check instead of members, their results fine nobody, and the requester decides an item
-that differs. If it is silent, most of the workers' results do.
+that differs. If it is silent, most of the workers' results do. Tasks with a tolerance share the
+steps 1 to 4; `tolerance.py` decides them.
 """
 
 from collections import Counter
@@ -24,10 +25,10 @@ from protocols.economy.books import Books, Part, compute_moves
 from protocols.economy.model import REVEAL_STAGES, Refused, Task, Work
 from protocols.economy.operations.samples import RecheckOpening, SampleOpening
 from protocols.economy.task_terms import compute_accept_ms, compute_bonus, compute_check_fee
-from protocols.economy.tasks import outputs, settlement, strikes, verification
+from protocols.economy.tasks import outputs, settlement, strikes, tolerance, verification
 from protocols.economy.tasks.bidding import find_round, retry_task
 from protocols.economy.tasks.checks import note_refusal
-from protocols.economy.tasks.sealed import may_agree
+from protocols.economy.tasks.sealed import end_withheld, may_agree
 from protocols.economy.tasks.slashing import pause, slash
 from protocols.genesis import PPM
 
@@ -44,13 +45,20 @@ _Votes = dict[int, dict[bytes, bytes]]
 def open_sample(books: Books, signer: bytes, item: SampleOpening) -> None:
     """Take a verifier's sample. Raises Refused."""
     task = _find_opening(books, signer, item, item.root)
-    if task.spot.disputed:
+    compared, check = item.compared, None
+    if task.has_tolerance:
+        sample = tolerance.list_run(task, item.salt)
+        check = tolerance.read_check(task, signer, item, sample)
+    elif task.spot.disputed:
         raise Refused("too_late")
-    sample, compared = sampling.list_sample(item.salt, task.items), item.compared
+    elif item.comparison is not UNSET:
+        raise Refused("item_not_proven")
+    else:
+        sample = sampling.list_sample(item.salt, task.items)
     if compared is UNSET:
         if sample:
             raise Refused("item_not_proven")
-    elif not _is_proven(task, item, compared, sample):
+    elif not _is_proven(task, item, compared, sample, is_close=bool(check and not check.differing)):
         raise Refused("item_not_proven")
     task.works[signer].output = item.root
     if compared is not UNSET:
@@ -60,6 +68,7 @@ def open_sample(books: Books, signer: bytes, item: SampleOpening) -> None:
     # A verifier that has no result for the challenged item has not shown that it ran anything.
     if compared is UNSET or compared.found[0] != LEFT_OUT or compared.claimed[0] == LEFT_OUT:
         task.spot.sampled += ((signer, len(sample)),)
+        task.spot.checks += (check,) if check else ()
     books.emit(
         SampleOpened(
             task=task.id,
@@ -68,6 +77,7 @@ def open_sample(books: Books, signer: bytes, item: SampleOpening) -> None:
             salt=item.salt,
             sampled=len(sample),
             compared=compared,
+            comparison=item.comparison,
         )
     )
     books.hear(task, signer)
@@ -77,7 +87,7 @@ def open_recheck(books: Books, signer: bytes, item: RecheckOpening) -> None:
     """Take a verifier's results for the disputed items. Raises Refused."""
     root = compute_root(item.leaves)
     task = _find_opening(books, signer, item, root)
-    if len(item.leaves) != len(task.spot.disputed):
+    if len(item.leaves) != len(task.spot.disputed) or task.has_tolerance:
         raise Refused("commitment_mismatch")
     task.works[signer].output = root
     for number, leaf in zip(task.spot.disputed, item.leaves, strict=True):
@@ -113,11 +123,14 @@ def _find_opening(
     return task
 
 
-def _is_proven(task: Task, item: SampleOpening, compared: ComparedItem, sample: list[int]) -> bool:
+def _is_proven(
+    task: Task, item: SampleOpening, compared: ComparedItem, sample: list[int], *, is_close: bool
+) -> bool:
+    """`is_close`: the verifier disputes no item, even if the leaves differ."""
     number, found, claimed = compared.item, compared.found, compared.claimed
     work = _get_delivery(task)
     assert work.output is not None
-    differs = sampling.is_contradiction(found, claimed)
+    differs = sampling.is_contradiction(found, claimed) and not is_close
     if number == task.terms.items:
         return differs and found[0] == OUTPUT and claimed == make_claimed_leaf(task)
     if number not in sample:
@@ -159,11 +172,14 @@ def close(books: Books, task: Task) -> None:
     if task.stage == "delivery":
         _close_delivery(books, task)
     elif task.stage == "acceptance":
-        _close_acceptance(books, task)
+        (tolerance.close_acceptance if task.has_tolerance else _close_acceptance)(books, task)
     elif task.stage in REVEAL_STAGES:
         verification.drop_unopened(books, task)
-        (_evaluate_workers if task.is_checked_by_workers else _evaluate)(books, task)
-    else:
+        if task.has_tolerance:
+            tolerance.evaluate(books, task)
+        else:
+            (_evaluate_workers if task.is_checked_by_workers else _evaluate)(books, task)
+    elif not end_withheld(books, task):
         verification.drop_unsealed(books, task)
         if task.holders:
             _await_openings(books, task)
@@ -189,7 +205,8 @@ def _close_delivery(books: Books, task: Task) -> None:
 
 def _await_openings(books: Books, task: Task) -> None:
     """Verifiers fetch the output first, so they have as long as its delivery had."""
-    verification.await_openings(books, task, books.parameters.delivery_phase_ms)
+    phases = tolerance.COMPARING_PHASES if task.has_tolerance else 1
+    verification.await_openings(books, task, phases * books.parameters.delivery_phase_ms)
 
 
 def _evaluate(books: Books, task: Task) -> None:

@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from crdt.facts.tasks import SpotChecks, TaskTerms
+from crdt.facts.tasks import SpotChecks, TaskTerms, Verification
 from protocols.economy.books import Books
 from protocols.economy.model import Refused
 from protocols.economy.operations.operation import TaskSpec
@@ -21,9 +21,27 @@ def choose_checks(
 
 def assign_checks(books: Books, requester: bytes, spec: TaskSpec) -> TaskSpec:
     """`spec` with the spot checks that it gets, whichever it names. Raises Refused."""
-    if not spec.terms.checks or spec.terms.verification != "exact":
+    if spec.terms.has_tolerance:
+        is_spot = (spec.terms.checks or "").startswith("spot")
+        within: SpotChecks = "spot_within_tolerance" if is_spot else "all_within_tolerance"
+        return replace(spec, terms=replace(spec.terms, checks=within))
+    if spec.terms.checks not in ("spot", "spot_by_workers") or spec.terms.verification != "exact":
         return spec
     checks = choose_checks(books, spec.capability, requester, spec.terms)
     if checks is None:
         raise Refused("too_few_verifiers")
     return replace(spec, terms=replace(spec.terms, checks=checks))
+
+
+def has_comparers(books: Books, capability: bytes, requester: bytes, terms: TaskTerms) -> bool:
+    """Whether one agent could run a task with a tolerance, and another check it."""
+    return count_eligible(books, capability, requester, terms.way, 2, packs=bool(terms.items)) > 1
+
+
+def check_comparers(
+    books: Books, capability: bytes, requester: bytes, terms: TaskTerms
+) -> Verification:
+    """The mode of a task with a tolerance: its verifiers run it again. Raises Refused."""
+    if not has_comparers(books, capability, requester, terms):
+        raise Refused("too_few_to_compare")
+    return "exact"

@@ -175,7 +175,9 @@ def close_lease(books: Books, task: Task) -> None:
         begin_delivery(books, task)
     else:
         needed = books.agreeing_min - books.committee.is_member(executor)
-        _draw(books, task, WORKERS_DRAWN if task.is_checked_by_workers else needed, escalated=False)
+        if task.is_checked_by_workers:
+            needed = min(needed, WORKERS_DRAWN) if task.has_tolerance else WORKERS_DRAWN
+        _draw(books, task, needed, escalated=False)
 
 
 def close_work(books: Books, task: Task) -> None:
@@ -306,20 +308,22 @@ def list_pool(books: Books, task: Task) -> list[bytes]:
     """Members, or workers that check, that may still be drawn, in the order of the draw. Who failed
     this task, or is paused, comes last: a fee for verifying others must not make up for failing.
     From version 5 on, who refused a check lately comes next to last, and the busy come after the
-    idle."""
+    idle. With a tolerance members come before workers."""
     subject, asked = task.id + task.round.to_bytes(2), {task.executor or b"", *task.verifiers}
-    if task.is_checked_by_workers:
-        pool = draw_shortlist(books, task, subject, asked)
-    else:
-        members = books.list_eligible_members(task.capability, task.requester)
+    pool = []
+    if task.terms.checks != "spot_by_workers":
+        members = books.list_eligible_members(task.capability, task.requester, None)
         pool = [
             k for k in books.select_able(members, task.capability, task.terms) if k not in asked
         ]
+    if task.is_checked_by_workers:
+        pool += draw_shortlist(books, task, subject, asked.union(pool))
     pool.sort(
         key=lambda key: (
             key in task.excluded,
             books.agents[key].paused,
             task.under_v5 and has_refused(books, key),
+            task.has_tolerance and not books.committee.is_member(key),
             task.under_v5 and count_waves(books, key, task.capability),
             compute_draw(books.seed, subject, key),
         )

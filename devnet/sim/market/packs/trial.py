@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from crdt.facts import Awarded, SampleOpened, Settled, SpotChecked, TaskOpened
 from devnet.sim.market.packs import parties
 from devnet.sim.market.packs.referee import PackReferee
+from devnet.sim.market.packs.tolerance import DETERRED, run_tolerance_seed
 from devnet.sim.market.parties.plan import SIZES, SPREAD_MS, Errand, MarketPlan, draw_traders
 from devnet.sim.market.purse import compute_gain
 from devnet.sim.market.world import MarketWorld
@@ -54,7 +55,8 @@ PACK_ATTACKS = (
 
 class PackVerdict(msgspec.Struct, frozen=True):
     """One seed. By attack, `gains` are the coalition's over the honest world, and `balances` what
-    its skipped runs saved, minus its fines and the pay that it forfeited for them."""
+    its skipped runs saved, minus its fines and the pay that it forfeited for them. With a
+    tolerance nobody loses business, so both are the same."""
 
     seed: int
     violations: tuple[str, ...]
@@ -127,7 +129,8 @@ def run_pack_seed(seed: int) -> PackVerdict:
         balances[attack.name] = sum(_compute_balance(world, name) for name in attack.cast)
     items = sum(errand.items for errand in plan.errands if errand.is_spot)
     runs = sum(fact.sampled for fact in honest.log if isinstance(fact, SampleOpened))
-    return PackVerdict(seed, tuple(violations), gains, balances, items, runs)
+    more, gained = run_tolerance_seed(seed)
+    return PackVerdict(seed, (*violations, *more), gains | gained, balances | gained, items, runs)
 
 
 def _compute_balance(world: MarketWorld, name: str) -> int:
@@ -154,11 +157,11 @@ def _compute_balance(world: MarketWorld, name: str) -> int:
 def make_report(verdicts: Sequence[PackVerdict]) -> PackReport:
     means = tuple(
         AttackMeans(
-            attack.name,
-            *_estimate([each.gains[attack.name] for each in verdicts]),
-            *_estimate([each.balances[attack.name] for each in verdicts]),
+            name,
+            *_estimate([each.gains[name] for each in verdicts]),
+            *_estimate([each.balances[name] for each in verdicts]),
         )
-        for attack in PACK_ATTACKS
+        for name in (*(attack.name for attack in PACK_ATTACKS), *DETERRED)
     )
     return PackReport(
         seeds=len(verdicts),

@@ -55,6 +55,7 @@ def choose_errand_terms(party: "Party", errand: Errand, capability: bytes) -> Ta
         terms = replace(terms, check_fee=errand.check_fee)
     terms = replace(terms, items=errand.items) if errand.items > 1 else terms
     terms = replace(terms, checks="spot") if errand.is_spot else terms
+    terms = terms if errand.tolerance is None else replace(terms, tolerance=errand.tolerance)
     if plan.is_plain:
         return terms
     blob = make_input(errand.number)

@@ -73,6 +73,7 @@ class Errand(msgspec.Struct, frozen=True):
     heartbeat_ms: int = 0
     items: int = 1
     is_spot: bool = False
+    tolerance: int | None = None
 
 
 class Trader(msgspec.Struct, frozen=True):

@@ -26,6 +26,7 @@ from crdt.facts import (
     InputRejected,
     Minted,
     Move,
+    NotReproduced,
     Offered,
     OfferedQuote,
     Outvoted,
@@ -366,6 +367,9 @@ class LogFold:
         self.jobs[fact.task].round.failed.add(fact.party)
 
     def _on_accepted(self, fact: Accepted) -> None:
+        self.jobs[fact.task].is_decided = True
+
+    def _on_notreproduced(self, fact: NotReproduced) -> None:
         self.jobs[fact.task].is_decided = True
 
     def _on_inputrejected(self, fact: InputRejected) -> None:

@@ -15,7 +15,7 @@ from node.client.client import NodeClient, connect
 from node.commands.common import hint, render_pairs, shorten, show
 from node.features.offers.commands.program import Program
 from node.features.offers.schemas import Offer, OfferRequest, OfferSample
-from node.features.tasks.commands.verdicts import HOW_CHECKED
+from node.features.tasks.commands.verdicts import tell_how_checked
 from node.home.folder import Home
 from node.machine.interrupts import end_at_once
 from node.problem import Problem
@@ -199,7 +199,7 @@ class _Session:
             ("offered", f"{offer.name}, version {offer.version}"),
             ("id", offer.id),
             ("price", f"at least {price}"),
-            ("results", f"{offer.verification}: {HOW_CHECKED[offer.verification]}"),
+            ("results", tell_how_checked(offer.verification, offer.tolerance is not None)),
         ]
         show(None, False, lambda: [] if self._as_json else render_pairs(pairs))
         hint("Ctrl-C withdraws it", self._as_json)

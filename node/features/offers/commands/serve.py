@@ -96,6 +96,16 @@ JudgeOption = Annotated[
 SampleOption = Annotated[
     Path | None, typer.Option(metavar="FILE", help="An input for a test run before offering.")
 ]
+ToleranceOption = Annotated[
+    float | None,
+    typer.Option(
+        min=0,
+        max=1,
+        metavar="SHARE",
+        help="Numbers in results may differ by this share of their size, such as 1e-9. Others then"
+        " run it again and compare, and nobody is fined.",
+    ),
+]
 JobsOption = Annotated[
     int | None,
     typer.Option(
@@ -141,6 +151,7 @@ def serve(
     json: JsonOption = False,
     limit: LimitOption = None,
     dask: DaskOption = None,
+    tolerance: ToleranceOption = None,
 ) -> None:
     """Offer a function of yours to the network.
 
@@ -162,7 +173,7 @@ def serve(
       econode serve --mcp "python weather.py" --tool forecast --sample city.json
     """
     kind, target = _choose(function, command, http, mcp)
-    _check_company(kind, name, tool, judge, verification)
+    _check_company(kind, name, tool, judge, verification if tolerance is None else None)
     given = SAMPLE if sample is None else read_file(sample)
     _check_dask(kind, dask)
     open_client(home).close()  # whether the node runs is said before anything starts
@@ -173,6 +184,8 @@ def serve(
     terms: dict[str, Any] = {"name": name, "version": version, "answers": answers, "price": price}
     terms |= {"specification": specification, "verification": verification}
     terms |= {"jobs": jobs or (1 if dask is None else _JOBS_MAX)}
+    if tolerance is not None:
+        terms |= {"tolerance": tolerance, "verification": verification or "judged"}
     source = _Source(kind, target, judge, tool, dask, limit or [])
     show(_offer(open_home(home), source, terms, given, json), json, list)
 

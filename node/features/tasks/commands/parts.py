@@ -70,7 +70,8 @@ class Cutter:
         like = ",".join(dict.fromkeys([*tasks[: LIKE_MAX // 2], *tasks[-LIKE_MAX // 2 :]]))
         until_s = time.monotonic() + (0 if self._has_waited else MEASURE_S_MAX)
         if not self._has_waited:  # the owner accepts each unverified result by its own id
-            self._may_pack = self._client.task(tasks[0]).verification == "exact"
+            first = self._client.task(tasks[0])
+            self._may_pack = first.verification == "exact" or first.tolerance is not None
         self._has_waited = True
         while self._may_pack:
             try:

@@ -21,10 +21,12 @@ from node.features.tasks.commands.verdicts import (
     ChecksOption,
     DeadlineOption,
     QuestionsOption,
+    ToleranceOption,
     VotersOption,
     VotesOption,
     make_options,
     read_deadline,
+    tell_how_checked,
 )
 from node.text.amounts import tell_range
 
@@ -52,6 +54,7 @@ def plan(
     home: HomeOption = None,
     json: JsonOption = False,
     checks: ChecksOption = "all",
+    tolerance: ToleranceOption = None,
 ) -> None:
     """Preview the auction and cost of `task submit`, without submitting anything.
 
@@ -63,7 +66,8 @@ def plan(
     """
     duration_ms = read_deadline(deadline)
     size = 0 if file is None else find_files([file], None, 0, json)[0].stat().st_size
-    options = make_options({}, votes=votes, voters=voters or (), questions=questions, checks=checks)
+    parties = {"votes": votes, "voters": voters or (), "questions": questions}
+    options = make_options({}, **parties, checks=checks, tolerance=tolerance)
     with open_client(home, committee) as client:
         found = client.auctions.plan_tasks(capability, count, budget, duration_ms, options, size)
     show(found, json, lambda: _render(found))
@@ -85,7 +89,7 @@ def _render(plan: "TaskPlan") -> list[str]:
         operations = str(plan.operations_min)
     pairs: list[tuple[str, Any]] = [
         ("tasks", f"{plan.count} of {plan.capability}"),
-        ("results", f"{plan.verification}: {HOW_CHECKED[plan.verification]}"),
+        ("results", tell_how_checked(plan.verification, plan.checks.endswith("tolerance"))),
         ("auction", f"{plan.direction} {plan.kind}, one for each task and round"),
         *(("why" if number == 0 else "", line) for number, line in enumerate(plan.why)),
         ("bidders", len(plan.bidders)),
@@ -138,7 +142,7 @@ def _tell_total(plan: "TaskPlan") -> str:
 
     if plan.price is None:
         return "unknown"
-    fees = plan.count * (plan.check_fee or 0) // (1 if plan.checks == "all" else ONE_IN)
+    fees = plan.count * (plan.check_fee or 0) // (ONE_IN if plan.checks.startswith("spot") else 1)
     each = {plan.count * plan.price + paid * fees + plan.fees for paid in _count_paid(plan)}
     total = " to ".join(map(str, sorted(each)))
     if plan.kind == "draw":

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from node.commands.common import hint
-from node.features.tasks.commands.verdicts import HOW_CHECKED
+from node.features.tasks.commands.verdicts import tell_how_checked
 from node.text.amounts import tell_range
 from node.text.shell import repeat_command
 
@@ -30,8 +30,8 @@ def check_before_paying(
         return  # the submission says it, in its own words
     how = terms.options.get_verification() or plan.verification
     if how != "exact":
-        hint(f"results are {how}: {HOW_CHECKED[how]}", as_json)
-    for reason in ("too_few_judges", "too_few_voters"):
+        hint(f"results are {tell_how_checked(how, plan.checks.endswith('tolerance'))}", as_json)
+    for reason in ("too_few_judges", "too_few_voters", "too_few_to_compare"):
         if reason in plan.obstacles:
             problem = explain_reason(reason)
             raise Problem(

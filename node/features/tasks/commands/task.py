@@ -75,6 +75,7 @@ from node.features.tasks.commands.verdicts import (
     SkipOption,
     TaskArgument,
     Terms,
+    ToleranceOption,
     VerificationOption,
     VotersOption,
     VotesOption,
@@ -137,6 +138,7 @@ def submit(
     home: HomeOption = None,
     json: JsonOption = False,
     checks: ChecksOption = "all",
+    tolerance: ToleranceOption = None,
 ) -> None:
     """Submit one task per input file, or a graph: a job of dependent tasks.
 
@@ -161,7 +163,7 @@ def submit(
     how = {"verification": verification, "or_judged": or_judged, "audit_ppm": audit_ppm}
     parties = {"panel": panel, "votes": votes, "voters": voters or (), "questions": questions}
     pay = {"mechanism": mechanism, "pool": bonus_pool, "check_fee": check_fee}
-    options = make_options(times, **how, **parties, **pay, checks=checks)
+    options = make_options(times, **how, **parties, **pay, checks=checks, tolerance=tolerance)
     terms = Terms(capability, budget, read_deadline(deadline), options, funded_by, sealed)
     place = _Files(inputs or [], folder, skip, out, force)
     _run(terms, place, wait, committee if _is_named(context) else None, home, json)

@@ -35,6 +35,13 @@ HOW_CHECKED = {
 }
 """By verification."""
 
+
+def tell_how_checked(verification: str, has_tolerance: bool) -> str:
+    """The verification of a capability or task, with its meaning."""
+    within = "others run it again and compare within the tolerance; nobody is fined"
+    return f"{verification}: {within if has_tolerance else HOW_CHECKED[verification]}"
+
+
 TaskArgument = Annotated[
     str,
     typer.Argument(
@@ -123,6 +130,16 @@ ChecksOption = Annotated[
     typer.Option(
         metavar="WHICH",
         help="all: verifiers run every input again. spot: each runs one in 32, and a lie is fined.",
+    ),
+]
+ToleranceOption = Annotated[
+    float | None,
+    typer.Option(
+        min=0,
+        max=1,
+        metavar="SHARE",
+        help="Verifiers compare numbers within this relative tolerance, such as 1e-9, and nobody is"
+        " fined. [the capability's, if any]",
     ),
 ]
 OrJudgedOption = Annotated[

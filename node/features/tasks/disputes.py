@@ -1,0 +1,76 @@
+"""Reads from the log how the checks of a task with a tolerance went."""
+
+from contextlib import suppress
+
+import trio
+from msgspec.structs import replace
+
+from crdt.facts import NotReproduced, SpotChecked, TaskOpened
+from crdt.facts.samples import decode_item_set
+from crdt.facts.tasks import TOLERANCE_ONE
+from crdt.tasks import NOT_REPRODUCIBLE, TaskRow
+from identity.keys import compute_peer_id
+from node.agents.comparisons import compare_results, fetch_shown
+from node.ledger.history import read_task_facts
+from node.logger.lines import escape
+from node.place import Place
+from node.replication.blob_store import StoreFull
+from node.schemas.service import Task
+
+FETCH_SECONDS_MAX = 5.0
+"""The wait for a verifier's result, to say how it differs."""
+
+
+class Doubt:
+    """The result of a task that failed as not reproducible. `row` shows the task as if that result
+    had been accepted, and `items` are the numbers of the inputs that have no majority."""
+
+    def __init__(self, failed: TaskRow, fact: NotReproduced) -> None:
+        self.fact, self._failed = fact, failed
+        self.items = frozenset(decode_item_set(fact.items)).intersection(range(failed.items))
+        held = replace(failed, output=fact.output, output_bytes=fact.output_bytes)
+        self.row = replace(held, state="settled", reason="", holders=b"".join(fact.holders))
+
+    def view(self, number: int) -> TaskRow:
+        """The pack's row as it holds for one item: a confirmed item has its result."""
+        return self.row if self.is_confirmed(number) else self._failed
+
+    def is_confirmed(self, number: int) -> bool:
+        return self.fact.others_confirmed and number not in self.items
+
+    async def find_difference(self, place: Place, claimed: bytes | None) -> str:
+        """How a verifier's result for the example item differs from the executor's, `claimed`;
+        empty if that is not known."""
+        fact, tolerance = self.fact, await _read_tolerance(place, self.row)
+        shown = (fact.verifier, fact.found, fact.found_bytes, FETCH_SECONDS_MAX)
+        with suppress(StoreFull):
+            if claimed is not None and (found := await fetch_shown(place, *shown)) is not None:
+                given = (place, b"", claimed, found, tolerance or 0)
+                difference = await trio.to_thread.run_sync(compare_results, *given)
+                return escape(difference or "")
+        return ""
+
+
+async def read_doubt(place: Place, row: TaskRow) -> Doubt | None:
+    """The doubted result of a task; None unless it failed as not reproducible."""
+    if row.state != "failed" or row.reason != NOT_REPRODUCIBLE:
+        return None
+    found = await read_task_facts(place.node.ledger, place.id, row.task, NotReproduced)
+    return Doubt(row, found[0][1]) if found else None
+
+
+async def add_tolerance(place: Place, row: TaskRow, task: Task) -> Task:
+    """`task` with its tolerance and its outvoted agents, if it has a tolerance."""
+    if not row.spot_checks.endswith("tolerance"):
+        return task
+    rounds = await read_task_facts(place.node.ledger, place.id, row.task, SpotChecked)
+    keys = dict.fromkeys(key for _, fact in reversed(rounds) for key in fact.outvoted or ())
+    tolerance = await _read_tolerance(place, row)
+    share = None if tolerance is None else tolerance / TOLERANCE_ONE
+    return replace(task, tolerance=share, outvoted=tuple(map(compute_peer_id, keys)))
+
+
+async def _read_tolerance(place: Place, row: TaskRow) -> int | None:
+    """None if the ledger begins after the task's opening."""
+    opened = await read_task_facts(place.node.ledger, place.id, row.task, TaskOpened)
+    return (opened[0][1].terms.tolerance or 0) if opened else None

@@ -1,0 +1,92 @@
+"""Compares two results of one input within a tolerance, by the format of their bytes.
+
+It reads lists of files, values of `econode.values`, `.npy` files and UTF-8 text. Other bytes must
+be equal, and bytes that do not parse differ. Every node must come to the same verdict.
+"""
+
+import re
+from collections.abc import Iterator
+from itertools import zip_longest
+
+from econode import file_list, values
+from econode.values.tree import write_tree
+
+_NPY_MAGIC = b"\x93NUMPY"
+_NPY_TYPE = re.compile(rb"'descr': '(<[fc][0-9]{1,2})'")
+_NUMBER = re.compile(r"(?<![\w.])-?[0-9]++(\.[0-9]++)?+([eE][-+]?[0-9]++)?+(?!\w|\.[0-9])")
+_BETWEEN_NUMBERS = re.compile(r"[ \t,;]*")
+_SHOWN_CHARS = 40
+
+
+def find_difference(reference: bytes, other: bytes, tolerance: float) -> str | None:
+    """Describe where `other` differs from `reference` beyond the tolerance; None if nowhere."""
+    if reference == other:
+        return None
+    try:
+        if reference.startswith(file_list.LABEL):
+            files, reference = file_list.decode_with_files(reference)
+            other_files, other = file_list.decode_with_files(other)
+            if files != other_files:
+                return "the results name different files"
+        return None if reference == other else _compare_bodies(reference, other, tolerance)
+    except UnicodeDecodeError:
+        return "the bytes differ, and are neither text nor numbers in a known format"
+    except (file_list.InvalidFileList, values.InvalidValue) as error:
+        return f"one of the results cannot be read: {error}"
+
+
+def _compare_bodies(reference: bytes, other: bytes, tolerance: float) -> str | None:
+    if reference.startswith(values.LABEL):
+        return values.find_difference(reference, other, tolerance)
+    if reference.startswith(_NPY_MAGIC):
+        return _compare_arrays(reference, other, tolerance)
+    return _compare_texts(reference.decode(), other.decode(), tolerance)
+
+
+def _compare_arrays(reference: bytes, other: bytes, tolerance: float) -> str | None:
+    """The header of a `.npy` file gives its own length in 2 bytes, or in 4 from version 2 on."""
+    first = 10 if reference[6:7] == b"\1" else 12
+    end = first + int.from_bytes(reference[8:first], "little")
+    if reference[:end] != other[:end] or len(reference) != len(other):
+        return "the arrays have different types or shapes"
+    floats = _NPY_TYPE.search(reference, first, end)
+    if floats is None:
+        return "the arrays differ, and do not hold floats"
+    arrays = (write_tree(["array", floats[1].decode(), 0, x[end:]]) for x in (reference, other))
+    return values.find_difference(next(arrays), next(arrays), tolerance)
+
+
+def _compare_texts(reference: str, other: str, tolerance: float) -> str | None:
+    """Floats that follow each other on a line form a row, as those of a list do."""
+    row: list[float] = []
+    other_row: list[float] = []
+    pairs = zip_longest(_split(reference), _split(other), fillvalue=("", "", False))
+    for (text, number, is_float), (other_text, other_number, is_other_float) in pairs:
+        if text != other_text:
+            return _show_texts(text, other_text)
+        if not _BETWEEN_NUMBERS.fullmatch(text):
+            if found := values.compare_numbers(row, other_row, tolerance):
+                return found
+            row, other_row = [], []
+        if number and other_number and (is_float or is_other_float):
+            row.append(float(number))
+            other_row.append(float(other_number))
+        elif number != other_number:
+            return _show_texts(number, other_number)
+    return values.compare_numbers(row, other_row, tolerance)
+
+
+def _split(text: str) -> Iterator[tuple[str, str, bool]]:
+    """Each number with the text before it and whether it is a float; then the rest of the text."""
+    end = 0
+    for found in _NUMBER.finditer(text):
+        yield text[end : found.start()], found[0], found.lastindex is not None
+        end = found.end()
+    yield text[end:], "", False
+
+
+def _show_texts(first: str, second: str) -> str:
+    pairs = enumerate(zip(first, second, strict=False))
+    at = next((at for at, (a, b) in pairs if a != b), min(len(first), len(second)))
+    shown = slice(max(0, at - _SHOWN_CHARS // 2), at + _SHOWN_CHARS // 2)
+    return f"the text {first[shown]!r} against {second[shown]!r}"

@@ -1,0 +1,305 @@
+"""The rules of checks within a tolerance, from version 5 on. They never fine anybody.
+
+Stages and proofs are those of spot checks (`spot.py`). Ordered code sees only digests, so each
+verifier says which of its results differ from the executor's beyond the tolerance.
+
+1. A verifier whose proven result has another digest and is said to be close must show it. The
+   requester compares the two results. The executor does so if the requester refuses or is silent.
+2. Further verifiers run the items on which the executor has no majority.
+3. If more verifiers agree on another result, the task is auctioned again. If an item has no
+   majority at all, the task fails as not reproducible, and the runs are paid.
+"""
+
+from collections import Counter
+from collections.abc import Collection
+from dataclasses import dataclass
+
+from msgspec import UNSET
+from msgspec.structs import replace
+
+from crdt.facts import COMMON
+from crdt.facts.samples import (
+    ChecksAnswered,
+    Comparison,
+    ItemsDisputed,
+    NotReproduced,
+    SpotChecked,
+    decode_item_set,
+    encode_item_set,
+)
+from econode.pack_format import OUTPUT
+from protocols.economy import sampling
+from protocols.economy.books import Books, Part, compute_moves
+from protocols.economy.model import Refused, Task, get_result
+from protocols.economy.operations.samples import SampleOpening
+from protocols.economy.operations.tasks import AcceptWork
+from protocols.economy.sampling import Check, CheckState
+from protocols.economy.task_terms import compute_bonus, compute_check_fee, compute_runs_fee
+from protocols.economy.tasks import outputs, settlement, verification
+from protocols.economy.tasks.bidding import find_round
+from protocols.genesis import PPM
+
+COMPARING_PHASES = 2
+"""Fetching and comparing results may take so many times `delivery_phase_ms`."""
+
+_ANSWERED: dict[CheckState, tuple[CheckState, CheckState, CheckState]] = {
+    "close": ("agrees", "refused", "unheard"),
+    "refused": ("void", "false", "void"),
+    "unheard": ("agrees", "false", "agrees"),
+}
+"""The next state of a check that waits for an answer: if confirmed, if refused, after silence."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Tally:
+    """The votes on a task's items. `ayes`: by verifier, the items on which it agrees with the
+    executor. `doubted`: the items on which the executor has no majority. `wrong`: those of them on
+    which more verifiers agree with each other."""
+
+    ayes: dict[bytes, set[int]]
+    doubted: frozenset[int]
+    wrong: tuple[int, ...]
+
+
+# --- openings and answers ----------------------------------------------------------------------
+
+
+def list_run(task: Task, salt: bytes) -> list[int]:
+    """The numbers of the items that a verifier with this secret runs now, ascending."""
+    if task.spot.disputed:
+        return [number for number in decode_item_set(task.spot.rechecks) if number < task.items]
+    if task.terms.checks == "all_within_tolerance":
+        return list(range(task.items))
+    return sampling.list_sample(salt, task.items)
+
+
+def read_check(task: Task, signer: bytes, item: SampleOpening, sample: list[int]) -> Check:
+    """The verdict in a verifier's opening, whose paths the caller checks. Raises Refused."""
+    said, compared = item.comparison or Comparison(), item.compared
+    ran = set(sample).difference(decode_item_set(said.skipped))
+    differing = set(decode_item_set(said.differing))
+    if task.terms.items:
+        ran.add(task.items)  # every verifier checks the form of a pack's output
+    if compared and compared.item == task.terms.items:
+        differing = ran
+    is_other = bool(compared and sampling.is_contradiction(compared.found, compared.claimed))
+    state: CheckState = "differs" if differing else "close" if is_other else "agrees"
+    if differing and not (compared and is_other and compared.item in differing <= ran):
+        raise Refused("item_not_proven")
+    if compared and state == "close" and (compared.found[0], compared.claimed[0]) != (OUTPUT,) * 2:
+        raise Refused("item_not_proven")
+    group = compared.found if compared else b""
+    if said.near is not UNSET:
+        joined = [each for each in list_dissents(task) if each.party == said.near]
+        joined = [each for each in joined if compared and each.item == compared.item]
+        if state != "differs" or not joined:
+            raise Refused("item_not_proven")
+        group = joined[0].group
+    sets = encode_item_set(ran), encode_item_set(differing)
+    proven = (compared.item, compared.found) if compared else (0, b"")
+    return Check(signer, state, len(sample), *sets, *proven, said.found_bytes, group)
+
+
+def list_dissents(task: Task) -> list[Check]:
+    """The checks whose verifiers say that their proven item differs."""
+    return [each for each in task.spot.checks if each.state == "differs"]
+
+
+def list_asked(task: Task) -> list[Check]:
+    """The checks that wait for the requester's answer, or else for the executor's."""
+    waiting = [each for each in task.spot.checks if each.state in _ANSWERED]
+    return [each for each in waiting if each.state == "close"] or waiting
+
+
+def accept_work(books: Books, signer: bytes, item: AcceptWork) -> None:
+    """Take an answer about the checks of a task with a tolerance, or else a requester's answer
+    about a result. Raises Refused."""
+    task = find_round(books, item.task, item.round)
+    if not task.has_tolerance and item.refused is UNSET:
+        outputs.accept_work(books, signer, item)
+        return
+    is_awaited = task.has_tolerance and task.stage == "acceptance" and signer in task.waiting
+    if not is_awaited or item.paid_ppm != PPM:
+        raise Refused("not_asked")
+    task.answer_ppm = PPM
+    _note_answer(books, task, item.refused or ())
+    books.hear(task, signer)
+
+
+def _note_answer(books: Books, task: Task, refused: Collection[bytes] | None) -> None:
+    """`refused` are the verifiers whose results do not support their verdicts; None is silence."""
+    asked, party = list_asked(task), _choose_comparer(task)
+
+    def answer(check: Check) -> Check:
+        outcome = 2 if refused is None else check.party in refused
+        return replace(check, state=_ANSWERED[check.state][outcome]) if check in asked else check
+
+    task.spot.checks = tuple(map(answer, task.spot.checks))
+    named = tuple(sorted(each.party for each in asked if each.party in (refused or ())))
+    books.emit(
+        ChecksAnswered(
+            task=task.id, round=task.round, party=party, refused=named, silent=refused is None
+        )
+    )
+
+
+def _choose_comparer(task: Task) -> bytes:
+    assert task.executor is not None
+    return task.requester if list_asked(task)[0].state == "close" else task.executor
+
+
+# --- stages ------------------------------------------------------------------------------------
+
+
+def close_acceptance(books: Books, task: Task) -> None:
+    """The party that was asked to compare results has answered, or is silent."""
+    if task.answer_ppm is None:
+        _note_answer(books, task, None)
+    evaluate(books, task)
+
+
+def evaluate(books: Books, task: Task) -> None:
+    """No more openings or answers will come: ask for more of them, or settle."""
+    if asked := list_asked(task):
+        task.answer_ppm = None
+        time_ms = COMPARING_PHASES * books.parameters.delivery_phase_ms
+        books.enter_stage(task, "acceptance", (_choose_comparer(task),), time_ms)
+        items, due_ms = tuple(sorted({each.item for each in asked})), task.stage_deadline_ms
+        books.emit(ItemsDisputed(task=task.id, round=task.round, items=items, deadline_ms=due_ms))
+    elif task.spot.checks:
+        tally = _count_votes(task)
+        is_final = not tally.doubted or tally.wrong or task.spot.disputed
+        if is_final or not _recheck(books, task, tally):
+            _settle(books, task, tally)
+    elif not verification.draw_rest(books, task):
+        task.spot = sampling.Spot()
+        settlement.end_undecided(books, task)
+
+
+def _count_votes(task: Task) -> _Tally:
+    """A check that was refused leaves its items in doubt, but cannot outvote the executor: else a
+    requester could have a result for free by refusing honest checks."""
+    ayes: dict[bytes, set[int]] = {}
+    noes: dict[bytes, set[int]] = {}
+    for check in task.spot.checks:
+        ran = set(decode_item_set(check.ran))
+        is_void = check.state in ("void", "false")
+        against = ran - {task.items} if is_void else decode_item_set(check.differing)
+        noes.setdefault(check.party, set()).update(against)
+        ayes[check.party] = ayes.get(check.party, set()).union(ran) - noes[check.party]
+    agreeing = Counter(number for each in ayes.values() for number in each)
+    opposed = Counter(number for each in noes.values() for number in each)
+    groups: dict[tuple[int, bytes], set[bytes]] = {}
+    for check in list_dissents(task):
+        groups.setdefault((check.item, check.group), set()).add(check.party)
+    doubted = frozenset(number for number, count in opposed.items() if count > agreeing[number])
+    wrong = {number for (number, _), keys in groups.items() if len(keys) > 1 + agreeing[number]}
+    return _Tally(ayes, doubted, tuple(sorted(wrong)))
+
+
+def _list_doubters(task: Task, tally: _Tally) -> list[Check]:
+    """The checks that leave items in doubt. Dissents whose proven item is one of these come
+    first."""
+    doubters = (each for each in task.spot.checks if each.state != "agrees")
+    return sorted(doubters, key=lambda x: (x.item not in tally.doubted, x.state, x.item, x.party))
+
+
+def _recheck(books: Books, task: Task, tally: _Tally) -> bool:
+    """Have other verifiers run the doubted items; False when none is left. A verifier that has
+    dissented is asked again, to compare its result with that of the first dissent."""
+    doubters = _list_doubters(task, tally)
+    done = {doubters[0].party, *(each.party for each in doubters if each.state != "differs")}
+    known = [k for k, ayes in tally.ayes.items() if k not in done and not tally.doubted <= ayes]
+    fresh = verification.list_pool(books, task)[: max(0, task.draws_max - len(task.verifiers))]
+    able = [key for key in (*fresh, *known) if not books.is_banned(key)]
+    if not able:
+        return False
+    drawn = tuple(sorted(able[: sampling.WORKERS_DRAWN]))
+    task.spot.disputed = tuple(sorted({each.item for each in doubters}))
+    task.spot.rechecks = encode_item_set(tally.doubted)
+    for key in drawn:
+        task.works.pop(key, None)
+    books.emit(ItemsDisputed(task=task.id, round=task.round, items=task.spot.disputed))
+    verification.ask_verifiers(books, task, drawn, escalated=True)
+    return True
+
+
+# --- settlement --------------------------------------------------------------------------------
+
+
+def _settle(books: Books, task: Task, tally: _Tally) -> None:
+    """Pay the verifiers. An outvoted result is auctioned again only while the escrow pays for the
+    checks of another round, so chance results end soon."""
+    _pay_verifiers(books, task, tally)
+    fee = compute_check_fee(books.parameters, task.terms, task.budget)
+    round_fees = sampling.WORKERS_MAX * compute_runs_fee(task.terms, fee, task.items)
+    is_retried = bool(tally.wrong) and _count_spare(books, task) >= round_fees
+    if tally.doubted and not is_retried:
+        _announce_doubt(books, task, tally)
+    task.spot = sampling.Spot()
+    if is_retried:
+        settlement.fail_round(books, task, 0)
+    elif tally.doubted:
+        settlement.settle_unreproduced(books, task, is_outvoted=bool(tally.wrong))
+    else:
+        settlement.settle_undisputed(books, task, settlement.compute_verdict(books, task))
+
+
+def _count_spare(books: Books, task: Task) -> int:
+    """The credits in escrow beyond the budget and its bonus."""
+    return task.escrow - task.budget - compute_bonus(books.parameters, task.terms, task.budget)
+
+
+def _pay_verifiers(books: Books, task: Task, tally: _Tally) -> None:
+    """Each check is paid unless its verifier is outvoted. The fee of a false one burns."""
+    assert task.executor is not None
+    assert task.terms.checks
+    fee = compute_check_fee(books.parameters, task.terms, task.budget)
+    outvoted = {each.party for each in list_dissents(task) if each.item not in tally.doubted}
+    outvoted.update(key for key, ayes in tally.ayes.items() if ayes.intersection(tally.wrong))
+    checks = [each for each in task.spot.checks if each.party not in outvoted]
+    parts: list[Part] = []
+    for check in checks:
+        due = min(compute_runs_fee(task.terms, fee, check.runs), _count_spare(books, task))
+        task.escrow -= due
+        if check.state == "false":
+            parts.append((task.requester, "escrow", COMMON, "burned", due))
+        else:
+            parts.append((task.requester, "escrow", check.party, "free", due))
+    paid = [each for each in checks if each.state != "false"]
+    outvoted.update([task.executor] if tally.wrong else ())
+    books.emit(
+        SpotChecked(
+            task=task.id,
+            round=task.round,
+            checks=task.terms.checks,
+            verifiers=tuple(sorted({each.party for each in paid})),
+            runs=sum(each.runs for each in paid),
+            wrong=tally.wrong,
+            outvoted=tuple(sorted(outvoted)) or UNSET,
+            moves=compute_moves(*parts),
+        )
+    )
+
+
+def _announce_doubt(books: Books, task: Task, tally: _Tally) -> None:
+    result, first = get_result(task), _list_doubters(task, tally)[0]
+    assert result is not None
+    assert task.executor is not None
+    is_whole = task.terms.checks == "all_within_tolerance" and task.items not in tally.doubted
+    books.emit(
+        NotReproduced(
+            task=task.id,
+            round=task.round,
+            executor=task.executor,
+            output=result[0],
+            output_bytes=result[1],
+            holders=task.holders,
+            items=encode_item_set(tally.doubted),
+            others_confirmed=is_whole and not tally.wrong,
+            verifier=first.party,
+            item=first.item,
+            found=first.found,
+            found_bytes=first.found_bytes,
+        )
+    )
