@@ -47,7 +47,7 @@ def prove(
 
 KINDS: Mapping[str, Sequence[str]] = {
     "halt": ("market_halted",),
-    "result": ("answers_counted", "task_ended"),
+    "result": ("answers_counted", "spot_checked", "task_ended"),
 }
 """Of what is asked about: the kinds of facts that are proven, where not all are."""
 
@@ -68,7 +68,7 @@ def prove_about(path: Path, network: bytes, committee: bytes, about: str, id_: s
                 case "evidence":
                     return encode_bundle(reader.prove_slash(network, bytes.fromhex(id_)))
             subject, is_item, _ = id_.partition(".")
-            kinds = ("accepted", "task_ended") if is_item else KINDS.get(about, ())
+            kinds = ("spot_checked", "accepted", "task_ended") if is_item else KINDS.get(about, ())
             return encode_bundle(reader.prove_subject(network, bytes.fromhex(subject), kinds))
         except Problem:
             raise

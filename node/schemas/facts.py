@@ -30,7 +30,7 @@ PEER_FIELDS = frozenset(
         *("verifiers", "executor", "rater", "holders", "offender", "source", "target"),
         *("opener", "silent", "members", "joined", "left", "expelled", "orderers", "invited"),
         *("sponsor", "holder", "member", "successor", "reporters", "winners", "agreeing", "reader"),
-        *("first_agent", "next_agent"),
+        *("first_agent", "next_agent", "verifier", "near", "refused", "outvoted"),
     }
 )
 """Fields of facts that hold keys; every other field of bytes holds a digest."""

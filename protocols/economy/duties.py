@@ -22,7 +22,7 @@ _DUTIES: dict[Stage, DutyKind] = {
     "acceptance": "accept",
     "asking": "ask",
 }
-_READING: tuple[DutyKind, ...] = ("work", "judge")
+_READING: tuple[DutyKind, ...] = ("work", "judge", "sample")
 """What nobody can do who cannot read the input."""
 _DUTIES_BY_MODE: dict[Verification, dict[DutyKind, DutyKind]] = {
     "judged": {"work": "judge", "reveal_work": "reveal_score"},

@@ -9,11 +9,12 @@ from crdt import facts
 from crdt.facts.samples import Comparison, decode_item_set, encode_item_set
 from crdt.tasks import NOT_REPRODUCIBLE
 from identity.errors import InvalidSchema
+from identity.sealing import BOX_BYTES
 from protocols.agents import spot
 from protocols.agents.answering import select_offerable
 from protocols.economy.operations.operation import Offer, RevealWork
 from protocols.economy.operations.samples import OpenSamples
-from protocols.economy.operations.tasks import AcceptWork
+from protocols.economy.operations.tasks import AcceptWork, GiveKeys, TaskKey
 from protocols.economy.semantics import check_operation
 from protocols.economy.tasks.tolerance import list_asked, list_dissents
 from tests.economy.spot_town import SpotTown, make_leaf
@@ -173,6 +174,17 @@ def test_an_output_that_is_not_delivered_burns_nothing():
     town.gone.add("w1")
     town.until(wait_ms=2_000)
     assert (town.outcomes(), town.burned()) == (["settled"], 0)
+
+
+def test_a_buyer_that_keeps_the_key_from_the_verifiers_pays_the_executor():
+    town = CloseTown()
+    town.buy(1, sealed=True)
+    town.until(facts.Awarded)
+    key = TaskKey(town.of(facts.TaskOpened)[0].task, 1, town.keys["w1"], bytes(BOX_BYTES))
+    town.run(town.sign("alice", GiveKeys((key,))))
+    town.until(wait_ms=2_000)
+    assert (town.outcomes(), town.of(facts.Paused), town.ran) == (["failed"], [], {})
+    assert town.gain("w1") == town.of(facts.Awarded)[0].price
 
 
 def test_a_capability_with_a_tolerance_takes_no_task_without_one():

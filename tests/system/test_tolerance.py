@@ -65,7 +65,9 @@ def test_results_that_drift_are_accepted_and_name_their_checks(market, buyer, se
     result = buyer.run("root", "9", sealed=sealed)
     assert (float(result), result.checks) == (pytest.approx(3), "all_within_tolerance")
     assert (buyer.task(result.task)["tolerance"], result.outvoted) == (1e-9, ())
-    assert "all_within_tolerance" in str(buyer.prove("result", result.task)["facts"])
+    genesis = market.nodes[0].home.path / "genesis.json"
+    proven = econode.check_proof(buyer.prove("result", result.task), genesis)
+    assert "all_within_tolerance" in [fact.get("checks") for fact in proven["facts"]]
 
 
 def test_a_buyer_may_name_a_tolerance_for_an_exact_capability(buyer):

@@ -27,7 +27,7 @@ class Rounds:
             return
         if isinstance(fact, Unsold):
             self._check_unsold(fact, job)
-        elif fact.outcome == "failed" and job.rejection is None:
+        elif fact.outcome == "failed" and not job.is_decided:
             self._check_failure(fact, job)
 
     def _check_unsold(self, fact: Unsold, job: Job) -> None:

@@ -155,8 +155,7 @@ def submit(
       econode task submit --capability mood --input letter.txt --votes 5 --wait
     """
     if graph is not None:
-        submit_graph(context, graph, wait, out, force, committee, home, json)
-        return
+        return submit_graph(context, graph, wait, out, force, committee, home, json)
     if capability is None:
         raise typer.BadParameter("give --capability NAME, or --graph FILE, to say what to run")
     times = {"lease": lease, "grace": grace, "heartbeat": heartbeat, "accept": answer_within}
