@@ -5,6 +5,8 @@ Nothing is kept that a restart could lose: a sample follows from the agent's key
 
 import logging
 from collections.abc import Callable, Sequence
+from copy import copy
+from dataclasses import replace
 from functools import partial
 
 import trio
@@ -35,6 +37,7 @@ from protocols.agents.plan import Failure, Planner
 from protocols.agents.spot import Finding, RunName, Sample, find_form_leaf, name_run
 from protocols.economy.model import Duty, Task
 from protocols.economy.tasks.spot import make_claimed_leaf
+from protocols.economy.tasks.tolerance import list_run
 
 logger = logging.getLogger("econode.agent")
 
@@ -77,9 +80,11 @@ class SpotChecker:
             keep = partial(self._keep, name_run(task))
             if given_up is not None and duty.kind == "sample":
                 keep(duty, given_up)
+            elif task.has_tolerance:  # a copy: the round may end while results are compared
+                seen = replace(task, spot=copy(task.spot), works=dict(task.works))
+                self._runs.start(nursery, duty, partial(self._check_within_tolerance, seen), keep)
             else:
-                check = self._check_within_tolerance if task.has_tolerance else self._check
-                self._runs.start(nursery, duty, partial(check, task), keep)
+                self._runs.start(nursery, duty, partial(self._check, task), keep)
 
     def _is_unfinished(self, duty: Duty) -> bool:
         state = self._place.chain.state
@@ -131,7 +136,7 @@ class SpotChecker:
                 return Sample((), refused=await comparer.list_refused()), False
             if isinstance(known := self.samples.get(name), Sample):
                 return await self._compare(task, duty, known, self._results[name]), False
-            numbers = self._planner.list_sampled(self._place.chain.state, duty)
+            numbers = list_run(task, self._planner.derive_spot_salt(task))
             items = await self._fetch_items(duty) if numbers else []
             chosen = [items[number] if items else b"" for number in numbers]
             results = await self._run(duty, chosen) if items else [_NO_RESULT] * len(chosen)

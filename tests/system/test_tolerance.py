@@ -1,7 +1,10 @@
 """A function with a tolerance on real nodes: results that drift, a wrong node, and a coin."""
 
 import random
+import subprocess
+import sys
 from contextlib import ExitStack
+from pathlib import Path
 
 import pytest
 
@@ -112,6 +115,19 @@ def test_the_other_items_of_a_coins_pack_keep_their_results(market, buyer):
     assert [(x.input, x.outcome.disputed, "." in x.outcome.task) for x in failed] == [
         ("coin", True, True)
     ]
+
+
+def test_a_served_command_declares_a_tolerance_and_needs_a_second_seller(market, buyer):
+    words = ("serve", "--command", "cat", "--name", "echo", "--tolerance", "1e-6")
+    home = ("--home", str(market.nodes[1].home.path))
+    with subprocess.Popen([Path(sys.executable).with_name("econode"), *words, *home]) as serving:
+        try:
+            offered = market.nodes[0].client.capabilities
+            wait_until(lambda: "echo" in [x.name for x in offered().capabilities], "the offer")
+            with pytest.raises(econode.Refused, match="needs two agents"):
+                buyer.run("echo", "1.0")
+        finally:
+            serving.terminate()
 
 
 def test_the_plan_says_that_the_checks_do_not_deter(market):

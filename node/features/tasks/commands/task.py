@@ -142,10 +142,9 @@ def submit(
 ) -> None:
     """Submit one task per input file, or a graph: a job of dependent tasks.
 
-    With --wait, waits for all results, prints the result of a single task, and exits with 1 if a
-    task failed. With --funded-by as well (paying from another committee's ledger), also waits for
-    the unspent credits to return. Without --funded-by, repeating an interrupted command resumes its
-    batch and pays for no task twice.
+    With --wait, waits for all results, prints that of a single task, and exits with 1 if a task
+    failed; with --funded-by (paying from another committee), also waits for the unspent credits.
+    Without --funded-by, repeating an interrupted command resumes its batch and pays nothing twice.
 
     \b
     Example:
@@ -155,7 +154,8 @@ def submit(
       econode task submit --capability mood --input letter.txt --votes 5 --wait
     """
     if graph is not None:
-        return submit_graph(context, graph, wait, out, force, committee, home, json)
+        submit_graph(context, graph, wait, out, force, committee, home, json)
+        return
     if capability is None:
         raise typer.BadParameter("give --capability NAME, or --graph FILE, to say what to run")
     times = {"lease": lease, "grace": grace, "heartbeat": heartbeat, "accept": answer_within}
