@@ -46,6 +46,7 @@ nav:
       - Buy and sell work:
           - packs.md
           - needs.md
+          - tolerance.md
           - scripts.md
           - graphs.md
           - ask.md

@@ -54,6 +54,7 @@ SECTIONS = {
         "econode.TaskFailed",
         "econode.InputRejected",
         "econode.FunctionFailed",
+        "econode.NotReproducible",
         "econode.GraphFailed",
         "econode.ActorFailed",
         "econode.LeaseLost",

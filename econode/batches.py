@@ -34,9 +34,10 @@ request holds them."""
 MUST_WAIT = "must-wait"
 TOO_MUCH = (
     *("insufficient-credits", "too-dear", "limit-reached"),
-    *("not-offered", "too-few-verifiers", "bonds-too-small-to-sample"),
+    *("not-offered", "too-few-verifiers", "too-few-to-compare", "bonds-too-small-to-sample"),
 )
 """Refusals of a pack that smaller tasks may not meet. Each says that nothing was opened."""
+_ABSENT = ("not-offered", "too-few-verifiers", "too-few-judges", "too-few-to-compare")
 AWAY_S_MAX, AWAY_RETRY_S = 120.0, 5.0
 """How long a batch that has begun waits for sellers that withdrew, and how often it tries again."""
 _ABSENT = (

@@ -197,6 +197,7 @@ def capability(
     sample: bytes = SAMPLE,
     limits: Mapping[str, float] | None = None,
     buyers: Sequence[str] | None = None,
+    tolerance: float | None = None,
 ) -> Any:
     """Decorate a function so that it can be offered to the network as paid work.
 
@@ -228,6 +229,9 @@ def capability(
         limits: Limits per task: `wall_s` in seconds, `input_bytes_max` and `output_bytes_max` in
             bytes. Default: the node's `[limits]` configuration.
         buyers: The PeerIds of the only accounts whose tasks are run or checked. Default: all.
+        tolerance: By how much numbers in two results may differ, relative to their size, such as
+            `1e-9`. Other agents then run a task again and compare, and nobody is fined. Default:
+            none.
 
     Returns:
         A `Capability`, or a decorator that makes one if `function` is omitted.
@@ -247,6 +251,7 @@ def capability(
     terms |= {
         "verification": verification,
         "answers": answers,
+        "tolerance": tolerance,
         "limits": dict(limits) if limits else None,
     }
     if buyers is not None:  # older nodes refuse the field

@@ -85,6 +85,9 @@ class Terms(TypedDict, total=False):
         needs: What a machine must have free to run or check the task, such as `{"memory": "4GB",
             "cores": 2, "gpus": 1, "labels": ["eu"]}`. Default: nothing.
         avoid: The PeerIds of up to 16 accounts that neither run nor check the task. Default: none.
+        tolerance: By how much numbers in two results may differ, relative to their size, such as
+            `1e-9`; 0 means equal. With a tolerance nobody is fined, and a result without a majority
+            raises `NotReproducible`. Default: the capability's, if it declares one.
     """
 
     budget: int | None
@@ -111,6 +114,7 @@ class Terms(TypedDict, total=False):
     checks: Literal["all", "spot"]
     needs: Mapping[str, int | str | Sequence[str]]
     avoid: Sequence[str]
+    tolerance: float | None
 
 
 def name_limits(budget: int | None, seconds: float | None) -> dict[str, int]:
@@ -332,6 +336,9 @@ async def _listen(
             match fact["kind"]:
                 case "spot_checked":
                     opened.checks = fact["checks"]
+                    opened.note_outvoted(fact.get("outvoted") or ())
+                case "not_reproduced":
+                    opened.is_disputed = True
                 case "judged":
                     opened.checks = "judged"
                 case "work_answered":

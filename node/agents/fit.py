@@ -34,13 +34,15 @@ def find_misfit(books: Books, capability: bytes, buyer: bytes, terms: TaskTerms)
     """Why the sellers' `buyers`, or the task's needs and avoided accounts, leave too few agents;
     None if they do not."""
     asked, way = (books, capability, buyer, terms), terms.verification
-    is_narrowed = bool(terms.needs or terms.avoid)
+    offered, is_narrowed = way, bool(terms.needs or terms.avoid)
     if not is_narrowed and way != "exact" and count_eligible(*asked, 1):
         return None
+    if terms.has_tolerance:  # nobody is fined, so any two agents will do
+        way = "accepted"
     if way == "exact" and books.has_verifiers(capability, buyer, terms):
         return None
-    offering = [key for key in books.list_eligible(capability, b"", way) if key != buyer]
-    serving = books.select_eligible(offering, capability, buyer, way)
+    offering = [key for key in books.list_eligible(capability, b"", offered) if key != buyer]
+    serving = books.select_eligible(offering, capability, buyer, offered)
     able = books.select_able(serving, capability, terms)
     if offering and not serving:
         return _refuse_unserved(f"none of the {len(offering)} agents that offer this work serves")

@@ -21,6 +21,7 @@ from node.logger.lines import about
 from node.machine.beat import await_beat
 from node.machine.gpus import list_gpus
 from node.scripts.forms import FUELLED
+from node.text.tolerances import encode_tolerance
 from node.work.admission import Admission, read_resources
 from node.work.executor import Executor, Limits
 from protocols.agents.samples import Sample
@@ -126,7 +127,8 @@ class Offers:
         return tuple(
             OfferedCapability(
                 *(s.id, s.name, s.version, s.verification, s.form or msgspec.UNSET),
-                packs=s.verification in PACKED or msgspec.UNSET,
+                packs=s.verification in PACKED or s.tolerance is not None or msgspec.UNSET,
+                tolerance=encode_tolerance(s.tolerance),
             )
             for s in self._specs.values()
             if self._is_sound(s.id, look)

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import msgspec
 
+from econode.function_call import TOLERANCE
 from node import file_stats
 from node.home.buyers import read_buyers
 from node.home.config import Capability
@@ -50,6 +51,7 @@ NATIVE = Capability(
     kind="python",
     target=native.TARGET,
     verification="judged",
+    tolerance=TOLERANCE,
     specification=native.SPECIFICATION,
     price_per_second=1,
 )

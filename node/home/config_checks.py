@@ -177,18 +177,26 @@ def _check_trades(name: str, items: Sequence[Want | Sell], place: Place) -> None
 
 def _check_capability(item: Capability, number: int, place: Place) -> None:
     """As the node makes it when it starts, so that both say the same."""
-    from node.home.capability import InvalidCapability, check_answers, make_judge, make_spec
+    from node.home.capability import (
+        InvalidCapability,
+        check_answers,
+        check_tolerance,
+        make_judge,
+        make_spec,
+    )
 
     if item.target == native.TARGET:
         _check_native(item, number, place)
     key, form = "answers", '"yes,no", "number", "text", or nothing without votes'
     try:
         check_answers(item.name, item.verification, item.answers)
+        key, form = "tolerance", "a number from 0 to 1, and leave out verification"
+        check_tolerance(item.name, item.verification, item.tolerance)
         key, form = "target", _FORMS[item.kind]
         spec = make_spec(item)
         key, form = "judge", " or ".join(_FORMS.values())
         judge = make_judge(item, spec)
-        if judge is None and item.verification == "judged" and item.target != native.TARGET:
+        if judge is None and item.verification == "judged" and item.tolerance is None:
             raise InvalidCapability(
                 f"capability {item.name}: judged needs a judge: for this kind of verification, set"
                 " `judge` to a program that scores other nodes' results"
@@ -203,13 +211,13 @@ def _check_capability(item: Capability, number: int, place: Place) -> None:
 
 
 def _check_native(item: Capability, number: int, place: Place) -> None:
-    if item.verification != "judged":
+    if item.tolerance is None:
         raise Problem(
             "invalid-config",
-            f"capability {item.name}: expected verification judged, got {item.verification}. Native"
-            " code can read clocks and randomness, so a buyer could have honest nodes fined",
+            f"capability {item.name} needs a tolerance. Native code can read clocks and randomness,"
+            " so without one a buyer could have honest nodes fined",
             where=place(("capability", number, "target")),
-            remedy='set verification = "judged"',
+            remedy='set verification = "judged" and tolerance = 1e-9',
         )
     if item.buyers is None:
         raise Problem(

@@ -73,9 +73,9 @@ def choose_pack_size(
     able = books.select_able(eligible, opened.capability, replace(terms, items=PACK_ITEMS_MIN))
     able = [key for key in able if not books.agents[key].paused]
     is_checked = sum(map(state.committee.is_member, able)) >= books.agreeing_min
-    if terms.checks == "spot_by_workers":
+    if terms.checks == "spot_by_workers" or terms.has_tolerance:
         is_checked = len(able) > 1
-    if not able or (terms.verification == "exact" and not is_checked):
+    if not able or (terms.verification != "accepted" and not is_checked):
         return PackSize(1, 0, "too few agents run packs")
     held = {
         key: min(books.agents[key].slots.get(opened.capability, 1), books.count_awards_max(key))

@@ -5,13 +5,12 @@ from contextlib import suppress
 from dataclasses import replace
 
 import pytest
-
-from econode import numeric_profile
 from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace as change
 from typer.testing import CliRunner
 
+from econode import numeric_profile
 from econode.calling import RunFailed
 from identity.keys import PrivateKey, compute_peer_id
 from node.commands.config import app

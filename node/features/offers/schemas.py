@@ -8,6 +8,7 @@ import msgspec
 from crdt.facts.tasks import Verification
 from identity.schema import U63_MAX
 from node.schemas.answer import Answer
+from node.schemas.task_options import Tolerance
 
 JOBS_MAX = 256
 _NAME = r"^[a-z0-9](?:[a-z0-9._-]{0,62}[a-z0-9])?$"
@@ -46,6 +47,7 @@ class OfferRequest(Answer, frozen=True, forbid_unknown_fields=True, omit_default
     in config.toml. `price`: credits for each task; None: the price from [agent] in config.toml.
     `jobs`: the number of concurrent requests. The node cancels a run by closing its connection.
     `buyers`: the PeerIds of the only accounts whose tasks are run or checked; None: all.
+    `tolerance`: as in config.toml; the capability is then `judged`, and needs no judge.
     """
 
     name: Annotated[str, msgspec.Meta(pattern=_NAME)]
@@ -61,6 +63,7 @@ class OfferRequest(Answer, frozen=True, forbid_unknown_fields=True, omit_default
     limits: OfferLimits | None = None
     sample: OfferSample | None = None
     buyers: Annotated[tuple[str, ...], msgspec.Meta(min_length=1, max_length=64)] | None = None
+    tolerance: Tolerance | None = None
 
 
 class Offer(Answer, frozen=True):
@@ -90,6 +93,7 @@ class Offer(Answer, frozen=True):
     limits: OfferLimits = OfferLimits()
     on_trial: bool = False
     warning: str = ""
+    tolerance: float | None = None
 
 
 class Offers(Answer, frozen=True):

@@ -4,20 +4,24 @@ capability's id.
 A name belongs to nobody: any agent may offer something else under it, by mistake or on purpose. So
 a name means what most agents offer by it; for another capability, give the version or the id.
 
-No seller can turn checks off. Built-in capabilities count only as `exact` (`native`: as `judged`),
-a minority's other description of an id is ignored, and what enough members verify comes before what
-is unchecked.
+No seller can turn checks off. Built-in capabilities count only as `exact` (`native`: with its own
+tolerance), a minority's other description of an id is ignored, and what enough members verify comes
+before what is unchecked.
 """
 
 import re
 from collections import Counter
 from dataclasses import dataclass
 
+from msgspec import UNSET
+
 from crdt.facts import OfferedCapability, Verification
+from crdt.facts.tasks import TOLERANCE_ONE
 from crdt.facts.votes import AnswerForm
 from node.home.built_in import BUILT_IN, NATIVE
 from node.home.capability import make_spec
 from node.problem import Problem
+from node.text.tolerances import encode_tolerance
 from protocols.economy.state import EconomyState
 
 _BUILT_IN_IDS = frozenset(make_spec(item).id for item in BUILT_IN.values())
@@ -38,6 +42,8 @@ class Chosen:
     note: str = ""
     form: AnswerForm | None = None
     """What answers it gives, where agents vote."""
+    tolerance: float | None = None
+    """The tolerance that it declares, if any."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +75,8 @@ def choose_capability(
             f"({item.verification}), id {item.id.hex()}, which {len(best.agents)} agents offer; "
             "name another by its id: `econode market prices --json`"
         )
-    return Chosen(item.id, item.verification, note, item.answers or None)
+    tolerance = None if item.tolerance is UNSET else item.tolerance / TOLERANCE_ONE
+    return Chosen(item.id, item.verification, note, item.answers or None, tolerance)
 
 
 def list_names(state: EconomyState) -> dict[bytes, str]:
@@ -125,10 +132,10 @@ def _is_verifiable(state: EconomyState, claim: _Claim, buyer: bytes) -> bool:
 
 def _is_rightly_verified(item: OfferedCapability) -> bool:
     if item.name in BUILT_IN or item.id in _BUILT_IN_IDS:
-        return item.verification == "exact"
+        return item.way == "exact"
     is_named_so = item.name == NATIVE.name and _NATIVE_VERSION.fullmatch(item.version)
     is_native = is_named_so or item.id == _NATIVE_ID
-    return not is_native or item.verification == NATIVE.verification
+    return not is_native or item.tolerance == encode_tolerance(NATIVE.tolerance)
 
 
 def _explain_absence(state: EconomyState, named: str, verification: Verification | None) -> Problem:

@@ -19,7 +19,8 @@ from functools import partial
 from itertools import islice
 from typing import Literal, cast
 
-from crdt.facts import OfferedQuote, TaskTerms, Verification
+from crdt.facts import OfferedQuote, TaskTerms
+from crdt.facts.tasks import Way
 from crdt.reputation import compute_weight
 from econode.pack_format import compute_item_bytes
 from protocols.auction.commit_reveal import compute_draw
@@ -90,7 +91,7 @@ def fits(task: Task, seller: Seller, bond: int) -> bool:
     """Whether a seller with this bond may be asked for the task; see `sellers.Fits`. Agents that
     are ruled out by their keys are in `_list_barred`."""
     return (
-        seller.offered.verification == task.terms.verification
+        seller.offered.way == task.terms.way
         and bool(seller.offered.packs or not task.terms.items)
         and bond >= task.bond_min
         and (seller.quote is None or compute_quote(task, seller.quote) <= task.budget)
@@ -251,7 +252,7 @@ def count_eligible(
 ) -> int:
     """How many of `Books.list_eligible` have at least `bond_min` and can run a task with such
     terms; counted up to `count_max`."""
-    fit = partial(_offers, terms.verification, bond_min, bool(terms.items))
+    fit = partial(_offers, terms.way, bond_min, bool(terms.items))
     barred = (requester, *(terms.avoid or ()))
     found = books.get_sellers().find(capability, ELIGIBLE, fit, barred, requester, terms.needs)
     return len(list(islice(found, count_max)))
@@ -264,7 +265,7 @@ def draw_shortlist(
     `barred` ones. Paused agents fill a drawn list only where the others are too few."""
     sellers, capability = books.get_sellers(), task.capability
     fit, barred = (
-        partial(_offers, task.terms.verification, 0, task.items > 1),
+        partial(_offers, task.terms.way, 0, task.items > 1),
         _list_ruled_out(task).union(barred),
     )
     asked = (task.requester, task.terms.needs)
@@ -278,10 +279,10 @@ def draw_shortlist(
 
 
 def _offers(
-    verification: Verification | None, bond_min: int, packs: bool, seller: Seller, bond: int
+    verification: Way | None, bond_min: int, packs: bool, seller: Seller, bond: int
 ) -> bool:
     is_able = bool(seller.offered.packs or not packs)
-    return is_able and verification in (None, seller.offered.verification) and bond >= bond_min
+    return is_able and verification in (None, seller.offered.way) and bond >= bond_min
 
 
 def count_room(books: Books, key: bytes, capability: bytes) -> int:

@@ -57,6 +57,7 @@ def choose_errand_terms(party: "Party", errand: Errand, capability: bytes) -> Ta
     terms = replace(terms, items=errand.items) if errand.items > 1 else terms
     terms = replace(terms, checks="spot") if errand.is_spot else terms
     terms = replace(terms, needs=errand.needs, avoid=errand.avoid, files=errand.files)
+    terms = terms if errand.tolerance is None else replace(terms, tolerance=errand.tolerance)
     if plan.is_plain:
         return terms
     blob = make_input(errand.number)

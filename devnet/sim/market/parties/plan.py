@@ -78,6 +78,7 @@ class Errand(msgspec.Struct, frozen=True):
     needs: Needs | msgspec.UnsetType = msgspec.UNSET
     avoid: tuple[bytes, ...] | msgspec.UnsetType = msgspec.UNSET
     files: tuple[FileRef, ...] | msgspec.UnsetType = msgspec.UNSET
+    tolerance: int | None = None
 
 
 class Trader(msgspec.Struct, frozen=True):

@@ -259,8 +259,8 @@ def _read(path: Path | str) -> bytes:
 
 
 def _save(written: Mapping[str, bytes | Path], label: str, out: Path | None, force: bool) -> None:
-    """Write a program's files below `out`, and nowhere else. They are paid: where one cannot take its
-    place, all go into a new folder named `label`."""
+    """Write a program's files below `out`, and nowhere else. They are paid: where one cannot take
+    its place, all go into a new folder named `label`."""
     from node.text.outputs import OutputFolder
 
     if out is None:

@@ -77,6 +77,7 @@ from node.features.tasks.commands.verdicts import (
     SkipOption,
     TaskArgument,
     Terms,
+    ToleranceOption,
     VerificationOption,
     VotersOption,
     VotesOption,
@@ -142,13 +143,13 @@ def submit(
     checks: ChecksOption = "all",
     needs: NeedsOption = None,
     avoid: AvoidOption = None,
+    tolerance: ToleranceOption = None,
 ) -> None:
     """Submit one task per input file, or a graph: a job of dependent tasks.
 
-    With --wait, waits for all results, prints the result of a single task, and exits with 1 if a
-    task failed. With --funded-by as well (paying from another committee's ledger), also waits for
-    the unspent credits to return. Without --funded-by, repeating an interrupted command resumes its
-    batch and pays for no task twice.
+    With --wait, waits for all results, prints that of a single task, and exits with 1 if a task
+    failed; with --funded-by (paying from another committee), also waits for the unspent credits.
+    Without --funded-by, repeating an interrupted command resumes its batch and pays nothing twice.
 
     \b
     Example:
@@ -166,7 +167,9 @@ def submit(
     how = {"verification": verification, "or_judged": or_judged, "audit_ppm": audit_ppm}
     parties = {"panel": panel, "votes": votes, "voters": voters or (), "questions": questions}
     pay = {"mechanism": mechanism, "pool": bonus_pool, "check_fee": check_fee}
-    options = make_options(times, **how, **parties, **pay, checks=checks, **read_fit(needs, avoid))
+    options = make_options(
+        times, **how, **parties, **pay, checks=checks, tolerance=tolerance, **read_fit(needs, avoid)
+    )
     terms = Terms(capability, budget, read_deadline(deadline), options, funded_by, sealed)
     place = _Files(inputs or [], folder, skip, out, force)
     _run(terms, place, wait, committee if _is_named(context) else None, home, json)
