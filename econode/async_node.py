@@ -927,3 +927,5 @@ class AsyncNode:
         """
         answer: Document = await self._caller.ask_json(method, path, params, body=body, key=key)
         return answer
+
+    from econode.files import files

@@ -3,7 +3,7 @@ available credits allow."""
 
 import time
 from collections import deque
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import islice
 from typing import Any, Generic, NamedTuple, TypeVar
@@ -11,6 +11,9 @@ from typing import Any, Generic, NamedTuple, TypeVar
 from econode.blobs import put_all
 from econode.caller import Caller
 from econode.errors import Error, Refused
+from econode.file_calls import find_files
+from econode.file_list import FILES_MAX
+from econode.files import FileCalls
 from econode.pack_format import PACK_BYTES_MAX, encode_items
 from econode.packing import Room
 
@@ -114,7 +117,9 @@ class Feeder(Generic[T]):
         sealed: bool,
         key: str | None,
         anywhere: bool = False,
+        params: Mapping[str, object] | None = None,
     ) -> None:
+        self._calls = FileCalls(caller, capability, params, sealed)
         self._caller, self._capability, self._read = caller, capability, read
         self._request, self._sealed, self._key = request, sealed, key
         self._params = {"anywhere": "true"} if anywhere else None
@@ -195,7 +200,9 @@ class Feeder(Generic[T]):
         while len(good) + len(faulty) < room.tasks and sum(map(len, contents)) < REQUEST_BYTES_MAX:
             if not self._again and (self._is_read or (good and time.monotonic() > until_s)):
                 break
-            inputs = self._again.popleft() if self._again else self._take(room, until_s, faulty)
+            inputs = (
+                self._again.popleft() if self._again else await self._take(room, until_s, faulty)
+            )
             if inputs:
                 items = [each.data for each in inputs]
                 contents.append(items[0] if len(items) == 1 else encode_items(items))
@@ -208,28 +215,32 @@ class Feeder(Generic[T]):
         self._stored += good
         return faulty
 
-    def _take(self, room: Room, until_s: float, faulty: list[Parcel[T]]) -> list[Item[T]]:
+    async def _take(self, room: Room, until_s: float, faulty: list[Parcel[T]]) -> list[Item[T]]:
         """Read the inputs of one task. One that does not fit into the pack gets the next task."""
         inputs: list[Item[T]] = []
         size, end = 0, self.count + room.items
+        named: set[tuple[bytes, int]] = set()
         for number, given in islice(self._coming, room.items):
             self.count = number + 1
             try:
-                item = Item(number, given, self._read_checked(given))
+                item = Item(number, given, await self._read_checked(given))
             except (OSError, TypeError, ValueError, Refused) as fault:
                 faulty.append(Parcel([Item(number, given, b"")], fault=fault))
                 continue
-            if (size := size + len(item.data)) > PACK_BYTES_MAX and inputs:
+            known, size = len(named), size + len(item.data)
+            named.update(file[:2] for file in find_files(item.data))
+            if (size > PACK_BYTES_MAX or len(named) > FILES_MAX) and inputs:
                 self._again.append([item])
                 return inputs
             inputs.append(item)
-            if size > PACK_BYTES_MAX or time.monotonic() > until_s:
+            is_full = 2 * len(named) - known > FILES_MAX  # if the next adds as many files
+            if size > PACK_BYTES_MAX or is_full or time.monotonic() > until_s:
                 return inputs
         self._is_read = self.count < end
         return inputs
 
-    def _read_checked(self, given: T) -> bytes:
-        data = self._read(given)
+    async def _read_checked(self, given: T) -> bytes:
+        data = await self._calls.convert(given, self._read)
         if len(data) > (bytes_max := INPUT_BYTES_MAX - SEAL_BYTES * self._sealed):
             detail = f"expected an input of at most {bytes_max} bytes, got {len(data)} bytes"
             raise Refused(413, "too-large", detail, "", "split the input into several tasks")

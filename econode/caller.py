@@ -14,7 +14,7 @@ from typing import Any
 
 from econode.address import Address
 from econode.errors import Error, NoAnswer, NotRunning, Refused, read_refusal
-from econode.transport import CONNECT_S_MAX, Answer, Request, Transport, tell_late
+from econode.transport import CONNECT_S_MAX, Answer, Request, Transport, Upload, tell_late
 
 PATIENCE_S = 60.0
 """Seconds for which a request is retried while the node is down, busy or still processing it."""
@@ -75,7 +75,7 @@ class Caller:
         path: str,
         params: Mapping[str, Any] | None = None,
         *,
-        content: bytes = b"",
+        content: bytes | Upload = b"",
         key: str | None = None,
     ) -> Answer:
         """Send a request, with retries, and return the response.
@@ -114,6 +114,15 @@ class Caller:
         if body is not None:
             content = json.dumps(body).encode()
         return json.loads((await self.send(method, path, params, content=content, key=key)).content)
+
+    async def download(self, path: str, params: Mapping[str, Any]) -> AsyncGenerator[bytes, None]:
+        """Yield a response's body in pieces. Raises Refused, NotRunning or NoAnswer."""
+        request = await self._make("GET", path, params, {}, b"")
+        async with aclosing(self._transport.stream(request)) as pieces:
+            async for piece in pieces:
+                if isinstance(piece, Answer):
+                    raise read_refusal(piece.status, piece.content)
+                yield piece
 
     async def follow(
         self, path: str, params: Mapping[str, Any], after: str | None = None, *, queues: bool = True
@@ -183,7 +192,7 @@ class Caller:
         path: str,
         params: Mapping[str, Any] | None,
         headers: Mapping[str, str],
-        content: bytes,
+        content: bytes | Upload,
     ) -> Request:
         if self._address is None:
             self._address = await self._look()

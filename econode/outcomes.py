@@ -11,6 +11,8 @@ from econode.batches import Item
 from econode.caller import Caller
 from econode.calling import make_code
 from econode.errors import InputRejected, Refused, TaskFailed
+from econode.file_calls import find_files
+from econode.file_list import NamedFile
 from econode.pack_format import (
     LEFT_OUT,
     OUTPUT,
@@ -54,6 +56,11 @@ class Result(bytes):
     sure_ppm: int
     checked: bool
     checks: str = "all"
+
+    @property
+    def files(self) -> list[NamedFile]:
+        """The files that the task returned; `node.files.get` fetches one."""
+        return find_files(self)
 
 
 @dataclass(frozen=True, slots=True)

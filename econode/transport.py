@@ -7,9 +7,9 @@ without an event loop.
 
 import os
 import time
-from collections.abc import AsyncGenerator, Awaitable, Iterator, Mapping
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from ssl import SSLContext
 from typing import Any, Generic, Protocol, TypeVar
 from urllib.parse import urlsplit
@@ -22,8 +22,22 @@ CONNECT_S_MAX = 3.0
 ANSWER_S_MAX = 60.0
 """Default read timeout, in seconds. Event streams stay within it by a keep-alive every 15 s."""
 CONNECTIONS_MAX = 64
+_STORED_BYTES_PER_S = 10e6
+"""The slowest that a node is expected to seal and sync an upload."""
 
 T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class Upload:
+    """A request's body of `size` bytes, which `read` gives in pieces, anew for each attempt."""
+
+    read: Callable[[], Iterator[bytes]]
+    size: int
+
+    async def stream(self) -> AsyncGenerator[bytes, None]:
+        for piece in self.read():
+            yield piece
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +52,7 @@ class Request:
     url: str
     headers: Mapping[str, str]
     params: Mapping[str, Any]
-    content: bytes = b""
+    content: bytes | Upload = b""
     answer_s: float | None = None
 
 
@@ -121,7 +135,7 @@ class Waiting:
 
     async def ask(self, request: Request) -> Answer:
         with _explain(request):
-            answer = await self._pools.choose(request).request(**_render(request))
+            answer = await self._pools.choose(request).request(**_render(request, True))
             return Answer(answer.status_code, answer.content, answer.headers)
 
     async def stream(self, request: Request) -> AsyncGenerator[bytes | Answer, None]:
@@ -201,7 +215,12 @@ def iterate(source: AsyncGenerator[T, None]) -> Iterator[T]:
         finish(source.aclose())
 
 
-def _render(request: Request) -> dict[str, Any]:
+def _render(request: Request, is_async: bool = False) -> dict[str, Any]:
+    if isinstance(upload := request.content, Upload):
+        headers = {**request.headers, "content-length": str(upload.size)}
+        answer_s = ANSWER_S_MAX + upload.size / _STORED_BYTES_PER_S
+        plain = _render(replace(request, headers=headers, content=b"", answer_s=answer_s))
+        return plain | {"content": upload.stream() if is_async else upload.read()}
     return {
         "method": request.method,
         "url": request.url,

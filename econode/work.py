@@ -45,6 +45,8 @@ class Terms(TypedDict, total=False):
             agents' asking prices.
         seconds: The time from opening the task to its deadline, in seconds. Default: the node
             chooses, usually a week.
+        params: For a command with files, the values of the parameters that its seller declares.
+            Default: the seller's defaults.
         sealed: Whether to encrypt the input and the result, so that only this node and the agents
             that run or verify the task can read them. Default: False.
         verification: How the result is verified: other agents run the task again (`"exact"`), a
@@ -86,6 +88,7 @@ class Terms(TypedDict, total=False):
 
     budget: int | None
     seconds: float | None
+    params: Mapping[str, str | float]
     sealed: bool
     verification: Literal["exact", "judged", "accepted", "votes"]
     or_judged: bool
@@ -221,12 +224,20 @@ def _make_feeder(
     anywhere: bool = False,
 ) -> Feeder[Input]:
     options: dict[str, Any] = {**terms}
-    sealed = options.pop("sealed", False)
+    sealed, params = options.pop("sealed", False), options.pop("params", None)
     limits = name_limits(options.pop("budget", None), options.pop("seconds", None))
     request = {**limits, "options": options}
     read = read_questions if terms.get("questions", 1) > 1 else read_input
     return Feeder(
-        caller, capability, inputs, read, request, sealed=sealed, key=key, anywhere=anywhere
+        caller,
+        capability,
+        inputs,
+        read,
+        request,
+        sealed=sealed,
+        key=key,
+        anywhere=anywhere,
+        params=params,
     )
 
 

@@ -117,7 +117,8 @@ class OfferedCapability(msgspec.Struct, frozen=True, forbid_unknown_fields=True)
     how its results are checked.
 
     If results are voted on, `answers` gives their form. `packs`: the agent runs packs, which are
-    tasks with many inputs; from version 5 of the rules on.
+    tasks with many inputs. `files`: it is a command that takes its input as a file. Both are from
+    version 5 of the rules on.
     """
 
     id: Digest
@@ -126,6 +127,7 @@ class OfferedCapability(msgspec.Struct, frozen=True, forbid_unknown_fields=True)
     verification: Verification = "exact"
     answers: AnswerForm | msgspec.UnsetType = msgspec.UNSET
     packs: Literal[True] | msgspec.UnsetType = msgspec.UNSET
+    files: Literal[True] | msgspec.UnsetType = msgspec.UNSET
 
 
 class OfferedQuote(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):

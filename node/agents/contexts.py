@@ -1,11 +1,77 @@
 """Gives each of an agent's runs the context of its task."""
 
+from collections.abc import Iterator
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+
+from crdt.facts.tasks import FileRef
+from econode.calling import RunFailed
+from econode.file_list import NamedFile
+from identity.errors import EconodeError, InvalidSeal
+from identity.file_sealing import make_result_head
+from identity.sealing import HEAD_BYTES
 from node.place import Place
-from node.work.context import NO_TASK, RunContext
-from protocols.economy.model import Duty
+from node.services.files import Files, Spreader
+from node.work.context import NO_FILE, NO_TASK, RunContext
+from protocols.economy.model import Duty, Task
 
 
 def make_context(place: Place, duty: Duty) -> RunContext:
     """The context for a run of the duty's task; an empty one if the task has ended meanwhile."""
     task = place.chain.state.books.tasks.get(duty.task)
-    return NO_TASK if task is None else RunContext(task.requester, task.terms)
+    if task is None:
+        return NO_TASK
+    files = _TaskFiles(place, task, duty.key)
+    return RunContext(task.requester, task.terms, files.fetch, files.keep)
+
+
+class _TaskFiles:
+    """The files of one run. `box` holds the key of a sealed task."""
+
+    def __init__(self, place: Place, task: Task, box: bytes) -> None:
+        self._place, self._task, self._box = place, task, box
+        self._opened: tuple[bytes, bytes, dict[bytes, bytes]] | None = None
+
+    async def fetch(self, named: NamedFile) -> Path:
+        task, file, files = self._task, FileRef(named.root, named.size), self._place.services[Files]
+        if file not in (task.terms.files or ()):
+            raise RunFailed(NO_FILE, f"the task's terms do not name the file {named.name}")
+        parties = [task.requester, *filter(None, [task.executor])]
+        with _explain(f"cannot get the file {named.name}"):
+            path = await files.fetch(file, [self._place], parties, task.requester)
+            if not task.terms.sealed:
+                return path
+            if (key := (await self._open())[2].get(file.root)) is None:
+                raise InvalidSeal("the sealed input holds no key for it")
+            return await files.open_sealed(file, key, task.id)
+
+    async def keep(self, path: Path) -> NamedFile:
+        task, services, make_head = self._task, self._place.services, None
+        with _explain(f"cannot store the file {path.name}"):
+            if task.terms.sealed:
+                make_head = partial(make_result_head, *(await self._open())[:2])
+            file = await services[Files].keep(path, task.requester, make_head)
+        services[Files].used.setdefault(task.id, set()).add(file)
+        if task.executor == self._place.node.key.public:
+            services[Spreader].returned.setdefault(task.id, set()).add(file)
+        return NamedFile(file.root, file.size, path.name)
+
+    async def _open(self) -> tuple[bytes, bytes, dict[bytes, bytes]]:
+        """The task's key, the start of its sealed input, and the keys of its files."""
+        if self._opened is None:
+            node = self._place.node
+            blob = await node.blobs.store.get(self._task.input)
+            key, keys = node.seals.open_file_keys(self._box, blob)
+            self._opened = key, blob[:HEAD_BYTES], keys
+        return self._opened
+
+
+@contextmanager
+def _explain(what: str) -> Iterator[None]:
+    try:
+        yield
+    except EconodeError as error:
+        raise RunFailed(NO_FILE, f"{what}: {error}") from None
+    except OSError as error:
+        raise RunFailed(NO_FILE, f"{what}: {error.strerror}") from None

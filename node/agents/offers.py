@@ -110,6 +110,7 @@ class Offers:
             OfferedCapability(
                 *(s.id, s.name, s.version, s.verification, s.form or msgspec.UNSET),
                 packs=s.verification in PACKED or msgspec.UNSET,
+                files=s.stages_files or msgspec.UNSET,
             )
             for s in self._specs.values()
             if self._is_sound(s.id, look)

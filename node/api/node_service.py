@@ -18,6 +18,7 @@ from node.features.ask.service import AskService
 from node.features.crossings.funding import Funder
 from node.features.data.service import DataService
 from node.features.evidence.service import EvidenceService
+from node.features.files.service import add_file_keys
 from node.features.graphs.walker import Walker
 from node.features.growth.service import SpreadService, add_load
 from node.features.hooks.book import HookBook
@@ -201,7 +202,7 @@ class NodeService:
         `sealed` encrypts them, as in `put_blob`.
         """
         if sealed:
-            blobs = [self._node.seals.seal(data) for data in blobs]
+            blobs = [self._node.seals.seal(add_file_keys(self._node, data)) for data in blobs]
         try:
             digests = await self._node.blobs.store.put_all(blobs)
         except (BlobError, StoreFull) as error:

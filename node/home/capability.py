@@ -14,6 +14,7 @@ from crdt.facts.votes import AnswerForm
 from identity import cbor
 from identity.errors import EconodeError
 from node.home.config import Capability, Config
+from node.home.file_command import FileCommand, InvalidParameter, parse_command
 from node.scripts.promises import renew_promise
 from node.text.redact import hide_secrets
 from protocols.votes.answers import InvalidAnswers, parse_form, write_form
@@ -27,6 +28,10 @@ _ARGUMENTS_MAX = 64
 
 class InvalidCapability(EconodeError):
     """A capability's description that cannot be used; the message says what is wrong."""
+
+
+class HostedFileCommand(Capability, frozen=True, kw_only=True):
+    """A command with files that `econode serve` lends to the node."""
 
 
 def check_answers(name: str, verification: Verification, answers: str) -> None:
@@ -73,6 +78,10 @@ class CapabilitySpec:
     verification: Verification = "exact"
     specification: str = ""
     answers: str = ""
+    command: FileCommand | None = None
+    """The target, if it is a command with files."""
+    stages_files: bool = False
+    """The executor fetches the input file, and stores the output file."""
     _id: bytes = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
@@ -137,14 +146,21 @@ def compute_id(
 def make_spec(item: Capability) -> CapabilitySpec:
     """A capability as the executor and the agent know it."""
     version, specification = renew_promise(item.target, item.version, item.specification)
+    try:
+        is_command = item.kind == "command" and isinstance(item.target, tuple)
+        command = parse_command(item.target if is_command else (), item.params or ())
+    except InvalidParameter as error:
+        raise InvalidCapability(f"capability {item.name}: {error}") from None
     return CapabilitySpec(
         name=item.name,
         version=version,
         kind=item.kind,
         target=item.target,
         verification=item.verification,
-        specification=specification,
+        specification=command.describe(specification) if command else specification,
         answers=item.answers,
+        command=command,
+        stages_files=command is not None or isinstance(item, HostedFileCommand),
     )
 
 

@@ -336,6 +336,15 @@ class Storage(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
             " if they fill the store, new blobs are refused.",
         ),
     ] = 4 * 1024 * _MIB
+    file_store_bytes_max: Annotated[
+        int,
+        Meta(
+            ge=_MIB,
+            le=1 << 50,
+            description="Maximum total size of the files that tasks name, in files/; less if the"
+            " disk would fill. The least recently used are deleted, never those of open tasks.",
+        ),
+    ] = 64 * 1024 * _MIB
     blob_retention_hours: Annotated[
         int,
         Meta(

@@ -110,6 +110,13 @@ class Capability(Section, frozen=True, kw_only=True, forbid_unknown_fields=True)
             " it."
         ),
     ] = None
+    params: Annotated[
+        Annotated[tuple[str, ...], Meta(max_length=32)] | None,
+        Meta(
+            description="For a command with {input} and {output}: the values that buyers may put"
+            ' for {NAME}, each as NAME=DEFAULT:RULE, such as "crf=23:18..35".'
+        ),
+    ] = None
     buyers: Annotated[
         Annotated[tuple[str, ...], Meta(min_length=1, max_length=64)] | None,
         Meta(

@@ -45,6 +45,7 @@ class BoundedStream(YamuxStream):
         super().__init__(stream_id, conn, is_initiator)
         self.buffer = bytearray()
         self._uncredited = 0
+        self._width = DEFAULT_WINDOW_SIZE
         self._readable = trio.Event()
         self._writable = trio.Event()
         self._take: Take | None = None
@@ -90,6 +91,13 @@ class BoundedStream(YamuxStream):
             data = data[taken:]
         self.buffer += data
         self._readable.set()
+
+    def widen(self, size: int) -> None:
+        """Let the peer have `size` bytes in flight from now on, unless it may have more."""
+        if size > self._width and not self.recv_closed:
+            self.recv_window += size - self._width
+            self.conn.reply(TYPE_WINDOW_UPDATE, 0, self.stream_id, size - self._width)
+            self._width = size
 
     def _credit(self, size: int) -> None:
         self._uncredited += size

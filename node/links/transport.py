@@ -35,6 +35,7 @@ from node.links.link import RESET_SECONDS_MAX, Link, LinkInfo
 from node.links.punch import PUNCH_PROTOCOL, Puncher
 from node.links.reach import ASK_PROTOCOL, Reach
 from node.links.relay import Relay, RelayLimits
+from node.links.side_streams import OnFrame, SideStreams
 from node.links.turns import Turns, fits
 from node.links.yamux import BYTE_SECONDS, shield_for
 from node.logger.lines import about
@@ -245,6 +246,15 @@ class Transport:
         if self._unflushed is not None:
             self._unflushed[peer] = link
         return link.send(frame, until_flush=self._unflushed is not None)
+
+    def open_side(
+        self, feature: str, bytes_max: int, on_frame: OnFrame, on_away: Callable[[bytes], None]
+    ) -> SideStreams:
+        """Streams of their own for a feature's frames of up to `bytes_max` bytes."""
+        protocol = self.protocol.removesuffix("frames") + feature
+        return SideStreams(
+            self._host, protocol, self._allow, self.faults, bytes_max, on_frame, on_away
+        )
 
     def repeat(self, peer: bytes, frame: bytes) -> bool:
         """`send` for what the peer may have already. A long frame is left out while earlier ones

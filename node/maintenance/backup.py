@@ -51,7 +51,7 @@ HELD_S = 2.0
 WITH_KEY = ("node.key", "api.token")
 """Whoever has one of these can act as the node: they are in a backup only on request."""
 DISPOSABLE = (
-    *("lock", "node.json", "node.log*", "scratch", "solver", "__pycache__"),
+    *("lock", "node.json", "node.log*", "files", "scratch", "solver", "__pycache__"),
     *("*.sqlite3-wal", "*.sqlite3-shm", "*.sqlite3.schema-*"),
 )
 """Patterns of the files in a home that a node makes anew, or does not need. A test holds every

@@ -1,10 +1,14 @@
 """Sealed inputs and results, as this node's account seals and reads them."""
 
 import hashlib
+from collections.abc import Callable
 
-from identity import sealing
+from identity import file_sealing, sealing
 from identity.errors import InvalidSeal
 from identity.keys import PrivateKey
+
+MakeHead = Callable[[bytes], tuple[bytes, bytes]]
+"""Gives the head and the key of a sealed file for the SHA-256 of its content."""
 
 
 class Seals:
@@ -35,4 +39,21 @@ class Seals:
         if not box:
             return None, blob
         key = sealing.open_box(self._key, box)
-        return key, sealing.unseal(key, blob)
+        return key, file_sealing.split_keys(sealing.unseal(key, blob))[1]
+
+    def open_file_keys(self, box: bytes, blob: bytes) -> tuple[bytes, dict[bytes, bytes]]:
+        """The key in a box, and the keys of the files that its input names. Raises InvalidSeal."""
+        key = sealing.open_box(self._key, box)
+        return key, file_sealing.split_keys(sealing.unseal(key, blob))[0]
+
+    def open_own_input(self, blob: bytes) -> bytes:
+        """An input that this node sealed, as its runs get it; empty for any other blob."""
+        return file_sealing.split_keys(self.open_own(blob) or b"")[1]
+
+    def make_file_head(self, digest: bytes) -> tuple[bytes, bytes]:
+        """A `MakeHead` for the owner's files."""
+        return file_sealing.make_head(self._secret, digest)
+
+    def derive_file_key(self, head: bytes) -> bytes:
+        """The key of a file that this node sealed, or that one of its sealed tasks returned."""
+        return file_sealing.derive_file_key(self._secret, head)

@@ -8,13 +8,16 @@ from crdt.facts.tasks import TaskTerms
 from econode.calling import RunFailed
 from econode.file_list import NamedFile
 
+NO_FILE = "file"
+"""The failure of a run that cannot get or store a file. It says nothing about the capability."""
+
 
 async def _refuse_fetch(file: NamedFile) -> Path:
-    raise RunFailed("refused", f"this run belongs to no task, so it cannot get {file.name}")
+    raise RunFailed(NO_FILE, f"this run belongs to no task, so it cannot get {file.name}")
 
 
 async def _refuse_keep(path: Path) -> NamedFile:
-    raise RunFailed("refused", f"this run belongs to no task, so it cannot return {path.name}")
+    raise RunFailed(NO_FILE, f"this run belongs to no task, so it cannot return {path.name}")
 
 
 @dataclass(frozen=True, slots=True)

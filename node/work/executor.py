@@ -50,6 +50,7 @@ from node.scripts.python import ENDED_BY_SANDBOX
 from node.text.json_text import can_be_seen
 from node.work import worker
 from node.work.context import NO_TASK, RunContext
+from node.work.file_commands import run_call, run_staged
 from node.work.health import Health
 from node.work.idle import IdleWorkers
 from node.work.items import ItemsRun, Ran, run_items
@@ -85,6 +86,7 @@ class Reason(enum.StrEnum):
     OUTPUT = "output"  # more than output_bytes_max
     UNREACHABLE = "unreachable"  # no such module, program or service
     REFUSED = "refused"  # unknown capability, too large an input, too many waiting, HTTP status
+    FILE = "file"  # a file of the task cannot be fetched or stored
 
 
 @dataclass(frozen=True, slots=True)
@@ -347,7 +349,7 @@ class Executor:
 
         async def run_some(some: Sequence[bytes]) -> list[Ran]:
             is_python = spec.kind == "python" and spec.target not in FUELLED
-            if is_python or ITEMS_HEADER in run.told:
+            if is_python or (ITEMS_HEADER in run.told and not spec.stages_files):
                 return await self._run_several(spec, run, client, some)
             return [await run_one(some[0])]
 
@@ -424,7 +426,9 @@ class Executor:
         ran: Ran = fail_in_time(run.wall_s)
         with trio.move_on_after(run.wall_s):
             try:
-                if isinstance(spec.target, tuple):
+                if spec.stages_files or spec.command:
+                    ran = await self._run_files(spec, run, client, data)
+                elif isinstance(spec.target, tuple):
                     ran = await self._run_command(spec.target, run, data)
                 elif spec.kind == "python":
                     ran = await self._run_python(spec.target, run, data)
@@ -539,6 +543,18 @@ class Executor:
         if ended.strays:
             raise RunFailed("crashed", "left a child process running")
         return output
+
+    async def _run_files(
+        self, spec: CapabilitySpec, run: _Run, client: httpx.AsyncClient, data: bytes
+    ) -> bytes:
+        """Raises RunFailed."""
+        call = partial(self._run_http, client, spec, run)
+        if spec.command is not None:
+            start = partial(self._run_command, run=run, data=b"")
+            call = partial(run_call, spec.command, self._folder, start)
+        if not spec.stages_files:
+            return await call(data)
+        return await run_staged(call, data, run.context, self._scratch, run.limits.output_bytes_max)
 
     async def _run_http(
         self, client: httpx.AsyncClient, spec: CapabilitySpec, run: _Run, data: bytes

@@ -17,6 +17,7 @@ import trio
 from node.logger.lines import about
 from node.machine.beat import await_beat
 from node.machine.programs import find_flaw
+from node.work.context import NO_FILE
 
 if TYPE_CHECKING:
     from node.home.capability import CapabilitySpec
@@ -105,7 +106,7 @@ class Health:
             if was_out:
                 self._changed(capability)
             return
-        if failed.rejection or failed.limit:
+        if failed.rejection or failed.limit or failed.reason == NO_FILE:
             state.passing = 0
             return
         state.failures += 1

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 
 from econode.calling import RunFailed
 from econode.pack_format import LEFT_OUT, OUTPUT, REJECTED, ItemResult, count_result_overhead
+from node.work.context import NO_FILE
 from node.work.run_logs import RunLog
 from protocols.economy.operations.operation import BLOB_BYTES_MAX
 
@@ -34,7 +35,7 @@ async def run_items(
     items: Sequence[bytes], run_one: RunOne, run_some: RunSome, log: RunLog
 ) -> ItemsRun:
     """Run all items. Items whose outputs no longer fit into one blob are left out. Raises RunFailed
-    if the capability cannot be reached, since that is no item's fault."""
+    if the capability or a file cannot be reached, since that is no item's fault."""
     done, room = ItemsRun(), BLOB_BYTES_MAX - count_result_overhead(len(items))
     at_once, alone, failures = FIRST_ITEMS, 0, 0
     while (start := len(done.results)) < len(items):
@@ -57,7 +58,7 @@ async def run_items(
 
 def _note(done: ItemsRun, number: int, failed: RunFailed, log: RunLog) -> ItemResult:
     """The buyer reads why an item failed in the log: those words differ between machines."""
-    if failed.reason == "unreachable":
+    if failed.reason in ("unreachable", NO_FILE):
         raise failed
     done.failure = done.failure or failed
     detail = " ".join(failed.detail[:_DETAIL_CHARS_MAX].split())

@@ -19,7 +19,7 @@ def select_offerable(
 ) -> tuple[OfferedCapability, ...]:
     """The capabilities as far as the committee's version of the rules knows them."""
     if state.committee.semantics < WORK_SINCE:
-        capabilities = tuple(replace(each, packs=UNSET) for each in capabilities)
+        capabilities = tuple(replace(each, packs=UNSET, files=UNSET) for each in capabilities)
     if state.committee.semantics >= VOTES_SINCE:
         return capabilities
     return tuple(each for each in capabilities if each.verification != "votes")

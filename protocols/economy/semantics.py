@@ -160,6 +160,8 @@ def _find_work_field(body: msgspec.Struct) -> str | None:
             return "files"
         case Offer(capabilities) if any(each.packs for each in capabilities):
             return "packs"
+        case Offer(capabilities) if any(each.files for each in capabilities):
+            return "files"
         case CommitWork(seals) if any(seal.run_us is not msgspec.UNSET for seal in seals):
             return "run_us"
         case RevealWork(works) if any(work.pack for work in works):

@@ -33,6 +33,7 @@ class Chosen:
     note: str = ""
     form: AnswerForm | None = None
     """What answers it gives, where agents vote."""
+    takes_files: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,7 +65,7 @@ def choose_capability(
             f"({item.verification}), id {item.id.hex()}, which {len(best.agents)} agents offer; "
             "name another by its id: `econode market prices --json`"
         )
-    return Chosen(item.id, item.verification, note, item.answers or None)
+    return Chosen(item.id, item.verification, note, item.answers or None, bool(item.files))
 
 
 def list_names(state: EconomyState) -> dict[bytes, str]:

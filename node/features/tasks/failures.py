@@ -48,6 +48,7 @@ _REMEDIES = {
     "unreachable": "the agent's program or node was unreachable: submit it again later",
     "refused": "the agent's service refused the run: submit it again later",
     "blob": "the agent could not fetch the input or store the result: submit it again later",
+    "file": "put the file again, keep this node running, and submit the task again",
     "underpaid": "the agent asks more for a run: leave out the check fee and budget, or raise them",
     "withdrawn": "the agent has withdrawn its offer: submit it again",
     "unreadable": "the agent could not decrypt the input: submit it again",

@@ -8,6 +8,7 @@ from crdt import facts
 from crdt.tasks import TaskRow
 from identity.keys import compute_peer_id
 from node.audit.proven import ProvenItem
+from node.features.files.service import spread_files
 from node.features.tasks.descriptions import describe_task, explain_no_result
 from node.features.tasks.failures import Failures
 from node.features.tasks.items import Items, check_number, split_id
@@ -15,7 +16,7 @@ from node.features.tasks.logs import read_task_log
 from node.features.tasks.pacing import Promise, check_key_fees, promising, take_affordable
 from node.features.tasks.run_times import RunTimes
 from node.features.tasks.schemas import PackSize, Rejections, TaskLog
-from node.features.tasks.specs import list_cuts, list_notes, make_specs
+from node.features.tasks.specs import choose_for, list_cuts, list_notes, make_specs
 from node.features.tasks.waits import Waits
 from node.ledger.file import explain_absence
 from node.place import Place
@@ -56,6 +57,10 @@ class TaskService:
         """The committee's id."""
         return self._committee
 
+    def takes_files(self, capability: str) -> bool:
+        """Whether the capability is a command with files. Problem: unknown-capability."""
+        return choose_for(self._place, capability, None).takes_files
+
     async def submit_tasks(self, wanted: service.TaskBatch) -> service.TasksSubmitted:
         """Open tasks. Problems: unknown-capability, not-found (a blob), too-few-verifiers,
         too-dear, insufficient-credits, must-wait; then none of them was opened."""
@@ -74,6 +79,7 @@ class TaskService:
     ) -> service.TasksSubmitted:
         node, place = self._node, self._place
         others = [key for key in place.committee.members if key != node.key.public]
+        await spread_files(place, specs)
         try:
             receipts = await place.receipts.gather(
                 {spec.input: spec.input_bytes for spec in specs}, others

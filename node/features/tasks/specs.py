@@ -12,6 +12,7 @@ from identity.keys import compute_peer_id
 from identity.sealing import LABEL, is_sealed
 from node.agents.supply import gather_supply, quote_task
 from node.features.crossings.schemas import FundingRequest
+from node.features.files.service import cut_by_files, name_files
 from node.features.tasks.capability_names import Chosen, choose_capability
 from node.place import Place
 from node.problem import Problem, not_found
@@ -44,7 +45,9 @@ async def make_specs(place: Place, wanted: TaskBatch | FundingRequest) -> list[T
             if not (specs and is_paced and problem.type == "too-dear"):
                 raise
             break  # the next request begins with this task, and is told why
-    return specs
+    return cut_by_files(
+        specs, isinstance(wanted, TaskBatch) and wanted.paced and not wanted.options.pool
+    )
 
 
 async def _make_spec(
@@ -70,7 +73,8 @@ async def _make_spec(
     if task.items:
         await _check_pack(place, digest, task.items, terms)
         quote = multiply_quote(quote, task.items)
-    return TaskSpec(chosen.id, digest, size, quote.budget, quote.duration_ms, quote.terms)
+    terms = await name_files(place, digest, task.items, quote.terms)
+    return TaskSpec(chosen.id, digest, size, quote.budget, quote.duration_ms, terms)
 
 
 async def _check_pack(place: Place, digest: bytes, items: int, terms: TaskTerms) -> None:

@@ -1,0 +1,99 @@
+"""Files that only the readers of a sealed task can read.
+
+A sealed file is LABEL, a seed and a salt of 32 bytes each, and the content in segments, each under
+ChaCha20-Poly1305. The seed gives its owner a key as it does for a blob (`identity/sealing.py`); a
+file that a task returns has the task's seed. The salt follows from that key and the content, and
+the file's own key from both. So equal contents have equal bytes, and a file's key opens no other.
+
+A sealed input carries the keys of the files that it names, before its content.
+"""
+
+import hmac
+from collections.abc import Iterable, Iterator, Mapping
+
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
+
+from identity import sealing
+from identity.errors import InvalidSeal
+
+LABEL = b"econode-sealed-f"
+KEYS_LABEL = b"econode/file-keys/1\n"
+_KEY_BYTES, _TAG_BYTES = 32, 16
+HEAD_BYTES = len(LABEL) + 2 * _KEY_BYTES
+SEGMENT_BYTES = 256 << 10
+SEALED_SEGMENT_BYTES = SEGMENT_BYTES + _TAG_BYTES
+
+
+def is_sealed_file(head: bytes) -> bool:
+    return len(head) >= HEAD_BYTES and head.startswith(LABEL)
+
+
+def make_head(secret: bytes, digest: bytes) -> tuple[bytes, bytes]:
+    """The head and the key of an owner's file whose content has this SHA-256."""
+    start = sealing.LABEL + hmac.digest(secret, LABEL + digest, "sha256")
+    start = start.ljust(sealing.HEAD_BYTES, b"\0")
+    return make_result_head(sealing.derive_key(secret, start), start, digest)
+
+
+def make_result_head(key: bytes, blob: bytes, digest: bytes) -> tuple[bytes, bytes]:
+    """The head and the key of a file that was made of the sealed `blob`, which `key` opens."""
+    salt = hmac.digest(key, b"salt" + digest, "sha256")
+    return LABEL + blob[len(sealing.LABEL) :][:_KEY_BYTES] + salt, _derive(key, salt)
+
+
+def derive_file_key(secret: bytes, head: bytes) -> bytes:
+    """The key of a file that the owner of `secret` sealed, or that one of its tasks returned."""
+    key = sealing.derive_key(secret, sealing.LABEL + head[len(LABEL) : HEAD_BYTES])
+    return _derive(key, head[HEAD_BYTES - _KEY_BYTES : HEAD_BYTES])
+
+
+def compute_sealed_size(size: int) -> int:
+    return HEAD_BYTES + size + _TAG_BYTES * max(1, -(-size // SEGMENT_BYTES))
+
+
+def compute_plain_size(sealed_size: int) -> int:
+    body = sealed_size - HEAD_BYTES
+    return max(0, body - _TAG_BYTES * -(-body // SEALED_SEGMENT_BYTES))
+
+
+def seal_segments(key: bytes, size: int, segments: Iterable[bytes]) -> Iterator[bytes]:
+    """Encrypt a content of `size` bytes that comes in pieces of SEGMENT_BYTES, at least one."""
+    cipher = ChaCha20Poly1305(key)
+    for index, segment in enumerate(segments):
+        yield cipher.encrypt(_make_nonce(index, size), segment, None)
+
+
+def open_segments(key: bytes, sealed_size: int, segments: Iterable[bytes]) -> Iterator[bytes]:
+    """Decrypt what follows the head, in pieces of SEALED_SEGMENT_BYTES. Raises InvalidSeal."""
+    cipher, size = ChaCha20Poly1305(key), compute_plain_size(sealed_size)
+    for index, segment in enumerate(segments):
+        try:
+            yield cipher.decrypt(_make_nonce(index, size), segment, None)
+        except InvalidTag:
+            raise InvalidSeal("the key does not open this file") from None
+
+
+def join_keys(keys: Mapping[bytes, bytes], data: bytes) -> bytes:
+    """Put the keys of at most 255 files, by their roots, before a task's input."""
+    pairs = (root + key for root, key in sorted(keys.items()))
+    return b"".join([KEYS_LABEL, len(keys).to_bytes(), *pairs, data]) if keys else data
+
+
+def split_keys(data: bytes) -> tuple[dict[bytes, bytes], bytes]:
+    """Undo `join_keys`. Any other bytes are an input without keys."""
+    start, step = len(KEYS_LABEL) + 1, 2 * _KEY_BYTES
+    end = start + step * int.from_bytes(data[start - 1 : start])
+    if not data.startswith(KEYS_LABEL) or not start < end <= len(data):
+        return {}, data
+    pairs = (data[at : at + step] for at in range(start, end, step))
+    return {pair[:_KEY_BYTES]: pair[_KEY_BYTES:] for pair in pairs}, data[end:]
+
+
+def _derive(key: bytes, salt: bytes) -> bytes:
+    return hmac.digest(key, LABEL + salt, "sha256")
+
+
+def _make_nonce(index: int, size: int) -> bytes:
+    """It covers the content's size, so that a file cannot be cut short."""
+    return index.to_bytes(4) + size.to_bytes(8)

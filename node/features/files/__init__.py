@@ -1,0 +1,1 @@
+"""Files that tasks name beside their inputs and results, of up to many gigabytes."""

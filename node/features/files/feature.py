@@ -1,0 +1,18 @@
+"""Declares the feature `files` to the node."""
+
+from node.feature import Feature, Metric
+from node.features.files.handlers import FileHandlers
+from node.features.files.service import FileService
+from node.services.files import Files, Spreader
+
+FEATURE = Feature(
+    handlers=FileHandlers,
+    per_node=(Files, FileService),
+    per_committee=(Spreader,),
+    metrics=(
+        Metric("econode_file_store_bytes", "gauge", (), "Bytes of the files that tasks name."),
+        Metric("econode_file_received_bytes_total", "counter", (), "Bytes of files from peers."),
+        Metric("econode_file_sent_bytes_total", "counter", (), "Bytes of files sent to peers."),
+    ),
+    works_light=True,
+)

@@ -1,0 +1,197 @@
+"""The owner's side of files: uploads and downloads, and the files that its tasks name."""
+
+from collections.abc import AsyncIterable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from itertools import chain
+from pathlib import Path
+
+import trio
+from msgspec.structs import replace
+
+from crdt.facts.tasks import FileRef, TaskTerms
+from econode.file_calls import find_files
+from econode.file_list import FILES_MAX, LABEL, NamedFile
+from econode.pack_format import decode_items
+from identity.errors import InvalidSeal
+from identity.file_sealing import compute_sealed_size, is_sealed_file, join_keys
+from node.features.files import schemas
+from node.pages import cut_page
+from node.place import NodeContext, Place
+from node.problem import Problem
+from node.replication.file_store import NoRoom, read_pieces
+from node.replication.file_transfers import FileUnavailable
+from node.services.files import REMEMBERED_MAX, Files, read_sealed
+from node.services.orders import require_rules
+from protocols.bounded import put_newest
+from protocols.economy.operations.operation import TaskSpec
+from protocols.economy.semantics import WORK_SINCE
+from protocols.files.tree import CHUNK_BYTES
+
+FETCH_SECONDS_MAX = 20.0
+"""A request to fetch a file is answered after so long; the fetch goes on."""
+REQUEST_FILES_MAX = 1_024
+"""Files in the terms of one request's tasks, which share an operation."""
+
+
+class FileService:
+    """Answers the routes about files. Each method may raise Problem."""
+
+    def __init__(self, node: NodeContext) -> None:
+        self._node, self._files = node, node.services[Files]
+
+    def list_files(self, limit: int, cursor: str | None) -> schemas.StoredFiles:
+        store = self._files.store
+        found = sorted((x for x, entry in store.entries.items() if not entry.is_private), key=_name)
+        page, following = cut_page(found, _name, limit, cursor)
+        totals = store.count_bytes(), store.compute_capacity(), self._files.transfers.received_bytes
+        return schemas.StoredFiles(tuple(map(self._describe, page)), *totals, following)
+
+    def announce(self, wanted: schemas.UploadRequest, sealed: bool) -> schemas.UploadPlan:
+        store, known = self._files.store, self._files.marks.get(wanted.mark)
+        if known is not None and store.find(known):
+            return schemas.UploadPlan(self._describe(known))
+        with _explain("cannot store the file"):
+            size = wanted.size_bytes + sealed * compute_sealed_size(wanted.size_bytes)
+            store.make_room(size, self._node.key.public)
+        return schemas.UploadPlan(None)
+
+    async def put(
+        self, pieces: AsyncIterable[bytes], size: int, sealed: bool, mark: str | None
+    ) -> schemas.StoredFile:
+        with _explain("cannot store the file"):
+            file = await self._files.put(pieces, size, sealed)
+        if mark is not None:
+            put_newest(self._files.marks, mark, file, REMEMBERED_MAX)
+        return self._describe(file)
+
+    async def fetch(self, wanted: schemas.FetchRequest) -> schemas.StoredFile:
+        node, file = self._node, FileRef(bytes.fromhex(wanted.root), wanted.size_bytes)
+        places, parties = list(node.places.values()), list[bytes]()
+        if wanted.task is not None and self._files.store.find(file) is None:
+            await node.ledger.flush()
+            for place in tuple(places):
+                for row in await node.ledger.find_tasks(place.id, wanted.task.partition(".")[0]):
+                    holders = (row.holders[at : at + 32] for at in range(0, len(row.holders), 32))
+                    places, parties = [place], [*filter(None, [row.winner]), *holders]
+        with trio.move_on_after(FETCH_SECONDS_MAX), _explain("cannot get the file"):
+            await self._files.fetch(file, places, parties, node.key.public)
+        return self._describe(file)
+
+    def read(self, file: FileRef) -> Iterator[bytes]:
+        """The content of a stored file, decrypted if it is sealed."""
+        head = _read_head(self._files, NamedFile(file.root, file.size, ""))
+        path = self._files.store.locate(file)
+        with _explain("cannot read the file"):
+            if is_sealed_file(head):
+                pieces = read_sealed(path, file.size, self._node.seals.derive_file_key(head))
+            else:
+                pieces = _read_plain(path)
+            return chain([next(pieces)], pieces)
+
+    def _describe(self, file: FileRef) -> schemas.StoredFile:
+        entry, held = self._files.store.entries.get(file), self._files.transfers.count_fetched_bytes
+        is_whole = entry is not None and entry.is_whole
+        return schemas.StoredFile(file.root.hex(), file.size, held(file), is_whole)
+
+
+def add_file_keys(node: NodeContext, data: bytes) -> bytes:
+    """An input that is about to be sealed, with the keys of the files that it names. Raises
+    Problem."""
+    keys = {}
+    for file in find_files(data):
+        head = _read_head(node.services[Files], file)
+        _check_sealed(file, head, True)
+        keys[file.root] = node.seals.derive_file_key(head)
+    return join_keys(keys, data)
+
+
+async def name_files(place: Place, digest: bytes, items: int | None, terms: TaskTerms) -> TaskTerms:
+    """The terms with the files that a stored input names, or the items of a valid pack. Raises
+    Problem."""
+    blobs = place.node.blobs.store
+    if terms.sealed:
+        inputs = [place.node.seals.open_own_input(await blobs.get(digest))]
+    elif items:
+        data = await blobs.get(digest)
+        inputs = decode_items(data, items) if LABEL in data else []
+    elif await blobs.read(digest, 0, min(len(LABEL), blobs.store.size(digest))) == LABEL:
+        inputs = [await blobs.get(digest)]
+    else:
+        return terms
+    named = {file[:2]: file for data in inputs for file in find_files(data)}
+    if not named:
+        return terms
+    require_rules(place, WORK_SINCE, "a task may name files")
+    if len(named) > FILES_MAX:
+        detail = f"expected at most {FILES_MAX} files in one task, got {len(named)}"
+        raise Problem("too-many-files", detail, where=digest.hex(), remedy="make smaller packs")
+    for file in named.values():
+        _check_sealed(file, _read_head(place.services[Files], file), bool(terms.sealed))
+    return replace(terms, files=tuple(FileRef(*each) for each in sorted(named)))
+
+
+def cut_by_files(specs: Sequence[TaskSpec], may_cut: bool) -> list[TaskSpec]:
+    """The first tasks, as many as one operation has room for. Raises Problem unless `may_cut`."""
+    count = 0
+    for number, spec in enumerate(specs):
+        if (count := count + len(spec.terms.files or ())) > REQUEST_FILES_MAX:
+            if may_cut:
+                return list(specs[:number])
+            detail = f"expected at most {REQUEST_FILES_MAX} files in one request's tasks, got more"
+            raise Problem("too-many-files", detail, remedy=f"submit {number} tasks at a time")
+    return list(specs)
+
+
+async def spread_files(place: Place, specs: Iterable[TaskSpec]) -> None:
+    """Raises Problem if no member takes a file of these tasks."""
+    named = [file for spec in specs for file in spec.terms.files or ()]
+    if named and (faults := await place.services[Files].spread(place, named)):
+        remedy = (
+            "nothing was submitted; see `econode peers`, or ask the members to upgrade or to raise"
+            " [storage] file_store_bytes_max"
+        )
+        raise Problem("files-not-held", faults[0], remedy=remedy, status=409)
+
+
+def _name(file: FileRef) -> str:
+    return f"{file.root.hex()}-{file.size}"
+
+
+def _read_plain(path: Path) -> Iterator[bytes]:
+    with path.open("rb") as file:
+        yield from read_pieces(file, 4 * CHUNK_BYTES)
+
+
+def _read_head(files: Files, file: NamedFile) -> bytes:
+    if (head := files.read_head(FileRef(file.root, file.size))) is None:
+        detail = f"the file {file.name or file.root.hex()} is not on this node"
+        remedy = "put it again, or get it first if a task returned it"
+        raise Problem("not-found", detail, where=file.root.hex(), remedy=remedy, status=404)
+    return head
+
+
+def _check_sealed(file: NamedFile, head: bytes, is_task_sealed: bool) -> None:
+    if is_sealed_file(head) != is_task_sealed:
+        sealed, plain = ("task", f"file {file.name}")[:: 1 if is_task_sealed else -1]
+        detail = f"the {sealed} is sealed, but the {plain} is not"
+        raise Problem(
+            "seal-mismatch", detail, remedy="seal both the task and its files, or neither"
+        )
+
+
+@contextmanager
+def _explain(what: str) -> Iterator[None]:
+    try:
+        yield
+    except NoRoom as error:
+        remedy = "raise [storage] file_store_bytes_max, free disk space, or let open tasks end"
+        raise Problem("no-room", f"{what}: {error}", remedy=remedy, status=413) from None
+    except FileUnavailable as error:
+        remedy = "see `econode peers`, and name the task that returned the file"
+        raise Problem("file-unavailable", f"{what}: {error}", remedy=remedy, status=409) from None
+    except InvalidSeal:
+        detail = f"{what}: it is sealed for another account"
+        raise Problem("sealed", detail, remedy="get it on the buyer's node", status=409) from None
+    except OSError as error:
+        detail, remedy = f"{what}: {error.strerror}", "check the disk: `econode doctor`"
+        raise Problem("file-unavailable", detail, remedy=remedy, status=409) from None

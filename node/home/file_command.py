@@ -1,0 +1,104 @@
+"""A command with `{input}` and `{output}`, and the parameters that its seller lets buyers set."""
+
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from decimal import Decimal
+
+VALUE_CHARS_MAX = 200
+_NAME = r"[a-z][a-z0-9_]{0,31}"
+_FILE = re.compile(rf"([\w-]+=)?\{{(input|output)\}}((?:\.(?:\w+|\{{{_NAME}\}}))*)", re.ASCII)
+_DECLARED = re.compile(rf"({_NAME})=([^:]*):(.+)")
+_NUMBER = r"-?[0-9]{1,18}(?:\.[0-9]{1,9})?"
+_UNSAFE = re.compile(r"^[-+@.~]|[/\\:{}]|\.\.")
+"""In a pattern's value: what could be an option, a path, a URL or a placeholder."""
+
+
+class InvalidParameter(ValueError):
+    """A parameter's declaration or value cannot be used; the message says why."""
+
+
+def is_file_command(words: Sequence[str]) -> bool:
+    """Whether both files are named. One alone may be a program's own syntax, as in `jq {input}`."""
+    return {found[2] for found in map(_FILE.fullmatch, words[1:]) if found} == {"input", "output"}
+
+
+@dataclass(frozen=True, slots=True)
+class FileCommand:
+    """`params`: by name, the default and the rule. `is_redirected`: the last of `words` is the file
+    that gets the standard output."""
+
+    words: tuple[str, ...]
+    params: Mapping[str, tuple[str, str]]
+    is_redirected: bool
+
+    def describe(self, specification: str) -> str:
+        """The specification with what buyers must know. So the parameters are part of the id."""
+        params = (f"{name}={value}:{rule}" for name, (value, rule) in sorted(self.params.items()))
+        told = f"Takes a file and returns a file. Parameters: {'; '.join(params) or 'none'}"
+        return f"{specification}\n{told}".lstrip("\n")
+
+    def fill(self, extension: str, given: Mapping[str, str]) -> tuple[list[str], str, str]:
+        """The words for a run, and the names of its input and output. A file that the seller gave
+        no extension has the input's. Raises InvalidParameter."""
+        for name, value in given.items():
+            if name not in self.params:
+                known = ", ".join(self.params) or "none"
+                raise InvalidParameter(f"unknown parameter {name[:32]!r}; the command has {known}")
+            _check(name, value, self.params[name][1])
+        values = {name: given.get(name, default) for name, (default, _) in self.params.items()}
+        words, names = [self.words[0]], dict[str, str]()
+        for word in self.words[1:]:
+            file = _FILE.fullmatch(word)
+            text = file[3] if file else word
+            text = re.sub(rf"\{{({_NAME})\}}", lambda x: values.get(x[1], x[0]), text)
+            if file:
+                text = (file[1] or "") + names.setdefault(file[2], file[2] + (text or extension))
+            words.append(text)
+        return words[:-1] if self.is_redirected else words, names["input"], names["output"]
+
+
+def parse_command(words: Sequence[str], declared: Sequence[str]) -> FileCommand | None:
+    """None for a command on standard input and output. Raises InvalidParameter."""
+    if not is_file_command(words):
+        if declared:
+            raise InvalidParameter("parameters need a command with {input} and {output}")
+        return None
+    params = {}
+    for text in declared:
+        found = _DECLARED.fullmatch(text)
+        if found is None or found[1] in ("input", "output", "folder", *params):
+            raise InvalidParameter(
+                "expected a new NAME=DEFAULT:RULE, such as crf=23:18..35, format=mp4:mp4,webm or"
+                f" title=none:/[a-z]+/, got {text!r}"
+            )
+        if not any(f"{{{found[1]}}}" in word for word in words[1:]):
+            raise InvalidParameter(f"no argument of the command contains {{{found[1]}}}")
+        _check(*found.groups())
+        params[found[1]] = found[2], found[3]
+    is_redirected = words[-2] == ">" and words[-1].startswith("{output}")
+    return FileCommand(
+        (*words[:-2], words[-1]) if is_redirected else (*words,), params, is_redirected
+    )
+
+
+def _check(name: str, value: str, rule: str) -> None:
+    if bounds := re.fullmatch(rf"({_NUMBER})\.\.({_NUMBER})", rule):
+        low, high = map(Decimal, bounds.groups())
+        is_whole = "." not in bounds[1] + bounds[2]
+        wanted = f"a {'whole ' * is_whole}number from {low} to {high}"
+        is_valid = bool(re.fullmatch(_NUMBER, value)) and low <= Decimal(value) <= high
+        is_valid &= not (is_whole and "." in value) and (low < 0 or not value.startswith("-"))
+    elif len(rule) > 2 and rule[0] == rule[-1] == "/":
+        wanted = f"a text that matches {rule} and is like no option or path"
+        is_valid = len(value) <= VALUE_CHARS_MAX and value.isprintable() and value != ""
+        try:
+            is_valid = is_valid and bool(re.fullmatch(rule[1:-1], value)) > bool(
+                _UNSAFE.search(value)
+            )
+        except re.error as error:
+            raise InvalidParameter(f"{name}: the pattern {rule} is invalid: {error}") from None
+    else:
+        wanted, is_valid = f"one of {rule}", value in rule.split(",")
+    if not is_valid:
+        raise InvalidParameter(f"{name}: expected {wanted}, got {value[:64]!r}")

@@ -1,0 +1,159 @@
+"""Frames of one feature on streams of their own, so that bulk data never queues before consensus.
+
+As with links, each side opens a stream and writes on it. Streams are opened on first use, over a
+connection that is there already. A peer of an earlier release declines the protocol id, and so is
+sent nothing.
+"""
+
+import logging
+from collections import deque
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+from typing import Any
+
+import trio
+from libp2p.stream_muxer.exceptions import MuxedStreamError
+
+from identity.errors import InvalidBytes
+from node.links.bans import FAULT
+from node.links.faults import Faults
+from node.links.features import ASK_AGAIN_SECONDS
+from node.links.framing import FrameSplitter, FrameViolation
+from node.links.host import Host, read_public_key
+from node.logger.lines import about
+from protocols.bounded import put_newest
+
+logger = logging.getLogger("econode.links")
+
+WAITING_MAX = 2_048
+"""Short frames, and as many long ones, that wait for one peer."""
+IDLE_SECONDS = 60.0
+"""A stream that had nothing to write for so long is closed."""
+_DECLINED_MAX = 1_024
+
+MakeFrame = Callable[[], Awaitable[bytes]]
+"""Makes a long frame when it is its turn, so that waiting ones take no memory."""
+OnFrame = Callable[[bytes, bytes], Awaitable[int]]
+"""Takes a peer's frame. Returns how many bytes that peer should be able to have in flight. Raises
+InvalidBytes."""
+
+
+@dataclass(slots=True)
+class _Outbox:
+    short: deque[bytes] = field(default_factory=deque)
+    long: deque[MakeFrame] = field(default_factory=deque)
+    news: trio.Event = field(default_factory=trio.Event)
+
+
+class SideStreams:
+    """`on_away` is told of a peer that cannot be reached, or whose stream broke."""
+
+    def __init__(
+        self,
+        host: Host,
+        protocol: str,
+        allow: Callable[[bytes], bool],
+        faults: Faults,
+        frame_bytes_max: int,
+        on_frame: OnFrame,
+        on_away: Callable[[bytes], None],
+    ) -> None:
+        self._host, self._protocol, self._allow, self._faults = host, protocol, allow, faults
+        self._frame_bytes_max, self._on_frame, self._on_away = frame_bytes_max, on_frame, on_away
+        self._outboxes: dict[bytes, _Outbox] = {}
+        self._readers: dict[bytes, trio.CancelScope] = {}
+        self._declined: dict[bytes, float] = {}
+        self._nursery: trio.Nursery | None = None
+        host.serve(protocol, self._read)
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Write until cancelled."""
+        async with trio.open_nursery() as self._nursery:
+            try:
+                task_status.started()
+                await trio.sleep_forever()
+            finally:
+                self._nursery = None
+
+    def can_reach(self, peer: bytes) -> bool:
+        """Whether the peer is connected, and has not declined the protocol lately."""
+        has_declined = peer in self._declined and trio.current_time() < self._declined[peer]
+        return not has_declined and self._host.get_connection(peer) is not None
+
+    def send(self, peer: bytes, frame: bytes | MakeFrame) -> bool:
+        """Queue a frame; short ones go first. False if it is dropped."""
+        outbox = self._outboxes.get(peer)
+        if outbox is None:
+            if self._nursery is None or not self.can_reach(peer):
+                return False
+            outbox = self._outboxes[peer] = _Outbox()
+            self._nursery.start_soon(self._write, peer, outbox)
+        queue: deque[Any] = outbox.short if isinstance(frame, bytes) else outbox.long
+        if len(queue) >= WAITING_MAX:
+            return False
+        queue.append(frame)
+        outbox.news.set()
+        return True
+
+    async def _write(self, peer: bytes, outbox: _Outbox) -> None:
+        connection, stream, is_idle = self._host.get_connection(peer), None, False
+        try:
+            stream = (await self._host.open_stream(connection, self._protocol)).muxed_stream
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(stream.read, 1)  # raises as soon as the stream ends
+                await _empty(outbox, stream)
+                is_idle = True
+                nursery.cancel_scope.cancel()
+        # libp2p has many ways to say that a protocol was declined, or that a connection ended.
+        except Exception as error:
+            logger.debug("a side stream ended: %r", error, extra=about("side_stream_ended"))
+            if stream is None and connection is not None and not connection.is_closed:
+                until = trio.current_time() + ASK_AGAIN_SECONDS
+                put_newest(self._declined, peer, until, _DECLINED_MAX)
+        finally:
+            del self._outboxes[peer]
+            if stream is not None:
+                stream.cut()
+        if not is_idle or outbox.short or outbox.long:
+            self._on_away(peer)
+
+    async def _read(self, net_stream: Any) -> None:
+        peer, stream = read_public_key(net_stream.muxed_conn.peer_id), net_stream.muxed_stream
+        if peer is None or not self._allow(peer):
+            stream.cut()
+            return
+        if peer in self._readers:
+            self._readers[peer].cancel()
+        self._declined.pop(peer, None)
+        scope = self._readers[peer] = trio.CancelScope()
+        splitter = FrameSplitter(self._frame_bytes_max)
+        try:
+            with scope:
+                while True:
+                    for frame in splitter.feed(await stream.read(self._frame_bytes_max)):
+                        stream.widen(await self._on_frame(peer, frame))
+        except (FrameViolation, InvalidBytes) as error:
+            self._faults.note(peer, f"stream closed: {error}", FAULT)
+        except MuxedStreamError:
+            pass
+        finally:
+            if self._readers.get(peer) is scope:
+                del self._readers[peer]
+            stream.cut()
+
+
+async def _empty(outbox: _Outbox, stream: Any) -> None:
+    """Write what is queued, until nothing has come for IDLE_SECONDS."""
+    while True:
+        if outbox.short:
+            frames = list(outbox.short)
+            outbox.short.clear()
+        elif outbox.long:
+            frames = [await outbox.long.popleft()()]
+        else:
+            outbox.news = trio.Event()
+            with trio.move_on_after(IDLE_SECONDS):
+                await outbox.news.wait()
+                continue
+            return
+        await stream.write(b"".join(part for x in frames for part in (len(x).to_bytes(4), x)))

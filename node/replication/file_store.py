@@ -1,0 +1,367 @@
+"""The files that a node holds for tasks, within a quota.
+
+A whole file is `ROOT-SIZE` in the folder, plain and read-only. Beside a file of several chunks,
+`ROOT-SIZE.paths` holds each chunk's audit path in a slot of fixed size, so serving needs no tree in
+memory. A file that is being fetched is `ROOT-SIZE.part`; its paths say which chunks have come.
+
+The class `FileStore` keeps the books, in the node's thread. The functions below it do the slow
+work, in any thread.
+"""
+
+import hashlib
+import os
+import re
+import shutil
+import time
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+from secrets import token_hex
+from typing import BinaryIO
+
+from crdt.facts.tasks import FileRef
+from identity.errors import EconodeError
+from protocols.files.messages import FileChunk
+from protocols.files.tree import CHUNK_BYTES, FILE_BYTES_MAX, count_chunks, is_chunk
+from protocols.state_tree import StateTree, hash_chunks
+
+FOLDER = "files"
+ENTRIES_MAX = 100_000
+"""Each file counts at least as this part of the quota."""
+FRESH_SECONDS, OWN_SECONDS = 120.0, 86_400.0
+"""After its last use a file is safe for so long; the owner's own file from other accounts."""
+DISK_SPARE_BYTES = 2 << 30
+"""Left free for the ledger, or a tenth of a small disk."""
+MEMBER_PARTS, ACCOUNT_PARTS, ACCOUNTS_PARTS = 2, 4, 2
+"""The store divided by these is the room of another member, of an account that is no member, and of
+all such accounts together."""
+_STAMP_S = 946_684_800
+"""Every whole file's time of change: the same for runs on all machines, and a write shows."""
+_NAME = re.compile(r"([0-9a-f]{64})-(\d{1,12})(\.part)?")
+_HASH_BYTES = 32
+
+
+class NoRoom(EconodeError):
+    """A file does not fit into the store. `room` is the number of bytes that would."""
+
+    def __init__(self, size: int, room: int) -> None:
+        super().__init__(f"it has {size} bytes, and there is room for {room}")
+        self.room = room
+
+
+@dataclass(slots=True)
+class Entry:
+    """A file in the store. `sponsor` is the account whose room it takes. `chunks`: how many leading
+    chunks are on disk. `is_private`: it is a decrypted copy, which no peer gets."""
+
+    sponsor: bytes
+    used_s: float
+    chunks: int = 0
+    is_whole: bool = False
+    is_private: bool = False
+
+
+class FileStore:
+    """`list_needed` gives the files that must stay, each with the account that needs it."""
+
+    def __init__(
+        self,
+        folder: Path,
+        bytes_max: int,
+        me: bytes,
+        is_member: Callable[[bytes], bool],
+        list_needed: Callable[[], Mapping[FileRef, bytes]],
+        read_seconds: Callable[[], float] = time.monotonic,
+    ) -> None:
+        self._folder, self._bytes_max, self._me = folder.absolute(), bytes_max, me
+        self._is_member, self._list_needed, self._now = is_member, list_needed, read_seconds
+        self._drafts = self._folder / "drafts"
+        self.entries: dict[FileRef, Entry] = {}
+        """The least recently used first."""
+        self._taken = Counter[bytes]()
+        self._whole_bytes = 0
+        self._pins = Counter[FileRef]()
+
+    def load(self) -> None:
+        """Find the files of earlier runs of the node. Raises OSError."""
+        shutil.rmtree(self._drafts, ignore_errors=True)
+        if not self._folder.exists():
+            return
+        needed = self._list_needed()
+        for path in sorted(self._folder.iterdir(), key=lambda each: each.stat().st_ctime):
+            if found := _NAME.fullmatch(path.name):
+                file = FileRef(bytes.fromhex(found[1]), int(found[2]))
+                if file not in self.entries:
+                    self._enter(file, needed.get(file, b""))
+                if not found[3]:
+                    self.note_whole(file)
+            elif path.suffix == ".paths" and not any(
+                path.with_suffix(ending).exists() for ending in ("", ".part")
+            ):
+                path.unlink()
+
+    def count_bytes(self) -> int:
+        return self._taken.total()
+
+    def compute_capacity(self) -> int:
+        """The quota, or what the disk allows if that is less."""
+        disk = shutil.disk_usage(self._folder if self._folder.exists() else self._folder.parent)
+        spare = min(DISK_SPARE_BYTES, disk.total // 10)
+        return max(0, min(self._bytes_max, self._whole_bytes + disk.free - spare))
+
+    def locate(self, file: FileRef) -> Path:
+        """Where the whole file is, or will be."""
+        entry = self.entries.get(file)
+        folder = self._drafts if entry is not None and entry.is_private else self._folder
+        return folder / f"{file.root.hex()}-{file.size}"
+
+    def find(self, file: FileRef) -> Path | None:
+        """The path of a whole file, which counts as its use. One that was changed or deleted on
+        disk is forgotten."""
+        entry = self.entries.get(file)
+        if entry is None or not entry.is_whole:
+            return None
+        path = self.locate(file)
+        with suppress(OSError):
+            found = path.stat()
+            if (found.st_size, found.st_mtime) == (file.size, _STAMP_S):
+                entry.used_s = self._now()
+                self.entries[file] = self.entries.pop(file)
+                return path
+        self.remove(file)
+        return None
+
+    def reserve(self, file: FileRef, sponsor: bytes, *, has_share: bool = True) -> Entry:
+        """Make room for a file, unless it has some. Without `has_share` the sponsor may take all of
+        the store. Raises NoRoom, and then has evicted nothing; or OSError."""
+        if file not in self.entries:
+            self.make_room(file.size, sponsor, has_share=has_share)
+            self._folder.mkdir(mode=0o700, exist_ok=True)
+            self._drafts.mkdir(mode=0o700, exist_ok=True)
+            self._enter(file, sponsor)
+        return self.entries[file]
+
+    def make_room(self, size: int, sponsor: bytes, *, has_share: bool = True) -> None:
+        """Evict files until one of `size` bytes fits. Raises NoRoom, and then has evicted nothing."""
+        capacity, cost = self.compute_capacity(), self._weigh(size)
+        bounds: list[tuple[Callable[[bytes], bool], int]] = [(lambda _: True, capacity)]
+        if has_share and sponsor != self._me:
+            is_member = self._is_member(sponsor)
+            if not is_member:
+                bounds.insert(0, (self._is_outsider, capacity // ACCOUNTS_PARTS))
+            share = capacity // (MEMBER_PARTS if is_member else ACCOUNT_PARTS)
+            bounds.insert(0, (sponsor.__eq__, share))
+        victims: dict[FileRef, bytes] = {}
+        for is_counted, most in bounds:
+            free = most - sum(taken for key, taken in self._taken.items() if is_counted(key))
+            free += sum(self._weigh(x.size) for x, key in victims.items() if is_counted(key))
+            for file, key in self._list_spare(sponsor) if free < cost else ():
+                if free < cost and is_counted(key) and file not in victims:
+                    victims[file] = key
+                    free += self._weigh(file.size)
+            if free < cost or size > FILE_BYTES_MAX:
+                raise NoRoom(size, min(FILE_BYTES_MAX, max(0, free - (cost - size))))
+        for file in victims:
+            self.remove(file)
+
+    @contextmanager
+    def pin(self, file: FileRef) -> Iterator[None]:
+        """Keep a file from eviction during the block."""
+        self._pins[file] += 1
+        try:
+            yield
+        finally:
+            self._pins[file] -= 1
+            if not self._pins[file]:
+                del self._pins[file]
+
+    @contextmanager
+    def draft(self, size: int, sponsor: bytes) -> Iterator[FileRef]:
+        """Room, under a passing name, for a file whose root is not known yet. Raises NoRoom."""
+        draft = FileRef(bytes.fromhex(token_hex(_HASH_BYTES)), size)
+        self.reserve(draft, sponsor, has_share=False).is_private = True
+        try:
+            with self.pin(draft):
+                yield draft
+        finally:
+            self.remove(draft)
+
+    def adopt(self, draft: FileRef, file: FileRef, *, is_private: bool = False) -> None:
+        """Give a finished draft its name. Raises OSError."""
+        source, sponsor = self.locate(draft), self.entries[draft].sponsor
+        if self.find(file) is None:
+            entry = self.entries.get(file) or self._enter(file, sponsor)
+            entry.is_private = is_private
+            target = self.locate(file)
+            if not is_private and count_chunks(file.size) > 1:
+                source.with_suffix(".paths").replace(target.with_suffix(".paths"))
+            source.replace(target)
+            target.with_suffix(".part").unlink(missing_ok=True)
+            self.note_whole(file)
+        if sponsor == self._me:
+            self.claim(file)
+
+    def claim(self, file: FileRef) -> None:
+        """Count a file as the owner's own."""
+        entry = self.entries[file]
+        self._taken[entry.sponsor] -= self._weigh(file.size)
+        self._taken[self._me] += self._weigh(file.size)
+        entry.sponsor = self._me
+
+    def note_whole(self, file: FileRef) -> None:
+        entry = self.entries[file]
+        self._whole_bytes += 0 if entry.is_whole else file.size
+        entry.is_whole, entry.chunks, entry.used_s = True, count_chunks(file.size), self._now()
+
+    def remove(self, file: FileRef) -> None:
+        path, entry = self.locate(file), self.entries.pop(file, None)
+        if entry is None:
+            return
+        self._taken[entry.sponsor] -= self._weigh(file.size)
+        if not self._taken[entry.sponsor]:
+            del self._taken[entry.sponsor]
+        self._whole_bytes -= file.size if entry.is_whole else 0
+        for ending in ("", ".part", ".paths"):
+            with suppress(OSError):  # as a rule it was never there
+                path.with_suffix(ending).unlink()
+
+    def _enter(self, file: FileRef, sponsor: bytes) -> Entry:
+        self._taken[sponsor] += self._weigh(file.size)
+        return self.entries.setdefault(file, Entry(sponsor, self._now()))
+
+    def _weigh(self, size: int) -> int:
+        """The bytes of a file with those of its paths."""
+        return max(size + size // 256, self._bytes_max // ENTRIES_MAX)
+
+    def _is_outsider(self, key: bytes) -> bool:
+        return key not in (b"", self._me) and not self._is_member(key)
+
+    def _list_spare(self, asker: bytes) -> list[tuple[FileRef, bytes]]:
+        """The files that may be evicted for this account, with their sponsors; the owner's last."""
+        needed, now, spare = self._list_needed(), self._now(), []
+        for file, entry in self.entries.items():
+            safe_s = OWN_SECONDS if entry.sponsor == self._me != asker else FRESH_SECONDS
+            if file not in needed and file not in self._pins and now - entry.used_s >= safe_s:
+                spare.append((file, entry.sponsor))
+        return sorted(spare, key=lambda each: each[1] == self._me)
+
+
+class Draft:
+    """Writes a file and builds its tree. Methods raise OSError."""
+
+    def __init__(self, path: Path) -> None:
+        self._path, self._rest, self._leaves, self.size = path, bytearray(), bytearray(), 0
+        path.touch(0o600)
+
+    def write(self, pieces: Iterable[bytes]) -> None:
+        with self._path.open("ab") as file:
+            for piece in pieces:
+                file.write(piece)
+                self.size += len(piece)
+                self._rest += piece
+                while len(self._rest) >= CHUNK_BYTES:
+                    self._leaves += hash_chunks([bytes(self._rest[:CHUNK_BYTES])])
+                    del self._rest[:CHUNK_BYTES]
+
+    def finish(self) -> FileRef:
+        """Make the file durable and read-only, with its paths beside it."""
+        if self._rest or not self.size:
+            self._leaves += hash_chunks([bytes(self._rest)])
+        tree, count = StateTree(bytes(self._leaves)), count_chunks(self.size)
+        if count > 1:
+            with self._path.with_suffix(".paths").open("wb") as paths:
+                paths.writelines(_encode_slot(tree.get_path(at), count) for at in range(count))
+        _make_final(self._path)
+        return FileRef(tree.root, self.size)
+
+
+def read_pieces(file: BinaryIO, size: int) -> Iterator[bytes]:
+    """The rest of a file in pieces of `size` bytes; at least one."""
+    yield file.read(size)
+    while piece := file.read(size):
+        yield piece
+
+
+def digest_file(file: BinaryIO) -> bytes:
+    """The SHA-256 of an open file, which is then at its start again."""
+    digest = hashlib.sha256()
+    for piece in read_pieces(file, CHUNK_BYTES):
+        digest.update(piece)
+    file.seek(0)
+    return digest.digest()
+
+
+def read_chunk(path: Path, file: FileRef, index: int) -> FileChunk:
+    """A chunk of a whole or a partial file. Raises OSError."""
+    count, found = count_chunks(file.size), b""
+    try:
+        data = _read_at(path, index * CHUNK_BYTES, CHUNK_BYTES)
+    except FileNotFoundError:
+        data = _read_at(path.with_suffix(".part"), index * CHUNK_BYTES, CHUNK_BYTES)
+    if count > 1:
+        size = _compute_slot_size(count)
+        found = _read_at(path.with_suffix(".paths"), index * size, size)
+    return FileChunk(file, index, data, _decode_slot(found))
+
+
+def write_chunk(path: Path, chunk: FileChunk) -> None:
+    """Add a proven chunk to a partial file. Raises OSError."""
+    count = count_chunks(chunk.file.size)
+    _write_at(path.with_suffix(".part"), chunk.index * CHUNK_BYTES, chunk.data)
+    if count > 1:
+        slot = _encode_slot(chunk.path, count)
+        _write_at(path.with_suffix(".paths"), chunk.index * len(slot), slot)
+
+
+def list_proven(path: Path, file: FileRef) -> set[int]:
+    """The chunks of a partial file that their paths prove: a crash may have torn any."""
+    count, proven = count_chunks(file.size), set[int]()
+    with suppress(FileNotFoundError), path.with_suffix(".paths").open("rb") as paths:
+        for index, slot in enumerate(read_pieces(paths, _compute_slot_size(count))):
+            if found := _decode_slot(slot):
+                data = _read_at(path.with_suffix(".part"), index * CHUNK_BYTES, CHUNK_BYTES)
+                if is_chunk(file, index, data, found):
+                    proven.add(index)
+    return proven
+
+
+def complete(path: Path) -> None:
+    """Turn a partial file that has all its chunks into a whole one. Raises OSError."""
+    _make_final(path.with_suffix(".part"))
+    path.with_suffix(".part").replace(path)
+
+
+def _make_final(path: Path) -> None:
+    """A run may be another user, so everybody may read the file; the folder is private."""
+    for each in (path, path.with_suffix(".paths")):
+        if each is path or each.exists():
+            with each.open("rb") as opened:
+                os.fsync(opened.fileno())
+    os.utime(path, (_STAMP_S, _STAMP_S))
+    path.chmod(0o444)
+
+
+def _compute_slot_size(count: int) -> int:
+    return 1 + _HASH_BYTES * (count - 1).bit_length()
+
+
+def _encode_slot(path: tuple[bytes, ...], count: int) -> bytes:
+    return b"".join([len(path).to_bytes(), *path]).ljust(_compute_slot_size(count), b"\0")
+
+
+def _decode_slot(slot: bytes) -> tuple[bytes, ...]:
+    end = min(1 + _HASH_BYTES * int.from_bytes(slot[:1]), len(slot) - _HASH_BYTES + 1)
+    return tuple(slot[at : at + _HASH_BYTES] for at in range(1, end, _HASH_BYTES))
+
+
+def _read_at(path: Path, offset: int, size: int) -> bytes:
+    with path.open("rb", buffering=0) as file:
+        return os.pread(file.fileno(), size, offset)
+
+
+def _write_at(path: Path, offset: int, data: bytes) -> None:
+    with open(os.open(path, os.O_WRONLY | os.O_CREAT, 0o600), "wb") as file:
+        file.seek(offset)
+        file.write(data)

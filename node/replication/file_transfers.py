@@ -1,0 +1,350 @@
+"""Files between peers: drives `protocols/files/fetching.py`, serves chunks, and holds files that
+others ask this member to hold. The disk is used in threads, so that a slow one holds up no vote."""
+
+import logging
+from collections import Counter
+from collections.abc import Callable, Sequence
+from contextlib import AsyncExitStack, suppress
+from dataclasses import dataclass, field
+from functools import partial
+from pathlib import Path
+
+import trio
+
+from crdt.facts.tasks import FileRef
+from identity import schema
+from identity.errors import EconodeError
+from identity.keys import compute_peer_id
+from node.links.rate import Pace
+from node.links.transport import Transport
+from node.logger.lines import about
+from node.machine.clock import read_timer_ms
+from node.replication import file_store
+from node.replication.file_store import FileStore, NoRoom
+from protocols.files import fetching
+from protocols.files.messages import (
+    FEATURE,
+    MESSAGE_BYTES_MAX,
+    FileAsk,
+    FileChunk,
+    FileHave,
+    FileHold,
+    FileRefuse,
+    FileWant,
+    decode_file_message,
+)
+from protocols.files.tree import CHUNK_BYTES, count_chunks
+
+logger = logging.getLogger("econode.blobs")
+
+HOLDS_MAX = 1_024
+"""Files that wait to be fetched for one member, and for all other accounts together."""
+HOLDS_AT_ONCE = 16
+"""Of those, how many large ones are being fetched, and how many small ones."""
+OTHERS_BYTES_PER_SECOND_MAX = 64 << 20
+"""Served to all who are no members together."""
+ANSWER_SECONDS_MAX = 3.0
+UNWANTED_SECONDS_MAX = 30.0
+"""A fetch goes on for so long after the last one has stopped waiting for it."""
+_OTHERS = b""
+
+
+class FileUnavailable(EconodeError):
+    """A file cannot be had; the message says why."""
+
+
+@dataclass(slots=True)
+class _Job:
+    """One fetch. `written` is None until the chunks of an earlier attempt are known."""
+
+    wanted_at: float
+    holders: list[bytes] = field(default_factory=list)
+    is_patient: bool = False
+    waiters: int = 0
+    written: set[int] | None = None
+    fault: str = ""
+    has_stopped: trio.Event = field(default_factory=trio.Event)
+    has_ended: trio.Event = field(default_factory=trio.Event)
+
+    def stop(self, fault: str = "") -> None:
+        self.fault = self.fault or fault
+        self.has_stopped.set()
+
+
+class FileTransfers:
+    """All file transfers of a node. `holds_files` says whether it is a member anywhere."""
+
+    def __init__(
+        self, store: FileStore, transport: Transport, holds_files: Callable[[], bool]
+    ) -> None:
+        self._store, self._transport, self._holds_files = store, transport, holds_files
+        self._streams = transport.open_side(FEATURE, MESSAGE_BYTES_MAX, self._take, self._on_away)
+        self._fetches = fetching.Fetches()
+        self._jobs: dict[FileRef, _Job] = {}
+        self._holds: dict[FileRef, dict[bytes, None]] = {}
+        """The files that this member has agreed to hold and lacks, with those who asked."""
+        self._hold_counts = Counter[bytes]()
+        self._turns: dict[tuple[bytes, bool], trio.CapacityLimiter] = {}
+        self._listeners: dict[bytes, dict[FileRef, list[trio.MemorySendChannel[object]]]] = {}
+        self._pace = Pace(OTHERS_BYTES_PER_SECOND_MAX, burst_seconds=0.1)
+        self._nursery: trio.Nursery | None = None
+        self._has_jobs = trio.Event()
+        self.received_bytes = self.sent_bytes = 0
+
+    async def run(self) -> None:
+        """Transfer files until cancelled."""
+        async with trio.open_nursery() as nursery:
+            try:
+                await nursery.start(self._streams.run)
+                self._nursery = nursery
+                while True:
+                    if not self._jobs:
+                        self._has_jobs = trio.Event()
+                        await self._has_jobs.wait()
+                    await trio.sleep(fetching.ASK_MS_MIN / 1_000)
+                    self._do(self._fetches.on_timer(read_timer_ms()))
+                    oldest = trio.current_time() - UNWANTED_SECONDS_MAX
+                    for job in self._jobs.values():
+                        if not job.waiters and job.wanted_at < oldest:
+                            job.stop("nobody needs it any more")
+            finally:
+                self._nursery = None
+
+    def count_fetched_bytes(self, file: FileRef) -> int:
+        job, entry = self._jobs.get(file), self._store.entries.get(file)
+        chunks = len(job.written) if job and job.written else entry.chunks if entry else 0
+        return min(file.size, chunks * CHUNK_BYTES)
+
+    async def fetch(
+        self, file: FileRef, holders: Sequence[bytes], sponsor: bytes, *, is_patient: bool = True
+    ) -> Path:
+        """The path of the whole file, which is fetched unless it is here. Raises FileUnavailable
+        or NoRoom."""
+        if (path := self._find(file)) is not None:
+            return path
+        if self._nursery is None:
+            raise FileUnavailable("this node is starting or stopping")
+        job = self._jobs.get(file)
+        if job is None:
+            try:
+                self._store.reserve(file, sponsor)
+            except OSError as error:
+                raise FileUnavailable(f"it cannot be stored: {error.strerror}") from None
+            job = self._jobs[file] = _Job(trio.current_time())
+            self._nursery.start_soon(self._work, file, job)
+            self._has_jobs.set()
+        known = dict.fromkeys([*job.holders, *holders])
+        job.holders = sorted(known, key=lambda peer: not self._streams.can_reach(peer))
+        job.holders, job.waiters = job.holders[: fetching.HOLDERS_MAX], job.waiters + 1
+        job.is_patient |= is_patient
+        self._add_holders(file, job)
+        try:
+            await job.has_ended.wait()
+        finally:
+            job.waiters, job.wanted_at = job.waiters - 1, trio.current_time()
+        if (path := self._find(file)) is None:
+            raise FileUnavailable(job.fault or "this node is stopping")
+        return path
+
+    async def offer(self, file: FileRef, member: bytes, wait_s: float) -> bool | int | None:
+        """Ask a member to hold a file of this node, and wait up to `wait_s` until it does. Returns
+        True if it holds the file, False if it is fetching it, its room in bytes if it refuses, and
+        None if it does not answer."""
+        send, receive = trio.open_memory_channel[object](2)
+        files = self._listeners.setdefault(member, {})
+        files.setdefault(file, []).append(send)
+        answer: bool | None = None
+        try:
+            if not self._streams.send(member, schema.encode(FileHold(file))):
+                return None
+            with trio.move_on_after(ANSWER_SECONDS_MAX) as timer:
+                while (said := await receive.receive()) is not None:
+                    if isinstance(said, FileRefuse):
+                        return said.room
+                    assert isinstance(said, FileHave)
+                    if said.chunks == count_chunks(file.size):
+                        return True
+                    if said.coming and answer is None:
+                        answer, timer.deadline = False, trio.current_time() + wait_s
+                return None
+            return answer
+        finally:
+            files[file].remove(send)
+            if not files[file]:
+                del files[file]
+            if not files:
+                del self._listeners[member]
+
+    def _find(self, file: FileRef) -> Path | None:
+        entry = self._store.entries.get(file)
+        if entry is not None and entry.is_private:
+            raise FileUnavailable("no file has this root")
+        return self._store.find(file)
+
+    def _add_holders(self, file: FileRef, job: _Job) -> None:
+        now_ms, is_patient = read_timer_ms(), job.is_patient
+        self._do(self._fetches.add_holders(file, job.holders, now_ms, is_patient=is_patient))
+
+    async def _work(self, file: FileRef, job: _Job) -> None:
+        store, count = self._store, count_chunks(file.size)
+        path, written = store.locate(file), set[int]()
+        try:
+            with store.pin(file):
+                if count > 1:
+                    written = await trio.to_thread.run_sync(file_store.list_proven, path, file)
+                job.written = written
+                self._advance(file, written)
+                if len(written) < count and store.find(file) is None:
+                    self._fetches.begin(file, written, read_timer_ms())
+                    self._add_holders(file, job)
+                    await job.has_stopped.wait()
+                if len(written) == count and store.find(file) is None:
+                    await trio.to_thread.run_sync(file_store.complete, path)
+                    store.note_whole(file)
+        except OSError as error:
+            job.fault, written = f"it cannot be stored: {error.strerror}", set()
+        finally:
+            self._fetches.cancel(file)
+            del self._jobs[file]
+            job.has_ended.set()
+        if not written and store.find(file) is None:
+            store.remove(file)
+
+    def _advance(self, file: FileRef, written: set[int]) -> None:
+        """A partial file is served up to its last chunk but one: all chunks mean that it is held."""
+        entry = self._store.entries.get(file)
+        while entry and entry.chunks in written and entry.chunks + 1 < count_chunks(file.size):
+            entry.chunks += 1
+
+    def _do(self, actions: list[fetching.Action]) -> list[FileChunk]:
+        """Returns the chunks that are to be written."""
+        chunks, away = [], set()
+        for action in actions:
+            match action:
+                case fetching.Send(peer, message):
+                    is_sent = self._streams.send(peer, schema.encode(message))
+                    if not is_sent and isinstance(message, FileWant):
+                        away.add(peer)
+                case fetching.Write(chunk):
+                    chunks.append(chunk)
+                case fetching.Failed(file, reason):
+                    self._jobs[file].stop(reason)
+                case fetching.Lied(peer, file):
+                    logger.warning(
+                        "peer %s sent a wrong chunk of file %s, and is not asked for it again",
+                        *(compute_peer_id(peer)[-8:], file.root.hex()[:16]),
+                        extra=about("file_fault", peer=compute_peer_id(peer)),
+                    )
+        for peer in away:
+            self._on_away(peer)
+        return chunks
+
+    def _on_away(self, peer: bytes) -> None:
+        self._tell(peer, list(self._listeners.get(peer, ())), None)
+        self._do(self._fetches.on_away(peer, read_timer_ms()))
+
+    def _tell(self, peer: bytes, files: list[FileRef], said: object) -> None:
+        """Pass a peer's answer on to the offers of these files."""
+        for file in files:
+            for listener in self._listeners.get(peer, {}).get(file, ()):
+                with suppress(trio.WouldBlock):
+                    listener.send_nowait(said)
+
+    async def _take(self, peer: bytes, frame: bytes) -> int:
+        """See `OnFrame`."""
+        match message := decode_file_message(frame):
+            case FileAsk(file):
+                self._streams.send(peer, self._describe(file))
+            case FileWant(file, index):
+                self._streams.send(peer, partial(self._make_chunk, peer, file, index))
+            case FileHold(file):
+                self._streams.send(peer, self._consider(peer, file))
+            case FileRefuse(file):
+                self._tell(peer, [file], message)
+            case FileHave(file):
+                self._tell(peer, [file], message)
+                self._do(self._fetches.on_have(peer, message, read_timer_ms()))
+            case FileChunk():
+                self.received_bytes += len(message.data)
+                for chunk in self._do(self._fetches.on_chunk(peer, message, read_timer_ms())):
+                    await self._write(chunk)
+        return fetching.WINDOW_CHUNKS_MAX * MESSAGE_BYTES_MAX * self._fetches.is_owing(peer)
+
+    async def _write(self, chunk: FileChunk) -> None:
+        file = chunk.file
+        job, entry = self._jobs[file], self._store.entries.get(file)
+        assert job.written is not None
+        if entry is None or entry.is_whole:  # a run has made the same file meanwhile
+            job.stop()
+            return
+        with trio.CancelScope(shield=True):  # nobody is asked for this chunk again
+            try:
+                path = self._store.locate(file)
+                await trio.to_thread.run_sync(file_store.write_chunk, path, chunk)
+            except OSError as error:
+                job.stop(f"it cannot be stored: {error.strerror}")
+                return
+        job.written.add(chunk.index)
+        self._advance(file, job.written)
+        if len(job.written) == count_chunks(file.size):
+            job.stop()
+
+    def _count_served(self, file: FileRef) -> int:
+        entry = self._store.entries.get(file)
+        if entry is None or entry.is_private:
+            return 0
+        return entry.chunks
+
+    def _describe(self, file: FileRef) -> bytes:
+        return schema.encode(FileHave(file, self._count_served(file), file in self._holds))
+
+    async def _make_chunk(self, peer: bytes, file: FileRef, index: int) -> bytes:
+        if index >= self._count_served(file):
+            return self._describe(file)
+        try:
+            path = self._store.locate(file)
+            chunk = await trio.to_thread.run_sync(file_store.read_chunk, path, file, index)
+        except OSError:
+            self._store.find(file)  # forgets it if it is gone
+            return schema.encode(FileHave(file, 0, False))
+        if not self._transport.is_member(peer):
+            await self._pace.wait(len(chunk.data))
+        self.sent_bytes += len(chunk.data)
+        return schema.encode(chunk)
+
+    def _consider(self, peer: bytes, file: FileRef) -> bytes:
+        """The answer to a request to hold a file."""
+        group = peer if self._transport.is_member(peer) else _OTHERS
+        if file in self._holds:
+            if len(self._holds[file]) < fetching.HOLDERS_MAX // 2:
+                self._holds[file][peer] = None
+            if (job := self._jobs.get(file)) and job.written is not None:
+                self._do(self._fetches.add_holders(file, [peer], read_timer_ms(), is_patient=False))
+        elif self._store.find(file) is None:
+            is_busy = self._nursery is None or self._hold_counts[group] >= HOLDS_MAX
+            if is_busy or not self._holds_files():
+                return schema.encode(FileRefuse(file, 0))
+            try:
+                self._store.reserve(file, peer)
+            except (NoRoom, OSError) as error:
+                return schema.encode(FileRefuse(file, getattr(error, "room", 0)))
+            assert self._nursery is not None
+            self._holds[file] = {peer: None}
+            self._hold_counts[group] += 1
+            self._nursery.start_soon(self._hold, file, peer, group)
+        return self._describe(file)
+
+    async def _hold(self, file: FileRef, sponsor: bytes, group: bytes) -> None:
+        kind = (group, file.size <= CHUNK_BYTES)
+        turn = self._turns.setdefault(kind, trio.CapacityLimiter(HOLDS_AT_ONCE))
+        try:
+            async with AsyncExitStack() as stack:
+                stack.enter_context(self._store.pin(file))
+                await stack.enter_async_context(turn)
+                with suppress(FileUnavailable, NoRoom):  # who still needs it asks again
+                    await self.fetch(file, list(self._holds[file]), sponsor, is_patient=False)
+        finally:
+            askers = self._holds.pop(file)
+            self._hold_counts[group] -= 1
+        for peer in askers:
+            self._streams.send(peer, self._describe(file))

@@ -1,0 +1,258 @@
+"""A node's files as tasks see them: stores them, has members hold them, and fetches them."""
+
+import os
+import stat
+from collections.abc import AsyncIterable, Iterable, Iterator, Sequence
+from functools import partial
+from hashlib import sha256
+from pathlib import Path
+from typing import BinaryIO
+
+import trio
+
+from crdt.facts import OutputHeld, TaskEnded
+from crdt.facts.tasks import FileRef
+from identity import file_sealing
+from identity.errors import InvalidSeal
+from node.consensus.listeners import Woken
+from node.place import NodeContext, Place
+from node.replication.file_store import FOLDER, Draft, FileStore, digest_file, read_pieces
+from node.replication.file_transfers import HOLDS_AT_ONCE, FileTransfers, FileUnavailable
+from node.replication.seals import MakeHead
+from node.service_set import Sample
+from protocols.bounded import put_newest
+from protocols.files.tree import CHUNK_BYTES, rank_holders
+from protocols.step import Executed
+
+LOOK_SECONDS = 5.0
+HELD_SECONDS = 60.0
+"""For so long a member's word that it holds a file is believed."""
+SMALL_BYTES, SMALL_SECONDS = 4 << 20, 2.0
+"""A task opens once members hold its small files, or after so long. Large ones follow it."""
+REMEMBERED_MAX = 4_096
+LEAVE_SECONDS_MAX = 5.0
+
+
+class Files:
+    """The file store and the transfers of one node."""
+
+    def __init__(self, node: NodeContext) -> None:
+        self._node, me = node, node.key.public
+        quota, is_member = node.config.storage.file_store_bytes_max, self._is_member
+        self.store = FileStore(node.home.path / FOLDER, quota, me, is_member, self.list_needed)
+        self.transfers = FileTransfers(self.store, node.transport, partial(is_member, me))
+        self.used: dict[bytes, set[FileRef]] = {}
+        """By open task, the files that its runs returned, and decrypted copies that they read."""
+        self.marks: dict[str, FileRef] = {}
+        """The owner's files, by the marks that clients gave them."""
+        self._held: dict[tuple[bytes, FileRef], float] = {}
+        self._opening = trio.Lock()
+
+    async def load(self) -> None:
+        await trio.to_thread.run_sync(self.store.load)
+
+    async def run(self) -> None:
+        """Transfer files, and delete decrypted copies that no task needs, until cancelled."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self.transfers.run)
+            while True:
+                await trio.sleep(LOOK_SECONDS)
+                places = self._node.places.values()
+                for task in list(self.used):
+                    if not any(task in place.chain.state.books.tasks for place in places):
+                        self._release(self.used.pop(task))
+
+    def list_samples(self) -> Iterator[Sample]:
+        yield "econode_file_store_bytes", (), self.store.count_bytes()
+        yield "econode_file_received_bytes_total", (), self.transfers.received_bytes
+        yield "econode_file_sent_bytes_total", (), self.transfers.sent_bytes
+
+    def list_needed(self) -> dict[FileRef, bytes]:
+        """The files of open tasks, each with a requester that needs it."""
+        needed = {file: b"" for files in self.used.values() for file in files}
+        for place in self._node.places.values():
+            for task in place.chain.state.books.tasks.values():
+                needed |= dict.fromkeys(task.terms.files or (), task.requester)
+        return needed
+
+    def read_head(self, file: FileRef) -> bytes | None:
+        """The bytes that show whether a file is sealed; None if this node lacks the file."""
+        if (path := self.store.find(file)) is None or self.store.entries[file].is_private:
+            return None
+        with path.open("rb") as opened:
+            return opened.read(file_sealing.HEAD_BYTES)
+
+    async def put(self, pieces: AsyncIterable[bytes], size: int, sealed: bool) -> FileRef:
+        """Store a file of the owner. Raises NoRoom or OSError."""
+        me = self._node.key.public
+        with self.store.draft(size, me) as name:
+            draft, gathered = Draft(self.store.locate(name)), bytearray()
+            async for piece in pieces:
+                gathered += piece
+                if len(gathered) >= 4 * CHUNK_BYTES:
+                    await trio.to_thread.run_sync(draft.write, [bytes(gathered)])
+                    gathered.clear()
+            await trio.to_thread.run_sync(draft.write, [bytes(gathered)])
+            if sealed:
+                return await self.keep(self.store.locate(name), me, self._node.seals.make_file_head)
+            self.store.adopt(name, file := await trio.to_thread.run_sync(draft.finish))
+        return file
+
+    async def keep(self, path: Path, sponsor: bytes, make_head: MakeHead | None) -> FileRef:
+        """Store a copy of a plain file, sealed if there is `make_head`. Raises NoRoom or OSError."""
+        with open(os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK), "rb") as source:
+            found = os.fstat(source.fileno())
+            if not stat.S_ISREG(found.st_mode):
+                raise OSError(0, "it is not a regular file")
+            with self.store.draft(file_sealing.compute_sealed_size(found.st_size), sponsor) as name:
+                given = (Draft(self.store.locate(name)), source, found.st_size, make_head)
+                self.store.adopt(name, file := await trio.to_thread.run_sync(_copy, *given))
+        return file
+
+    async def open_sealed(self, file: FileRef, key: bytes, task: bytes) -> Path:
+        """The path of a decrypted copy of a stored file, which stays while the task is open. Raises
+        InvalidSeal, NoRoom or OSError."""
+        copy = FileRef(sha256(file.root + key).digest(), file_sealing.compute_plain_size(file.size))
+        self.used.setdefault(task, set()).add(copy)
+        async with self._opening:
+            if self.store.find(copy) is None or not self.store.entries[copy].is_private:
+                self.store.remove(copy)
+                with self.store.draft(copy.size, b"") as name:
+                    draft = Draft(self.store.locate(name))
+                    content = read_sealed(self.store.locate(file), file.size, key)
+                    await trio.to_thread.run_sync(draft.write, content)
+                    await trio.to_thread.run_sync(draft.finish)
+                    self.store.adopt(name, copy, is_private=True)
+        return self.store.locate(copy)
+
+    async def fetch(
+        self, file: FileRef, places: Iterable[Place], parties: Sequence[bytes], sponsor: bytes
+    ) -> Path:
+        """Get a file from a task's `parties` and from the members that are to hold it. Raises
+        FileUnavailable or NoRoom."""
+        members = {key for place in places for key in place.committee.members}
+        holders = [*parties, *rank_holders(file.root, members)]
+        others = [key for key in holders if key != self._node.key.public]
+        return await self.transfers.fetch(file, others, sponsor)
+
+    async def spread(self, place: Place, files: Iterable[FileRef], wait_s: float = 0) -> list[str]:
+        """Have f+1 members hold each of these stored files, or as many as will. Returns why for each
+        file that no member takes. `wait_s`: how long to wait for a large file's transfer."""
+        faults, waiting = list[str](), iter(dict.fromkeys(files))
+
+        async def work() -> None:
+            for file in waiting:
+                if self._held.get((place.id, file), 0) <= trio.current_time():
+                    with self.store.pin(file):
+                        try:
+                            await self._spread(place, file, wait_s)
+                        except FileUnavailable as error:
+                            faults.append(str(error))
+
+        async with trio.open_nursery() as nursery:
+            for _ in range(HOLDS_AT_ONCE):
+                nursery.start_soon(work)
+        return faults
+
+    async def _spread(self, place: Place, file: FileRef, wait_s: float) -> None:
+        committee, me = place.committee, self._node.key.public
+        wait_s = max(wait_s, SMALL_SECONDS * (file.size <= SMALL_BYTES))
+        answers: list[bool | int | None] = [True] * committee.is_member(me)
+        ranked = (key for key in rank_holders(file.root, committee.members) if key != me)
+
+        async def find_one() -> None:
+            for member in ranked:
+                answers.append(answer := await self.transfers.offer(file, member, wait_s))
+                if isinstance(answer, bool):
+                    return
+
+        async with trio.open_nursery() as nursery:
+            for _ in range(committee.f + 1 - len(answers)):
+                nursery.start_soon(find_one)
+        taken = [each for each in answers if isinstance(each, bool)]
+        if not taken:
+            rooms = [each for each in answers if each is not None]
+            why = f"the most room is {max(rooms)} bytes" if rooms else "none answers"
+            raise FileUnavailable(f"no member holds a file of {file.size} bytes: {why}")
+        seconds = HELD_SECONDS if all(taken) else LOOK_SECONDS
+        put_newest(self._held, (place.id, file), trio.current_time() + seconds, REMEMBERED_MAX)
+
+    def _release(self, files: set[FileRef]) -> None:
+        for file in files.difference(*self.used.values()):
+            if file in self.store.entries and self.store.entries[file].is_private:
+                self.store.remove(file)
+
+    def _is_member(self, key: bytes) -> bool:
+        return any(place.committee.is_member(key) for place in self._node.places.values())
+
+
+class Spreader(Woken):
+    """Sees that members of one committee hold the files of this node's open tasks, and the files
+    that it has returned as an executor. Those leave only once the result is public: a verifier
+    could else copy them."""
+
+    def __init__(self, place: Place) -> None:
+        super().__init__()
+        self._place, self._files = place, place.services[Files]
+        self.returned: dict[bytes, set[FileRef]] = {}
+        """By task, until its result is public."""
+        self._due: set[FileRef] = set()
+        self._sending = 0
+
+    def on_executed(self, executed: Executed) -> None:
+        for fact in executed.find(OutputHeld, TaskEnded) if self.returned else ():
+            if (files := self.returned.pop(fact.task, None)) and fact.output is not None:
+                self._due |= files
+                self._news.set()
+
+    async def run(self) -> None:
+        """Offer files until cancelled."""
+        place, me = self._place, self._place.node.key.public
+        async with trio.open_nursery() as nursery:
+            while True:
+                with trio.move_on_after(LOOK_SECONDS):
+                    await self._news.wait()
+                self._news, due, self._due = trio.Event(), self._due, set()
+                if due:
+                    self._sending += 1
+                    nursery.start_soon(self._send, due)
+                    continue
+                tasks = place.chain.state.books.tasks
+                self.returned = {x: files for x, files in self.returned.items() if x in tasks}
+                own = {f for x in tasks.values() if x.requester == me for f in x.terms.files or ()}
+                if own:
+                    await self._files.spread(place, filter(self._files.store.find, own))
+
+    async def leave(self) -> None:
+        with trio.move_on_after(LEAVE_SECONDS_MAX):
+            while self._sending or self._due:
+                await trio.sleep(0.05)
+
+    async def _send(self, files: set[FileRef]) -> None:
+        try:
+            await self._files.spread(self._place, files, HELD_SECONDS)
+        finally:
+            self._sending -= 1
+
+
+def read_sealed(path: Path, size: int, key: bytes) -> Iterator[bytes]:
+    """The content of a sealed file, in pieces. Raises InvalidSeal or OSError."""
+    with path.open("rb") as file:
+        if not file_sealing.is_sealed_file(file.read(file_sealing.HEAD_BYTES)):
+            raise InvalidSeal("the file is not sealed")
+        pieces = read_pieces(file, file_sealing.SEALED_SEGMENT_BYTES)
+        yield from file_sealing.open_segments(key, size, pieces)
+
+
+def _copy(draft: Draft, source: BinaryIO, size: int, make_head: MakeHead | None) -> FileRef:
+    """No more than the `size` bytes that have room: a run may still write to its file."""
+    step = file_sealing.SEGMENT_BYTES
+    pieces: Iterable[bytes] = (
+        source.read(min(step, size - at)) for at in range(0, size or 1, step)
+    )
+    if make_head is not None:
+        head, key = make_head(digest_file(source))
+        draft.write([head])
+        pieces = file_sealing.seal_segments(key, size, pieces)
+    draft.write(pieces)
+    return draft.finish()

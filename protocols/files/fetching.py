@@ -1,0 +1,268 @@
+"""Fetches files in proven chunks from several holders at once: a state machine without I/O.
+
+The receiver controls the transfer. It asks every possible holder how much it has, and then each
+for the lowest chunks that nobody was asked for. So a file grows from its start, and a node can pass
+on what it has while it fetches the rest. A chunk that its path does not prove ends the sender's
+part in that fetch.
+
+Consensus shares the connection, and waits for whatever is in flight. So the number of chunks that a
+peer owes follows their delay: it grows only while they come about as fast as the fastest did.
+"""
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+
+from crdt.facts.tasks import FileRef
+from protocols.files.messages import FileAsk, FileChunk, FileHave, FileWant
+from protocols.files.tree import CHUNK_BYTES, count_chunks, is_chunk
+
+HOLDERS_MAX = 32
+WINDOW_CHUNKS_MAX = 16
+QUEUE_MS_MAX = 30
+"""The delay that chunks in flight may add to a connection."""
+SLOW_MS = 100
+"""Where a chunk takes longer than this, one in flight may be enough."""
+LATE_MS = 1_000
+"""After so long an idle holder is asked for a chunk that another one owes."""
+CHUNK_MS_MAX = 20_000
+ASK_MS_MIN, ASK_MS_MAX = 50, 1_000
+"""Between two questions to holders that lack chunks; the pause doubles."""
+SEARCH_MS_MAX = 10_000
+STALL_MS_MAX = 60_000
+COMING_MS_MAX = 600_000
+"""How long a fetch goes on without a new chunk: while nobody has the file, once somebody had it,
+and while a member says that it is about to get it."""
+
+
+@dataclass(frozen=True, slots=True)
+class Send:
+    peer: bytes
+    message: FileAsk | FileWant
+
+
+@dataclass(frozen=True, slots=True)
+class Write:
+    """Store this proven chunk. The fetch has ended once all chunks were given so."""
+
+    chunk: FileChunk
+
+
+@dataclass(frozen=True, slots=True)
+class Failed:
+    file: FileRef
+    reason: str
+
+
+@dataclass(frozen=True, slots=True)
+class Lied:
+    """`peer` sent a chunk that is not the file's."""
+
+    peer: bytes
+    file: FileRef
+
+
+Action = Send | Write | Failed | Lied
+
+
+@dataclass(slots=True)
+class _Fetch:
+    file: FileRef
+    have: bytearray
+    """By index, 1 for a chunk that has come."""
+    left: int
+    progress_ms: int
+    deadline_ms: int
+    ask_ms: int
+    pause_ms: int = ASK_MS_MIN
+    is_patient: bool = False
+    was_found: bool = False
+    first: int = 0
+    """No chunk below this index is missing."""
+    holders: dict[bytes, int] = field(default_factory=dict)
+    """By peer, how many leading chunks it says that it has."""
+    liars: set[bytes] = field(default_factory=set)
+    asked: dict[int, dict[bytes, int]] = field(default_factory=dict)
+    """By index and peer, when the chunk was asked for."""
+
+
+@dataclass(slots=True)
+class _Line:
+    """The flow from one peer, over all files."""
+
+    window: int = 2
+    owed: int = 0
+    least_ms: int = CHUNK_MS_MAX
+
+    def note_delay(self, delay_ms: int) -> None:
+        self.least_ms = min(self.least_ms, delay_ms)
+        if delay_ms <= self.least_ms + QUEUE_MS_MAX:
+            self.window = min(self.window + 1, WINDOW_CHUNKS_MAX)
+        else:
+            self.window = max(self.window - 1, 1 if self.least_ms > SLOW_MS else 2)
+
+
+class Fetches:
+    """All fetches of one node. Each method returns the actions to do, in order. Call `on_timer`
+    every ASK_MS_MIN while there is a fetch."""
+
+    def __init__(self) -> None:
+        self._fetches: dict[FileRef, _Fetch] = {}
+        self._lines: dict[bytes, _Line] = {}
+
+    def __len__(self) -> int:
+        return len(self._fetches)
+
+    def is_owing(self, peer: bytes) -> bool:
+        """Whether the peer was asked for chunks that have not come."""
+        return peer in self._lines and self._lines[peer].owed > 0
+
+    def begin(self, file: FileRef, have: Iterable[int], now_ms: int) -> None:
+        """Begin to fetch a file, without the chunks that the host has. Some must be missing."""
+        flags = bytearray(count_chunks(file.size))
+        for index in have:
+            flags[index] = 1
+        times = (now_ms, now_ms + SEARCH_MS_MAX, now_ms + ASK_MS_MIN)
+        self._fetches[file] = _Fetch(file, flags, flags.count(0), *times, first=flags.index(0))
+
+    def add_holders(
+        self, file: FileRef, peers: Iterable[bytes], now_ms: int, *, is_patient: bool
+    ) -> list[Action]:
+        """Ask these peers, too. The first one is asked for a chunk at once, so that a small file
+        takes one round trip. `is_patient`: wait for members that are fetching the file. They must
+        not wait for each other."""
+        fetch, actions = self._fetches.get(file), list[Action]()
+        if fetch is None:
+            return actions
+        fetch.is_patient |= is_patient
+        for peer in peers:
+            is_known = peer in fetch.holders or peer in fetch.liars
+            if not is_known and len(fetch.holders) + len(fetch.liars) < HOLDERS_MAX:
+                fetch.holders[peer] = 0 if fetch.holders else fetch.first + 1
+                actions.append(Send(peer, FileAsk(file)))
+        return actions + self._fill(now_ms)
+
+    def cancel(self, file: FileRef) -> None:
+        fetch = self._fetches.pop(file, None)
+        if fetch is not None:
+            for peer in fetch.holders:
+                self._take_back(fetch, peer)
+        if not self._fetches:
+            self._lines.clear()
+
+    def on_have(self, peer: bytes, have: FileHave, now_ms: int) -> list[Action]:
+        fetch = self._fetches.get(have.file)
+        if fetch is None or peer not in fetch.holders:
+            return []
+        self._take_back(fetch, peer, have.chunks)
+        if have.chunks > fetch.first and not fetch.was_found:
+            fetch.was_found, fetch.deadline_ms = True, now_ms + STALL_MS_MAX
+        if have.coming and fetch.is_patient:
+            until_ms = min(now_ms + SEARCH_MS_MAX, fetch.progress_ms + COMING_MS_MAX)
+            fetch.deadline_ms = max(fetch.deadline_ms, until_ms)
+        if have.coming and have.chunks > fetch.holders[peer]:
+            fetch.pause_ms = ASK_MS_MIN
+        fetch.holders[peer] = have.chunks
+        return self._fill(now_ms)
+
+    def on_chunk(self, peer: bytes, chunk: FileChunk, now_ms: int) -> list[Action]:
+        fetch, index = self._fetches.get(chunk.file), chunk.index
+        if fetch is None or peer not in fetch.holders or index >= len(fetch.have):
+            return []
+        if fetch.have[index]:
+            return []
+        if not is_chunk(fetch.file, index, chunk.data, chunk.path):
+            self._take_back(fetch, peer)
+            del fetch.holders[peer]
+            fetch.liars.add(peer)
+            return [Lied(peer, fetch.file), *self._fill(now_ms)]
+        for asked, asked_ms in fetch.asked.pop(index, {}).items():
+            self._lines[asked].owed -= 1
+            if asked != peer:  # it was overtaken, so it must answer before it is asked again
+                self._take_back(fetch, asked)
+                fetch.holders[asked] = 0
+            elif len(chunk.data) == CHUNK_BYTES:
+                self._lines[peer].note_delay(now_ms - asked_ms)
+        fetch.have[index] = 1
+        fetch.left -= 1
+        fetch.was_found, fetch.progress_ms, fetch.deadline_ms = True, now_ms, now_ms + STALL_MS_MAX
+        if fetch.left:
+            fetch.first = fetch.have.index(0, fetch.first)
+        else:
+            self.cancel(fetch.file)
+        return [Write(chunk), *self._fill(now_ms)]
+
+    def on_away(self, peer: bytes, now_ms: int) -> list[Action]:
+        """The peer cannot be reached. Others are asked for what it owes, and it is asked again."""
+        for fetch in self._fetches.values():
+            if peer in fetch.holders:
+                self._take_back(fetch, peer)
+                fetch.holders[peer] = 0
+        self._lines.pop(peer, None)
+        return self._fill(now_ms)
+
+    def on_timer(self, now_ms: int) -> list[Action]:
+        actions: list[Action] = []
+        for fetch in list(self._fetches.values()):
+            if now_ms >= fetch.deadline_ms:
+                self.cancel(fetch.file)
+                actions.append(Failed(fetch.file, _explain(fetch)))
+                continue
+            times = (each for peers in fetch.asked.values() for each in peers.items())
+            for peer in sorted({peer for peer, ms in times if now_ms - ms >= CHUNK_MS_MAX}):
+                self._take_back(fetch, peer)
+                fetch.holders[peer] = 0
+            if now_ms >= fetch.ask_ms:
+                fetch.pause_ms = min(2 * fetch.pause_ms, ASK_MS_MAX)
+                fetch.ask_ms = now_ms + fetch.pause_ms
+                lacking = (peer for peer, has in fetch.holders.items() if has < len(fetch.have))
+                actions += (Send(peer, FileAsk(fetch.file)) for peer in lacking)
+        return actions + self._fill(now_ms)
+
+    def _fill(self, now_ms: int) -> list[Action]:
+        """Ask each holder for as much as its window allows, the shortest fetch first. A file of one
+        chunk waits for no window."""
+        actions: list[Action] = []
+        for fetch in sorted(self._fetches.values(), key=lambda each: each.left):
+            for peer, has in fetch.holders.items():
+                if has <= fetch.first:
+                    continue
+                line = self._lines.get(peer) or self._lines.setdefault(peer, _Line())
+                while line.owed < line.window or len(fetch.have) == 1:
+                    index = _choose(fetch, peer, line, now_ms)
+                    if index is None:
+                        break
+                    fetch.asked.setdefault(index, {})[peer] = now_ms
+                    line.owed += 1
+                    actions.append(Send(peer, FileWant(fetch.file, index)))
+        return actions
+
+    def _take_back(self, fetch: _Fetch, peer: bytes, start: int = 0) -> None:
+        """Expect no chunk from `start` on of this peer any more."""
+        for index, peers in list(fetch.asked.items()):
+            if index >= start and peers.pop(peer, None) is not None:
+                self._lines[peer].owed -= 1
+                if not peers:
+                    del fetch.asked[index]
+
+
+def _choose(fetch: _Fetch, peer: bytes, line: _Line, now_ms: int) -> int | None:
+    """The next chunk to ask this holder for: one that nobody owes, or else one that is late."""
+    has = fetch.holders[peer]
+    index = fetch.have.find(0, fetch.first, has)
+    while index in fetch.asked:
+        index = fetch.have.find(0, index + 1, has)
+    if index >= 0:
+        return index
+    late_ms = LATE_MS + (2 * line.least_ms if line.least_ms < CHUNK_MS_MAX else 0)
+    for index, peers in fetch.asked.items():
+        if index < has and peer not in peers and now_ms - max(peers.values()) >= late_ms:
+            return index
+    return None
+
+
+def _explain(fetch: _Fetch) -> str:
+    if fetch.liars and not any(fetch.holders.values()):
+        return "its holders sent chunks that are not the file's"
+    if fetch.was_found:
+        return f"its holders have sent nothing for {STALL_MS_MAX // 1000} s"
+    return f"none of the {len(fetch.holders)} nodes that were asked has it"
