@@ -5,6 +5,8 @@
 import os
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
+from os import PathLike
+from pathlib import Path
 from typing import Any, Unpack
 
 from econode import responses
@@ -17,6 +19,8 @@ from econode.caller import Caller
 from econode.cell import Cell
 from econode.counter import Count
 from econode.election import Leader
+from econode.file_list import NamedFile
+from econode.files import AsyncFiles
 from econode.graphs import GraphResult, Job
 from econode.lease import LEASE_S, Lease, hold_blocking
 from econode.once import Once, do_once_blocking
@@ -24,6 +28,55 @@ from econode.script import ScriptResult
 from econode.subject import Subject
 from econode.transport import finish, iterate
 from econode.work import Accept, Done, Input, Result, Terms
+
+
+class BlockingFiles:
+    """Blocking client of the files that tasks read and return, as `node.files`."""
+
+    def __init__(self, caller: Caller) -> None:
+        self._caller, self._node = caller, AsyncFiles(caller)
+
+    def put(self, path: str | PathLike[str], *, sealed: bool = False) -> NamedFile:
+        """Copy a file to the node, so that tasks can name it. An unchanged file is not sent again.
+
+        Args:
+            path: The file, of up to 64 GiB.
+            sealed: Whether to encrypt it; only sealed tasks can then name it. Default: False.
+
+        Returns:
+            The file's root, size and name.
+
+        Raises:
+            OSError: The file cannot be read, or changed meanwhile.
+        """
+        return finish(self._node.put(path, sealed=sealed))
+
+    def put_bytes(self, data: bytes, name: str, *, sealed: bool = False) -> NamedFile:
+        """Store bytes on the node as a file, so that tasks can name it.
+
+        Args:
+            data: The file's content.
+            name: The file's name, without a folder.
+            sealed: Whether to encrypt it; only sealed tasks can then name it. Default: False.
+
+        Returns:
+            The file's root, size and name.
+        """
+        return finish(self._node.put_bytes(data, name, sealed=sealed))
+
+    def get(self, file: NamedFile, path: str | PathLike[str], *, task: str | None = None) -> Path:
+        """Fetch a file, verified by its root and decrypted, and write it whole or not at all.
+
+        Args:
+            file: The file, such as one of `result.files`.
+            path: Where to write it. A file that is there is replaced.
+            task: The id of the task that returned it, whose agents are asked first. Default: only
+                members are asked.
+
+        Returns:
+            The path.
+        """
+        return finish(self._node.get(file, path, task=task))
 
 
 class Node:
@@ -813,3 +866,8 @@ class Node:
             The decoded JSON response.
         """
         return finish(self._node.ask(method, path, params=params, body=body, key=key))
+
+    @property
+    def files(self) -> BlockingFiles:
+        """The methods of `BlockingFiles`, on this connection."""
+        return BlockingFiles(self._caller)

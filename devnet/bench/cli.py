@@ -556,6 +556,26 @@ def compare(
     _show(compare(commit, words, rounds, _tell(json)), json)
 
 
+@app.command("files")
+def _files(
+    megabytes: Annotated[int, typer.Option(min=1, max=64_000, help="The file's size.")] = 500,
+    mbit: Annotated[int, typer.Option(min=1, max=100_000, help="The link's Mbit/s.")] = 200,
+    directory: DirectoryOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Move a large file between nodes over a shaped link, beside a plain TCP copy.
+
+    It runs in a network namespace of its own, and needs ip and tc.
+
+    \b
+    Example:
+      econode bench files --megabytes 100
+    """
+    from devnet.bench.files import measure_files
+
+    _show(measure_files(megabytes, mbit, directory), json)
+
+
 @app.command("peers")
 def peers(
     nodes: Annotated[int, typer.Option(min=3, max=31, help="Members on each side.")] = 4,

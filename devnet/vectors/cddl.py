@@ -23,6 +23,7 @@ from protocols.auction.result_file import ResultFile
 from protocols.briefs.content import Brief, HistoryPage, MemberAnswer
 from protocols.economy.operations.operation import AnyBody
 from protocols.evidence import EvidenceFile
+from protocols.files.messages import FileMessage
 from protocols.genesis import Genesis
 from protocols.light import Bundle
 from protocols.presence import KIND as PRESENCE_KIND
@@ -85,6 +86,7 @@ uint63 = 0..9223372036854775807
 """
 CHOICES: tuple[tuple[str, Any, str], ...] = (
     ("hop-message", AnyHop, "what a frame holds"),
+    ("file-message", FileMessage, "what a frame of the stream for files holds"),
     ("operation-body", AnyBody, "what a client may ask for"),
     ("fact", AnyFact, "an item of a committee's log"),
     ("item", AnyItem, "an item of a peer's log; unknown kinds are kept and skipped"),

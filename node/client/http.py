@@ -8,6 +8,7 @@ import re
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from copy import copy
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, TypeVar, cast
 from urllib import parse
 
@@ -17,6 +18,8 @@ from econode.address import Address
 from econode.blobs import put_all
 from econode.caller import Caller
 from econode.errors import Error, NoAnswer, NotRunning, Refused
+from econode.file_list import InvalidFileList, NamedFile
+from econode.files import AsyncFiles, download
 from econode.transport import Answer, Blocking, finish, iterate
 from identity.legacy import find_former
 from node.client.unanswered import Note, Unanswered, make_note
@@ -140,6 +143,20 @@ class HttpClient:
         """Store many inputs in few requests: their digests, in order."""
         with _explain():
             return finish(put_all(self._caller, inputs, sealed))
+
+    def put_file(self, path: Path, sealed: bool = False) -> NamedFile:
+        """Copy a file to the node, so that tasks can name it."""
+        try:
+            with _explain():
+                return finish(AsyncFiles(self._caller).put(path, sealed=sealed))
+        except (OSError, InvalidFileList) as error:
+            detail = f"cannot read the file: {getattr(error, 'strerror', None) or error}"
+            raise Problem("no-file", detail, where=str(path)) from None
+
+    def get_file(self, file: NamedFile, task: str | None, write: Callable[[bytes], object]) -> None:
+        """Pass a file's content to `write` in pieces. `task` has returned it."""
+        with _explain():
+            finish(download(self._caller, file, task, write))
 
     def post_once(self, path: str, kind: type[T], body: Any, key: str) -> T:
         """`change` under the caller's own idempotency key."""

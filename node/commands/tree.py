@@ -39,7 +39,7 @@ from node.version import get_version
 COMMANDS_GROUP = "econode.commands"
 _TITLES = {
     "Run a node": "init join id start dashboard status peers doctor config token hook completion",
-    "Buy and sell": "ask run task graph serve reoffer auction market variable mcp a2a",
+    "Buy and sell": "ask run task file graph serve reoffer auction market variable mcp a2a",
     "Credits and members": "stake invite member committee genesis upgrade",
     "Share with others": "actor data cell lock elect once barrier count",
     "Know your peers": "directory reputation",

@@ -144,7 +144,7 @@ class FileStore:
         return self.entries[file]
 
     def make_room(self, size: int, sponsor: bytes, *, has_share: bool = True) -> None:
-        """Evict files until one of `size` bytes fits. Raises NoRoom, and then has evicted nothing."""
+        """Evict files until one of `size` bytes fits. Raises NoRoom before it evicts any."""
         capacity, cost = self.compute_capacity(), self._weigh(size)
         bounds: list[tuple[Callable[[bytes], bool], int]] = [(lambda _: True, capacity)]
         if has_share and sponsor != self._me:

@@ -211,7 +211,7 @@ class FileTransfers:
             store.remove(file)
 
     def _advance(self, file: FileRef, written: set[int]) -> None:
-        """A partial file is served up to its last chunk but one: all chunks mean that it is held."""
+        """A partial file is served up to its last chunk but one: all of them mean it is held."""
         entry = self._store.entries.get(file)
         while entry and entry.chunks in written and entry.chunks + 1 < count_chunks(file.size):
             entry.chunks += 1

@@ -99,7 +99,7 @@ class Files:
         return file
 
     async def keep(self, path: Path, sponsor: bytes, make_head: MakeHead | None) -> FileRef:
-        """Store a copy of a plain file, sealed if there is `make_head`. Raises NoRoom or OSError."""
+        """Store a copy of a plain file, sealed by `make_head` if any. Raises NoRoom or OSError."""
         with open(os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK), "rb") as source:
             found = os.fstat(source.fileno())
             if not stat.S_ISREG(found.st_mode):
@@ -136,8 +136,8 @@ class Files:
         return await self.transfers.fetch(file, others, sponsor)
 
     async def spread(self, place: Place, files: Iterable[FileRef], wait_s: float = 0) -> list[str]:
-        """Have f+1 members hold each of these stored files, or as many as will. Returns why for each
-        file that no member takes. `wait_s`: how long to wait for a large file's transfer."""
+        """Have f+1 members hold each stored file, or as many as will. Returns why for each file
+        that no member takes. `wait_s`: how long to wait for a large file's transfer."""
         faults, waiting = list[str](), iter(dict.fromkeys(files))
 
         async def work() -> None:

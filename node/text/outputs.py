@@ -80,13 +80,18 @@ class OutputFolder:
 
     def write(self, name: Path, data: bytes) -> Path:
         """Write a file; where it is. Raises Problem."""
+        where = self.prepare(name)
+        write_output(where, data)
+        return where
+
+    def prepare(self, name: Path) -> Path:
+        """Check a file's name and make its folder; where it goes. Raises Problem."""
         self.check(name)
         where = self._path / name
         try:
             where.parent.mkdir(parents=True, exist_ok=True)
         except OSError as error:
             raise _refuse(where.parent, f"cannot make the folder: {error.strerror}") from None
-        write_output(where, data)
         return where
 
 

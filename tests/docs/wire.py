@@ -22,6 +22,7 @@ MODULES = (
     "protocols.economy.operations.cells",
     "protocols.blob_messages",
     "protocols.task_logs",
+    "protocols.files.messages",
     "protocols.actors.messages",
     "crdt.facts",
     "crdt.facts.committees",

@@ -12,7 +12,7 @@ _Digest = Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{64}$", max_length=64)]
 
 
 class StoredFile(Answer, frozen=True):
-    """A file on this node: the Merkle root over its chunks, its size, and how much of it is here."""
+    """A file on this node: the Merkle root over its chunks, its size and how much of it is here."""
 
     root: str
     size_bytes: int

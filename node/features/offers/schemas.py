@@ -45,6 +45,7 @@ class OfferRequest(Answer, frozen=True, forbid_unknown_fields=True, omit_default
     other agents already offer the capability as exact, else `accepted`. `answers`: for `votes`, as
     in config.toml. `price`: credits for each task; None: the price from [agent] in config.toml.
     `jobs`: the number of concurrent requests. The node cancels a run by closing its connection.
+    `files` is for `econode serve`: the program is a command with files, and is sent their paths.
     """
 
     name: Annotated[str, msgspec.Meta(pattern=_NAME)]
@@ -59,6 +60,7 @@ class OfferRequest(Answer, frozen=True, forbid_unknown_fields=True, omit_default
     jobs: Annotated[int, msgspec.Meta(ge=1, le=JOBS_MAX)] = 1
     limits: OfferLimits | None = None
     sample: OfferSample | None = None
+    files: bool = False
 
 
 class Offer(Answer, frozen=True):

@@ -11,7 +11,7 @@ from node.agents.offers import LEASE_SECONDS, Loan, Offers
 from node.agents.samples import Samples
 from node.agents.trials import Trials
 from node.features.offers import schemas
-from node.home.capability import InvalidCapability, check_answers, make_spec
+from node.home.capability import HostedFileCommand, InvalidCapability, check_answers, make_spec
 from node.home.config import Capability
 from node.machine.local_time import tell_clock
 from node.monitoring.penalties import Penalties
@@ -251,7 +251,7 @@ def _make_item(wanted: schemas.OfferRequest, verification: schemas.Verification)
     """What would stand in config.toml."""
     url = f"http://node:{wanted.secret}@127.0.0.1:{wanted.port}/"
     priced = wanted.price is not None
-    return Capability(
+    return (HostedFileCommand if wanted.files else Capability)(
         name=wanted.name,
         version=wanted.version,
         kind="http",

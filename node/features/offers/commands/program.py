@@ -10,9 +10,9 @@ import secrets
 import shlex
 import tempfile
 import threading
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack, closing, contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from queue import SimpleQueue
@@ -21,16 +21,20 @@ from typing import Any, Literal
 import trio
 
 from econode import rlimits
+from econode.file_calls import find_extension
+from econode.file_list import NamedFile, encode_with_files
 from econode.runs import Control, get_control
 from econode.serving import CannotServe, Run, RunFailed, attempt
 from econode.workers import Workers
 from node.features.offers.schemas import OfferSample
 from node.home.capability import CapabilitySpec, InvalidCapability
 from node.home.config_file import load_config
+from node.home.file_command import FileCommand, InvalidParameter, parse_command
 from node.home.folder import Home
 from node.machine.installation import check_extra
 from node.machine.programs import find_fault
 from node.problem import Problem
+from node.work.context import NO_TASK, RunContext
 from node.work.executor import Executor, Failed, Limits, Outcome, Reason, read_limits
 
 Kind = Literal["function", "command", "http", "mcp"]
@@ -54,6 +58,8 @@ class Program:
     """What may be wrong where it refuses an input."""
     tried: list[OfferSample] = field(default_factory=list)
     """The digests of the samples that it was tried with, and of their results."""
+    rehearse: Callable[[Path, bytes], bytes] | None = None
+    """For a command with files: runs it on a sample file."""
 
 
 @contextmanager
@@ -66,13 +72,16 @@ def open_program(
     judge: str | None,
     tool: str | None,
     own: Mapping[str, Any] | None = None,
+    command: FileCommand | None = None,
 ) -> Iterator[Program]:
     """The program, until the end of the block. `tool` is one of the MCP server's; `own` are the
     limits that replace those of config.toml. Raises Problem for a program that cannot run."""
     limits = read_limits(load_config(home.config_path), own)
     targets = [target] if judge is None else [target, judge]
     with refusing(), ExitStack() as stack:
-        if kind == "mcp":
+        if command is not None:
+            yield _open_file_command(stack, target, command, jobs, limits)
+        elif kind == "mcp":
             yield _open_tool(stack, target, tool, limits)
         else:
             yield open_processes(stack, kind, targets, jobs, limits, own or {}, Path.cwd())
@@ -203,6 +212,52 @@ def _open_services(
     return Program(runs[0], runs[1] if len(runs) > 1 else None, limits.output_bytes_max)
 
 
+def read_file_command(text: str | None, params: list[str]) -> FileCommand | None:
+    """The command of --command, if it is one with files. Raises Problem."""
+    try:
+        words = shlex.split(text or "")
+    except ValueError:
+        words = []  # opening the program says why
+    try:
+        return parse_command(words, params)
+    except InvalidParameter as error:
+        raise Problem("invalid-option", str(error), where="--param") from None
+
+
+def try_file_command(program: Program, sample: Path | None, verification: str | None) -> str | None:
+    """`try_program` for a command with files. Without a sample nothing shows that it is exact."""
+    if sample is None or program.rehearse is None:
+        return verification or "accepted"
+    named = encode_with_files([_name_sample(sample)], b"")
+    return try_program(replace(program, run=partial(program.rehearse, sample)), named, verification)
+
+
+def _name_sample(path: Path) -> NamedFile:
+    with path.open("rb") as file:
+        digest = hashlib.file_digest(file, "sha256").digest()
+    return NamedFile(digest, path.stat().st_size, "sample" + find_extension(path.name))
+
+
+def _open_file_command(
+    stack: ExitStack, target: str, command: FileCommand, jobs: int, limits: Limits
+) -> Program:
+    """The node prepares a task's folder; for a sample this process does."""
+    words = tuple(_split_command(target, Path.cwd()))
+    served = CapabilitySpec("served", "1", "command", words, command=command)
+    tried = replace(served, name="tried", stages_files=True)
+    scratch = stack.enter_context(tempfile.TemporaryDirectory(prefix="econode-serve-"))
+    executor = Executor([served, tried], limits, jobs, Path(scratch))
+    run = partial(_run, executor, stack.enter_context(_running(executor)))
+
+    def rehearse(sample: Path, data: bytes) -> bytes:
+        fetch = partial(trio.to_thread.run_sync, lambda _: sample.absolute())
+        keep = partial(trio.to_thread.run_sync, _name_sample)
+        return run(tried.id, data, RunContext(fetch=fetch, keep=keep))
+
+    given = (partial(run, served.id), None, limits.output_bytes_max)
+    return Program(*given, rehearse=rehearse)
+
+
 def _make_spec(kind: Literal["command", "http"], target: str, folder: Path) -> CapabilitySpec:
     words = _split_command(target, folder) if kind == "command" else []
     command = ("/bin/sh", "-c", _IN_FOLDER, "sh", str(folder), *words)
@@ -259,11 +314,15 @@ def _running(executor: Executor) -> Iterator[trio.lowlevel.TrioToken]:
 
 
 def _run(
-    executor: Executor, token: trio.lowlevel.TrioToken, capability: bytes, data: bytes
+    executor: Executor,
+    token: trio.lowlevel.TrioToken,
+    capability: bytes,
+    data: bytes,
+    context: RunContext = NO_TASK,
 ) -> bytes:
     control, scope = get_control(), trio.CancelScope()
     with control.stopped_by(lambda: token.run_sync_soon(scope.cancel)):
-        run = partial(_run_watched, executor, capability, data, control, scope)
+        run = partial(_run_watched, executor, capability, data, control, scope, context)
         outcome = trio.from_thread.run(run, trio_token=token)
     if isinstance(outcome, Failed):
         why = (outcome.is_passing, outcome.rejection, outcome.limit)
@@ -272,12 +331,17 @@ def _run(
 
 
 async def _run_watched(
-    executor: Executor, capability: bytes, data: bytes, control: Control, scope: trio.CancelScope
+    executor: Executor,
+    capability: bytes,
+    data: bytes,
+    control: Control,
+    scope: trio.CancelScope,
+    context: RunContext,
 ) -> Outcome:
     """A run whose standard error and progress go to `control`, and that `scope` cancels."""
     name = secrets.token_bytes(16)
     control.read_progress = partial(executor.read_progress, name)
     with scope, executor.logs.open(name) as log:
         log.errors = control.errors
-        return await executor.execute(capability, data, name)
+        return await executor.execute(capability, data, name, context=context)
     return Failed(Reason.CRASHED, "the run was cancelled")

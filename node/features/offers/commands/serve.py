@@ -14,6 +14,7 @@ from node.features.tasks.commands.verdicts import AMOUNT_MAX
 
 if TYPE_CHECKING:
     from node.features.offers.commands.program import Kind
+    from node.home.file_command import FileCommand
     from node.home.folder import Home
 
 SAMPLE = b"to be or not to be\n"
@@ -30,7 +31,8 @@ CommandOption = Annotated[
     str | None,
     typer.Option(
         metavar="TEXT",
-        help="Serve a command that reads standard input and writes its result to standard output.",
+        help="Serve a command that reads standard input and writes its result to standard output,"
+        " or one that names the files {input} and {output}.",
     ),
 ]
 HttpOption = Annotated[
@@ -120,6 +122,14 @@ LimitOption = Annotated[
         " memory_bytes=8GiB.",
     ),
 ]
+ParamOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        metavar="NAME=DEFAULT:RULE",
+        help="For a command with files: what buyers may put for {NAME}, such as crf=23:18..35,"
+        " format=mp4:mp4,webm or title=none:/[a-z]+/.",
+    ),
+]
 
 
 def serve(
@@ -141,6 +151,7 @@ def serve(
     json: JsonOption = False,
     limit: LimitOption = None,
     dask: DaskOption = None,
+    param: ParamOption = None,
 ) -> None:
     """Offer a function of yours to the network.
 
@@ -167,13 +178,22 @@ def serve(
     _check_dask(kind, dask)
     open_client(home).close()  # whether the node runs is said before anything starts
 
-    from node.features.offers.commands.program import check_terms
+    from node.features.offers.commands.program import check_terms, read_file_command
 
     check_terms(name or "function", version, verification, answers)
     terms: dict[str, Any] = {"name": name, "version": version, "answers": answers, "price": price}
     terms |= {"specification": specification, "verification": verification}
     terms |= {"jobs": jobs or (1 if dask is None else _JOBS_MAX)}
-    source = _Source(kind, target, judge, tool, dask, limit or [])
+    source = _Source(
+        kind,
+        target,
+        judge,
+        tool,
+        dask,
+        limit or [],
+        read_file_command(command, param or []),
+        sample,
+    )
     show(_offer(open_home(home), source, terms, given, json), json, list)
 
 
@@ -186,6 +206,8 @@ class _Source(NamedTuple):
     tool: str | None
     dask: str | None
     limits: list[str]
+    command: "FileCommand | None" = None
+    sample: Path | None = None
 
 
 def _offer(
@@ -194,14 +216,21 @@ def _offer(
     """Start the program, test it, and lend it until Ctrl-C."""
     from node.features.offers.commands.lease import lend
     from node.features.offers.commands.limits import read_own_limits, select_for_node
-    from node.features.offers.commands.program import check_terms, open_program, try_program
+    from node.features.offers.commands.program import (
+        check_terms,
+        open_program,
+        try_file_command,
+        try_program,
+    )
 
-    kind, target, judge, tool, dask, limits = source
+    kind, target, judge, tool, dask, limits, command, sample_path = source
+    if command and (dask or judge or terms["answers"]):
+        raise typer.BadParameter("a command with files takes no --dask, --judge or --answers")
     own, cluster = read_own_limits(home, kind, limits), None
     with ExitStack() as stack:
         if dask is None:
             opened = open_program(
-                home, kind, target, terms["jobs"], judge=judge, tool=tool, own=own
+                home, kind, target, terms["jobs"], judge=judge, tool=tool, own=own, command=command
             )
             program = stack.enter_context(opened)
         else:
@@ -216,7 +245,12 @@ def _offer(
         check_terms(terms["name"], terms["version"], terms["verification"], terms["answers"])
         if terms["specification"] is None:
             terms["specification"] = program.specification
-        way = try_program(program, sample, "votes" if terms["answers"] else terms["verification"])
+        way = "votes" if terms["answers"] else terms["verification"]
+        if command is None:
+            way = try_program(program, sample, way)
+        else:
+            way = try_file_command(program, sample_path, way)
+            terms |= {"files": True, "specification": command.describe(terms["specification"])}
         if cluster is not None:
             digest = program.tried[0].output if way in (None, "exact") else None
             cluster.admit_workers(sample, digest)

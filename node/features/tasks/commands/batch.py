@@ -55,6 +55,8 @@ class Batch:
         result."""
         self.cuts: dict[int, Cut] = {}
         """By the number of the first file."""
+        self.call: bytes | None = None
+        """For a command with files, the body of each input."""
         self.is_anywhere = False
         """Whether the node may choose the committees of the tasks."""
         self.elsewhere: dict[str, str] = {}

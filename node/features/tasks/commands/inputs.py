@@ -29,7 +29,9 @@ AGAIN = "run the same command again: it collects the results, and pays for no ta
 _NAMED_MAX = 3
 
 
-def find_files(inputs: Sequence[Path], folder: Path | None, skip: int, json: bool) -> list[Path]:
+def find_files(
+    inputs: Sequence[Path], folder: Path | None, skip: int, json: bool, any_size: bool = False
+) -> list[Path]:
     """The files to send but for the first `skip`, each checked before anything is sent."""
     from node.problem import Problem
 
@@ -45,7 +47,7 @@ def find_files(inputs: Sequence[Path], folder: Path | None, skip: int, json: boo
     if skip >= len(files):
         raise typer.BadParameter(f"--skip {skip} skips all {len(files)} files")
     for file in files[skip:]:
-        _check(file)
+        _check(file, any_size)
     return files[skip:]
 
 
@@ -105,7 +107,7 @@ def name_first(paths: Sequence[Path]) -> str:
     return ", ".join(map(str, paths[:_NAMED_MAX])) + more
 
 
-def _check(file: Path) -> None:
+def _check(file: Path, any_size: bool) -> None:
     from node.problem import Problem
     from protocols.economy.operations.operation import BLOB_BYTES_MAX
 
@@ -117,7 +119,7 @@ def _check(file: Path) -> None:
         reason = f"there is no such file: {error.strerror}"
     if reason:
         raise Problem("no-file", reason, where=str(file), remedy="nothing was submitted")
-    if found.st_size > BLOB_BYTES_MAX:
+    if found.st_size > BLOB_BYTES_MAX and not any_size:
         raise Problem(
             "too-large",
             f"an input may have at most {BLOB_BYTES_MAX} bytes",

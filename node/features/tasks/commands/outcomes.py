@@ -12,10 +12,12 @@ from typing import TYPE_CHECKING
 import typer
 
 from node.commands.common import hint, make_printable, render_table, shorten, show
+from node.features.tasks.commands.files import find_returned
 from node.features.tasks.commands.inputs import name_first
 from node.features.tasks.commands.reading import Results
 
 if TYPE_CHECKING:
+    from econode.file_list import NamedFile
     from node.client.client import NodeClient
     from node.schemas.service import Task
 
@@ -54,6 +56,7 @@ class Saved:
             else Path(file.name)
             for file in files
         ]
+        self._stems = Counter(each.with_suffix("") for each in self._names)
         name, count = Counter(self._names).most_common(1)[0]
         try:
             if count > 1:
@@ -85,12 +88,27 @@ class Saved:
             try:
                 if (data := self._results.read(client, task)) is None:
                     return {}
-                if not (number in self._paid and _holds(self._path / name, data)):
+                if (file := find_returned(data)) is not None:
+                    name = self._save_file(client, number, task, file)
+                elif not (number in self._paid and _holds(self._path / name, data)):
                     self._folder.write(name, data)
             except Problem as problem:
                 return {"not_saved": f"{problem.where or name}: {problem.detail}"}
             self._saved[number] = str(self._path / name)
         return {"saved": self._saved[number]}
+
+    def _save_file(self, client: "NodeClient", number: int, task: str, file: "NamedFile") -> Path:
+        """Save a returned file under its input's name and its own extension; returns that name."""
+        from econode.file_calls import find_extension
+        from node.text.outputs import OutputFolder, open_output
+
+        name = self._names[number]
+        stem = name.with_suffix("") if self._stems[name.with_suffix("")] == 1 else name
+        name = stem.with_name(stem.name + find_extension(file.name))
+        folder = OutputFolder(self._path, replaces=True) if number in self._paid else self._folder
+        with open_output(folder.prepare(name)) as output:
+            client.get_file(file, task, output.write)
+        return name
 
 
 def _holds(file: Path, data: bytes) -> bool:
@@ -196,6 +214,9 @@ def show_result(client: "NodeClient", task: "Task") -> None:
         data = client.result(task.id)
     except Problem as problem:
         hint(f"the result cannot be shown now: {problem.detail}; later: {command}", False)
+        return
+    if (file := find_returned(data)) is not None:
+        hint(f"the result is a file of {file.size} bytes; save it: {command}", False)
         return
     lines = render_text(data[:SHOWN_BYTES_MAX], is_cut=len(data) > SHOWN_BYTES_MAX)
     lines = _render_map(data) if lines is None else lines

@@ -88,8 +88,11 @@ class Cutter:
 
     def _fit(self, begin: int, items: int) -> int:
         """The end of a pack of at most so many files."""
+        from econode.file_list import FILES_MAX
         from econode.pack_format import PACK_BYTES_MAX
 
+        if self._batch.call is not None:
+            return min(begin + min(items, FILES_MAX), len(self._batch.files))
         end, size = begin, 0
         for file in self._batch.files[begin : begin + items]:
             with suppress(OSError):  # reading it says why

@@ -14,6 +14,7 @@ from node.commands.common import (
     render_pairs,
     show,
 )
+from node.features.tasks.commands.files import plan_call
 from node.features.tasks.commands.inputs import find_files
 from node.features.tasks.commands.verdicts import (
     HOW_CHECKED,
@@ -62,7 +63,10 @@ def plan(
       econode task plan --capability file-stats --count 20
     """
     duration_ms = read_deadline(deadline)
-    size = 0 if file is None else find_files([file], None, 0, json)[0].stat().st_size
+    is_sized = file is not None and plan_call(home, committee, capability, []) is None
+    size = (
+        0 if file is None or not is_sized else find_files([file], None, 0, json)[0].stat().st_size
+    )
     options = make_options({}, votes=votes, voters=voters or (), questions=questions, checks=checks)
     with open_client(home, committee) as client:
         found = client.auctions.plan_tasks(capability, count, budget, duration_ms, options, size)

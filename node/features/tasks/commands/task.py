@@ -1,5 +1,6 @@
 """econode task plan, submit, list, show, result: submit tasks and fetch their results."""
 
+import sys
 from collections import deque
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, nullcontext
@@ -33,6 +34,7 @@ from node.commands.common import (
 from node.features.graphs.commands import submit_graph
 from node.features.tasks.commands import plan as task_plan
 from node.features.tasks.commands.batch import Batch, open_batch
+from node.features.tasks.commands.files import ParamOption, find_returned, plan_call
 from node.features.tasks.commands.funding import describe, find, follow, has_ended
 from node.features.tasks.commands.inputs import (
     AGAIN,
@@ -137,6 +139,7 @@ def submit(
     home: HomeOption = None,
     json: JsonOption = False,
     checks: ChecksOption = "all",
+    param: ParamOption = None,
 ) -> None:
     """Submit one task per input file, or a graph: a job of dependent tasks.
 
@@ -163,7 +166,7 @@ def submit(
     pay = {"mechanism": mechanism, "pool": bonus_pool, "check_fee": check_fee}
     options = make_options(times, **how, **parties, **pay, checks=checks)
     terms = Terms(capability, budget, read_deadline(deadline), options, funded_by, sealed)
-    place = _Files(inputs or [], folder, skip, out, force)
+    place = _Files(inputs or [], folder, skip, out, force, param or [])
     _run(terms, place, wait, committee if _is_named(context) else None, home, json)
 
 
@@ -180,6 +183,7 @@ class _Files(NamedTuple):
     skip: int
     out: Path | None
     force: bool
+    params: list[str]
 
 
 def _run(
@@ -187,8 +191,9 @@ def _run(
 ) -> None:
     """Submit the files, and perhaps wait for their results: exits with 1 if a task failed. Without
     a `committee` the node may spread several files over committees."""
-    inputs, folder, skip, out, force = place
-    files = find_files(inputs, folder, skip, json)
+    inputs, folder, skip, out, force, params = place
+    call = plan_call(home, MAIN if committee is None else committee, terms.capability, params)
+    files = find_files(inputs, folder, skip, json, call is not None)
     with (
         open_client(home, MAIN if committee is None else committee) as client,
         ExitStack() as stack,
@@ -196,8 +201,9 @@ def _run(
         batch = Batch(files)
         if (wait or out is not None) and terms.funded_by in (None, client.committee):
             named = [path and path.resolve() for path in (folder, *inputs)]
-            command = (client.committee, terms, named, skip)
+            command = (client.committee, terms, named, skip, *params)
             batch = stack.enter_context(open_batch(open_home(home).path, command, files))
+        batch.call = call
         batch.is_anywhere = committee is None and len(files) > 1
         start = client.status().position + 1
         batch.recall(client)
@@ -334,7 +340,7 @@ def _submit(
 
         def read(file: Path) -> bytes:
             progress.advance(1)
-            return read_file(file, terms.options.questions)
+            return _read_input(client, batch, terms, file)
 
         while end < len(files):
             # Parts are cut from all files, so a request that had no answer is repeated as it was.
@@ -365,6 +371,14 @@ def _submit(
                 sent.stopped = error
                 break
     return sent
+
+
+def _read_input(client: "NodeClient", batch: Batch, terms: Terms, file: Path) -> bytes:
+    from econode.file_list import encode_with_files
+
+    if batch.call is None:
+        return read_file(file, terms.options.questions)
+    return encode_with_files([client.put_file(file, terms.sealed)], batch.call)
 
 
 def _save_oldest(client: "NodeClient", batch: Batch, saved: Saved, unsaved: deque[int]) -> None:
@@ -480,17 +494,27 @@ def result(
 ) -> None:
     """Fetch the result of a task.
 
-    Prints the raw bytes. With --json and without --output, the JSON contains them as base64.
+    Prints the raw bytes, or the file that a command returned.
+    With --json and without --output, the JSON contains them as base64.
 
     \b
     Example:
       econode task result 3f9a --output stats.json
     """
     from identity.sealing import is_sealed
+    from node.text.outputs import open_output
 
     with open_client(home, committee) as client:
         found = client.task(task)
         data = client.result(found.id)
+        if (file := find_returned(data)) is not None and (output is not None or not json):
+            with (
+                nullcontext(sys.stdout.buffer) if output is None else open_output(output) as target
+            ):
+                client.get_file(file, found.id, target.write)
+            if output is not None:
+                show({"id": found.id, "file": str(output)}, json, lambda: [f"saved: {output}"])
+            return
     if is_sealed(data):
         hint("the task is encrypted: only its requester's node can read it", json)
     show_bytes({"id": found.id, "output": found.output}, data, output, json)

@@ -1,0 +1,139 @@
+"""Moves a large file between real nodes over a shaped link, beside a plain TCP copy.
+
+It runs in a network namespace of its own, whose loopback is the link that all four nodes share.
+"""
+
+import os
+import random
+import socket
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from collections.abc import Callable
+from pathlib import Path
+from statistics import median
+
+import msgspec
+
+from devnet.bench.jobs.lab import Lab, open_lab
+from devnet.bench.report import Recorder, Report
+from econode.file_list import NamedFile
+from node.problem import Problem
+
+_NAMES = ("source", "liar", "killed", "last")
+_MB = 1_000_000
+
+
+def measure_files(megabytes: int, mbit: int, directory: Path | None) -> Report:
+    """Raises Problem without `unshare`, `ip` and `tc`, or without the right to use them."""
+    given = [os.readlink("/proc/self/ns/net"), megabytes, mbit, directory or tempfile.gettempdir()]
+    program = [sys.executable, "-P", "-c", "from devnet.bench.files import _main; _main()"]
+    try:
+        done = subprocess.run(["unshare", "-rn", *program, *map(str, given)], capture_output=True)
+    except OSError as error:
+        raise Problem("bench-files", f"cannot start unshare: {error.strerror}") from None
+    if done.returncode:
+        remedy = "it needs ip and tc (iproute2), and the right to make a network namespace"
+        raise Problem("bench-files", done.stderr.decode(errors="replace")[-800:], remedy=remedy)
+    return msgspec.json.decode(done.stdout, type=Report)
+
+
+def _main() -> None:
+    outer, megabytes, mbit, directory = sys.argv[1:]
+    if os.readlink("/proc/self/ns/net") == outer:
+        raise SystemExit("expected a network namespace of its own, got the machine's")
+    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    recorder = Recorder("files", {"megabytes": int(megabytes), "mbit": int(mbit)})
+    with open_lab(_NAMES, Path(directory)) as lab:
+        path, draw = lab.folder / "shared.bin", random.Random(0)
+        with path.open("wb") as opened:
+            opened.writelines(draw.randbytes(_MB) for _ in range(int(megabytes)))
+        memory = {name: _read_peak_mb(lab, name) for name in _NAMES}
+        with lab.connect() as node:
+            file = node.files.put(path)
+        shape = f"tc qdisc add dev lo root tbf rate {mbit}mbit burst 256kb latency 400ms"
+        subprocess.run(shape.split(), check=True)
+        _compare(lab, file, path, recorder)
+        more = [_read_peak_mb(lab, name) - memory[name] for name in _NAMES if name != "killed"]
+        recorder.add("more memory, at most", "MB", [max(more)])
+    sys.stdout.buffer.write(msgspec.json.encode(recorder.finish()))
+
+
+def _compare(lab: Lab, file: NamedFile, path: Path, recorder: Recorder) -> None:
+    plain_s = _copy(path)
+    recorder.add("plain TCP copy", "Mbit/s", [8 * file.size / _MB / plain_s])
+    began = {name: _read_cpu_s(lab, name) for name in _NAMES[:2]}
+    seconds, once = _fetch(lab, "liar", file, lambda: None)
+    recorder.add("one holder, of the copy's speed", "%", [100 * plain_s / seconds])
+    for name, role in zip(began, ("sender", "receiver"), strict=True):
+        cpu_s = (_read_cpu_s(lab, name) - began[name]) * 100 * _MB / file.size
+        recorder.add(f"CPU of the {role} for 100 MB", "s", [cpu_s])
+    delays: list[float] = []
+
+    def order() -> None:
+        with lab.connect() as node:
+            for _ in range(5):
+                began_s = time.monotonic()
+                body = {"to": lab.peer_ids["last"], "amount": 1}
+                node.ask("POST", "/v1/stake/pay", body=body)
+                delays.append(1_000 * (time.monotonic() - began_s))
+
+    seconds, twice = _fetch(lab, "killed", file, order)
+    recorder.add("two holders, of the copy's speed", "%", [100 * plain_s / seconds])
+    recorder.add("a payment meanwhile", "ms", [median(delays)])
+    stored = lab.folder / "liar" / "files" / f"{file.root.hex()}-{file.size}"
+    stored.chmod(0o600)
+    os.truncate(stored, file.size // 2)
+    os.truncate(stored, file.size)
+    seconds, thrice = _fetch(lab, "last", file, lab.nodes["killed"].kill)
+    recorder.add("one holder killed, one lying", "%", [100 * plain_s / seconds])
+    recorder.add("received, of the file's size", "%", [100 * x for x in (once, twice, thrice)])
+
+
+def _fetch(
+    lab: Lab, name: str, file: NamedFile, halfway: Callable[[], None]
+) -> tuple[float, float]:
+    """The seconds that a node needs for the file, and how many times its size it received."""
+    body, ended = {"root": file.root.hex(), "size_bytes": file.size}, list[float]()
+    with lab.connect(name) as node:
+
+        def fetch() -> None:
+            while not node.ask("POST", "/v1/files/fetches", body=body)["whole"]:
+                continue
+            ended.append(time.monotonic())
+
+        thread, began_s = threading.Thread(target=fetch), time.monotonic()
+        thread.start()
+        while thread.is_alive() and node.ask("GET", "/v1/files")["received_bytes"] < file.size / 2:
+            thread.join(0.25)
+        halfway()
+        thread.join()
+        return ended[0] - began_s, node.ask("GET", "/v1/files")["received_bytes"] / file.size
+
+
+def _copy(path: Path) -> float:
+    with socket.create_server(("127.0.0.1", 0)) as server, path.open("rb") as file:
+
+        def send() -> None:
+            with socket.create_connection(server.getsockname()) as sender:
+                sender.sendfile(file)
+
+        thread, began_s = threading.Thread(target=send), time.monotonic()
+        thread.start()
+        with server.accept()[0] as receiver:
+            while receiver.recv(1 << 20):
+                continue
+        thread.join()
+        return time.monotonic() - began_s
+
+
+def _read_cpu_s(lab: Lab, name: str) -> float:
+    fields = Path(f"/proc/{lab.nodes[name].pid}/stat").read_text().rpartition(")")[2].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
+def _read_peak_mb(lab: Lab, name: str) -> float:
+    status = Path(f"/proc/{lab.nodes[name].pid}/status").read_text()
+    return int(status.partition("VmHWM:")[2].split()[0]) * 1024 / _MB

@@ -1,0 +1,67 @@
+"""The job `media`: three owners sell an ffmpeg command, and a fourth has a folder of clips
+converted. Each result must equal that of a local run."""
+
+import shlex
+import shutil
+import subprocess
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+from devnet.bench.jobs.batch import NAMES, RUNS, SELLERS, Progress, read_free
+from devnet.bench.jobs.lab import open_lab
+from devnet.bench.jobs.result import Part
+from node.problem import Problem
+
+_COMMAND = (
+    "ffmpeg -v error -i {input} -vf scale=-2:{height} -sws_flags +bitexact+accurate_rnd -c:v ffv1"
+    " -flags +bitexact -fflags +bitexact {output}.mkv"
+)
+
+
+def run_media(full: bool, directory: Path | None, progress: Progress) -> Iterator[Part]:
+    """Raises Problem without ffmpeg, or where the network does not come up."""
+    if shutil.which("ffmpeg") is None:
+        raise Problem("bench-jobs", "the job media needs ffmpeg", remedy="install it")
+    progress("founding a network of four")
+    with open_lab(NAMES, directory) as lab:
+        (folder := lab.folder / "clips").mkdir()
+        clips = [_film(folder / f"{n}.y4m", n, 120 if full else 1) for n in range(8 if full else 3)]
+        sample = _film(lab.folder / "sample.y4m", 0, 0.1)
+        offer = ("--command", _COMMAND, "--name", "shrink", "--param", "height=240:16..2160")
+        lab.sell(SELLERS, *offer, "--verification", "exact", "--sample", str(sample))
+        progress(f"media: {len(clips)} clips")
+        with lab.connect() as node:
+            free, began_s = read_free(lab, node), time.monotonic()
+            wanted = ("--capability", "shrink", "--dir", "clips", "--param", "height=120")
+            tasks = lab.type(NAMES[0], "task", "submit", *wanted, "--out", "small")["tasks"]
+            seconds, cost = time.monotonic() - began_s, free - read_free(lab, node)
+        began_s, faults = time.monotonic(), []
+        for clip in clips:
+            local = lab.folder / f"local-{clip.stem}"
+            words = [x.format(input=clip, output=local, height=120) for x in shlex.split(_COMMAND)]
+            subprocess.run(words, check=True, stdin=subprocess.DEVNULL)
+            if Path(words[-1]).read_bytes() != (lab.folder / f"small/{clip.stem}.mkv").read_bytes():
+                faults.append(f"the result for {clip.name} differs from that of a local run")
+        least_s = (time.monotonic() - began_s) * RUNS / len(SELLERS)
+        burned = lab.count_burned()
+        yield Part(
+            job="media",
+            name="clips",
+            tasks=len(clips),
+            seconds=seconds,
+            least_s=least_s,
+            cost=cost,
+            price_max=max(task["price"] for task in tasks),
+            rejected=0,
+            failed=len(faults),
+            burned=burned,
+            faults=(*faults, *[f"{burned} credits burned"] * bool(burned)),
+        )
+
+
+def _film(path: Path, number: int, seconds: float) -> Path:
+    source = f"testsrc2=size=320x240:rate={25 + number}:duration={seconds}"
+    command = ["ffmpeg", "-v", "error", "-f", "lavfi", "-i", source, str(path)]
+    subprocess.run(command, check=True, stdin=subprocess.DEVNULL)
+    return path
