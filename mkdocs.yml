@@ -45,6 +45,7 @@ nav:
   - How-to guides:
       - Buy and sell work:
           - packs.md
+          - files.md
           - scripts.md
           - graphs.md
           - ask.md

@@ -76,8 +76,8 @@ def _compare(lab: Lab, file: NamedFile, path: Path, recorder: Recorder) -> None:
         with lab.connect() as node:
             for _ in range(5):
                 began_s = time.monotonic()
-                body = {"to": lab.peer_ids["last"], "amount": 1}
-                node.ask("POST", "/v1/stake/pay", body=body)
+                body = {"payments": [{"to": lab.peer_ids["last"], "amount": 1}]}
+                node.ask("POST", "/v1/payments", body=body)
                 delays.append(1_000 * (time.monotonic() - began_s))
 
     seconds, twice = _fetch(lab, "killed", file, order)

@@ -64,7 +64,7 @@ def parse_command(words: Sequence[str], declared: Sequence[str]) -> FileCommand 
         if declared:
             raise InvalidParameter("parameters need a command with {input} and {output}")
         return None
-    params = {}
+    params: dict[str, tuple[str, str]] = {}
     for text in declared:
         found = _DECLARED.fullmatch(text)
         if found is None or found[1] in ("input", "output", "folder", *params):

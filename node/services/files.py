@@ -201,6 +201,7 @@ class Spreader(Woken):
 
     def on_executed(self, executed: Executed) -> None:
         for fact in executed.find(OutputHeld, TaskEnded) if self.returned else ():
+            assert isinstance(fact, OutputHeld | TaskEnded)
             if (files := self.returned.pop(fact.task, None)) and fact.output is not None:
                 self._due |= files
                 self._news.set()

@@ -13,15 +13,19 @@ from google.protobuf.message import DecodeError
 from libp2p.exceptions import BaseLibp2pError
 from libp2p.io.exceptions import ConnectionClosedError
 
+from crdt.facts.tasks import FileRef
 from crdt.facts.votes import PPM, VoteTerms
 from devnet.vectors import check
 from devnet.vectors.check import CHECKS
 from devnet.vectors.consensus_traces import PLACE as TRACED
 from devnet.vectors.places import CLIENT, FIRST, NETWORK
 from econode import pack_format
+from econode.file_calls import find_files
+from econode.file_list import NamedFile, encode_with_files
 from identity import keys, schema, sealing
 from identity.envelope import parse
 from identity.errors import InvalidBytes, InvalidKey, InvalidSchema, InvalidSeal
+from identity.file_sealing import join_keys, split_keys
 from node.features.invitations.founding import BOND, FREE, read_founder
 from node.features.tasks.logs import make_readable
 from node.links.framing import FrameSplitter, FrameViolation
@@ -34,6 +38,7 @@ from protocols.auction.verify import InvalidResult
 from protocols.economy.operations.receipts import check_receipt
 from protocols.economy.statefile import load_task
 from protocols.evidence import decode_file
+from protocols.files import messages as file_messages
 from protocols.genesis import (
     Genesis,
     InvalidGenesis,
@@ -153,6 +158,26 @@ def read_run_report(data: bytes) -> None:
     assert "\x1b" not in text
 
 
+def make_file_messages() -> list[bytes]:
+    file = FileRef(bytes(32), 3)
+    have, chunk = (
+        file_messages.FileHave(file, 1, True),
+        file_messages.FileChunk(file, 0, b"abc", (bytes(32),)),
+    )
+    return [schema.encode(each) for each in (have, chunk, file_messages.FileWant(file, 0))]
+
+
+def read_file_input(data: bytes) -> None:
+    """A sealed input that names files."""
+    if not find_files(split_keys(data)[1]):
+        raise InvalidSchema("it names no file")
+
+
+def make_file_inputs() -> list[bytes]:
+    named = encode_with_files([NamedFile(bytes(32), 3, "a.txt")], b"{}")
+    return [named, join_keys({bytes(32): bytes(32)}, named)]
+
+
 def make_run_reports() -> list[bytes]:
     report = RunReport(True, 5, 2, 40, "für\x1b[2J\r\n".encode(), "KeyError: 'a'", "wall_s")
     return [schema.encode(report)]
@@ -252,6 +277,8 @@ TARGETS: dict[str, Target] = {
     "brief": Target(economy.read_brief, (InvalidBytes,), economy.list_briefs),
     "following": Target(economy.follow_members, (InvalidBytes,), economy.list_told),
     "briefed_task": Target(load_task, (InvalidBytes,), economy.list_briefed_tasks),
+    "file_message": Target(file_messages.decode_file_message, (InvalidBytes,), make_file_messages),
+    "file_input": Target(read_file_input, (InvalidBytes,), make_file_inputs),
     "run_report": Target(read_run_report, (InvalidBytes,), make_run_reports),
     "item": judge("item-card", "item-*"),
     "chunk": judge("checkpoint-state"),

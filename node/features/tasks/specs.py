@@ -73,7 +73,7 @@ async def _make_spec(
     if task.items:
         await _check_pack(place, digest, task.items, terms)
         quote = multiply_quote(quote, task.items)
-    terms = await name_files(place, digest, task.items, quote.terms)
+    terms = await name_files(place, digest, task.items or None, quote.terms)
     return TaskSpec(chosen.id, digest, size, quote.budget, quote.duration_ms, terms)
 
 
