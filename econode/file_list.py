@@ -22,8 +22,13 @@ class InvalidFileList(ValueError):
 
 
 class NamedFile(NamedTuple):
-    """A file that a task reads or returns: the Merkle root over its chunks, its size in bytes, and
-    its name without a folder."""
+    """A file that a task reads or returns.
+
+    Attributes:
+        root: The Merkle root over its chunks.
+        size: Its size in bytes.
+        name: Its name, without a folder.
+    """
 
     root: bytes
     size: int
