@@ -93,6 +93,9 @@ class FakeNode(FakeViews):
             )
             self._append([facts.Minted(account=key, moves=moves)])
 
+    def takes_files(self, capability: str) -> bool:
+        return False
+
     def _append(self, made: Sequence[Fact]) -> int:
         position = len(self._entries)
         self._document.apply_facts(made, 0)
