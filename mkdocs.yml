@@ -47,6 +47,7 @@ nav:
           - packs.md
           - needs.md
           - tolerance.md
+          - files.md
           - scripts.md
           - graphs.md
           - ask.md

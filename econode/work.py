@@ -45,6 +45,8 @@ class Terms(TypedDict, total=False):
             agents' asking prices.
         seconds: The time from opening the task to its deadline, in seconds. Default: the node
             chooses, usually a week.
+        params: For a command with files, the values of the parameters that its seller declares.
+            Default: the seller's defaults.
         sealed: Whether to encrypt the input and the result, so that only this node and the agents
             that run or verify the task can read them. Default: False.
         verification: How the result is verified: other agents run the task again (`"exact"`), a
@@ -92,6 +94,7 @@ class Terms(TypedDict, total=False):
 
     budget: int | None
     seconds: float | None
+    params: Mapping[str, str | float]
     sealed: bool
     verification: Literal["exact", "judged", "accepted", "votes"]
     or_judged: bool
@@ -137,7 +140,7 @@ async def submit(
     Returns the task ids in input order, and the log position after which their events appear. Calls
     with the same idempotency `key` open the tasks only once.
     """
-    feeder, tasks = _make_feeder(caller, capability, inputs, terms, key), []
+    feeder, tasks = make_feeder(caller, capability, inputs, terms, key), []
     while feeder.has_more:
         parcels = await feeder.advance(Room(TASKS_PER_REQUEST))
         if parcels is None:
@@ -168,7 +171,7 @@ async def work_off(
     """
     is_free = key is None and not terms.get("pool")
     anywhere = is_free and caller.is_anywhere
-    feeder = _make_feeder(caller, capability, inputs, terms, key, anywhere)
+    feeder = make_feeder(caller, capability, inputs, terms, key, anywhere)
     packer = Packer(caller, total, ahead, may_pack=is_free, anywhere=anywhere)
     under_way: dict[str, OpenTask] = {}
     stopped: Error | None = None
@@ -221,7 +224,7 @@ async def _open_more(
     return parcels
 
 
-def _make_feeder(
+def make_feeder(
     caller: Caller,
     capability: str,
     inputs: Iterable[Input],
@@ -230,12 +233,20 @@ def _make_feeder(
     anywhere: bool = False,
 ) -> Feeder[Input]:
     options: dict[str, Any] = {**terms}
-    sealed = options.pop("sealed", False)
+    sealed, params = options.pop("sealed", False), options.pop("params", None)
     limits = name_limits(options.pop("budget", None), options.pop("seconds", None))
     request = {**limits, "options": options}
     read = read_questions if terms.get("questions", 1) > 1 else read_input
     return Feeder(
-        caller, capability, inputs, read, request, sealed=sealed, key=key, anywhere=anywhere
+        caller,
+        capability,
+        inputs,
+        read,
+        request,
+        sealed=sealed,
+        key=key,
+        anywhere=anywhere,
+        params=params,
     )
 
 

@@ -142,6 +142,7 @@ class OfferedCapability(msgspec.Struct, frozen=True, forbid_unknown_fields=True)
     If results are voted on, `answers` gives their form. `packs`: the agent runs packs, which are
     tasks with many inputs; from version 5 of the rules on. With a `tolerance` the offer is only for
     tasks that name one, and this is their default; from version 5 on, too.
+    `files`: it is a command that takes its input as a file; likewise.
     """
 
     id: Digest
@@ -150,6 +151,7 @@ class OfferedCapability(msgspec.Struct, frozen=True, forbid_unknown_fields=True)
     verification: Verification = "exact"
     answers: AnswerForm | msgspec.UnsetType = msgspec.UNSET
     packs: Literal[True] | msgspec.UnsetType = msgspec.UNSET
+    files: Literal[True] | msgspec.UnsetType = msgspec.UNSET
     tolerance: Tolerance | msgspec.UnsetType = msgspec.UNSET
 
     @property

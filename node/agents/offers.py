@@ -129,6 +129,7 @@ class Offers:
                 *(s.id, s.name, s.version, s.verification, s.form or msgspec.UNSET),
                 packs=s.verification in PACKED or s.tolerance is not None or msgspec.UNSET,
                 tolerance=encode_tolerance(s.tolerance),
+                files=s.stages_files or msgspec.UNSET,
             )
             for s in self._specs.values()
             if self._is_sound(s.id, look)

@@ -81,18 +81,23 @@ class OutputFolder:
 
     def write(self, name: Path, data: bytes | Path) -> Path:
         """Write these bytes, or a copy of this file; where it is. Raises Problem."""
-        self.check(name)
-        where = self._path / name
-        try:
-            where.parent.mkdir(parents=True, exist_ok=True)
-        except OSError as error:
-            raise _refuse(where.parent, f"cannot make the folder: {error.strerror}") from None
+        where = self.prepare(name)
         with open_output(where) as file:
             if isinstance(data, Path):
                 with data.open("rb") as source:
                     shutil.copyfileobj(source, file)
             else:
                 file.write(data)
+        return where
+
+    def prepare(self, name: Path) -> Path:
+        """Check a file's name and make its folder; where it goes. Raises Problem."""
+        self.check(name)
+        where = self._path / name
+        try:
+            where.parent.mkdir(parents=True, exist_ok=True)
+        except OSError as error:
+            raise _refuse(where.parent, f"cannot make the folder: {error.strerror}") from None
         return where
 
 

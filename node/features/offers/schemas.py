@@ -48,6 +48,7 @@ class OfferRequest(Answer, frozen=True, forbid_unknown_fields=True, omit_default
     `jobs`: the number of concurrent requests. The node cancels a run by closing its connection.
     `buyers`: the PeerIds of the only accounts whose tasks are run or checked; None: all.
     `tolerance`: as in config.toml; the capability is then `judged`, and needs no judge.
+    `files` is for `econode serve`: the program is a command with files, and is sent their paths.
     """
 
     name: Annotated[str, msgspec.Meta(pattern=_NAME)]
@@ -64,6 +65,7 @@ class OfferRequest(Answer, frozen=True, forbid_unknown_fields=True, omit_default
     sample: OfferSample | None = None
     buyers: Annotated[tuple[str, ...], msgspec.Meta(min_length=1, max_length=64)] | None = None
     tolerance: Tolerance | None = None
+    files: bool = False
 
 
 class Offer(Answer, frozen=True):

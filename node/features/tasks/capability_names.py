@@ -44,6 +44,7 @@ class Chosen:
     """What answers it gives, where agents vote."""
     tolerance: float | None = None
     """The tolerance that it declares, if any."""
+    takes_files: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +77,9 @@ def choose_capability(
             "name another by its id: `econode market prices --json`"
         )
     tolerance = None if item.tolerance is UNSET else item.tolerance / TOLERANCE_ONE
-    return Chosen(item.id, item.verification, note, item.answers or None, tolerance)
+    return Chosen(
+        item.id, item.verification, note, item.answers or None, tolerance, bool(item.files)
+    )
 
 
 def list_names(state: EconomyState) -> dict[bytes, str]:
