@@ -42,8 +42,10 @@ nav:
       - Quick start: repository/README.md
       - guide.md
       - programs.md
+      - pool.md
   - How-to guides:
       - Buy and sell work:
+          - functions.md
           - packs.md
           - needs.md
           - tolerance.md

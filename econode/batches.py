@@ -40,11 +40,10 @@ TOO_MUCH = (
     *("not-offered", "too-few-verifiers", "too-few-to-compare", "bonds-too-small-to-sample"),
 )
 """Refusals of a pack that smaller tasks may not meet. Each says that nothing was opened."""
-_ABSENT = ("not-offered", "too-few-verifiers", "too-few-judges", "too-few-to-compare")
 AWAY_S_MAX, AWAY_RETRY_S = 120.0, 5.0
 """How long a batch that has begun waits for sellers that withdrew, and how often it tries again."""
 _ABSENT = (
-    *("not-offered", "too-few-verifiers", "too-few-judges"),
+    *("not-offered", "too-few-verifiers", "too-few-judges", "too-few-to-compare"),
     *("not-served", "needs-not-met", "too-few-fit"),
 )
 T = TypeVar("T")

@@ -12,7 +12,8 @@ class TaskOptions(TypedDict):
     are checked by the method that the sellers offer. Most other fields are explained under `Terms`
     in the Python reference. `pool` credits are split among the request's tasks that are graded
     excellent. The node chooses `mechanism` and `check_fee` if they are None. `checks`: verifiers of
-    an `exact` task run "all" inputs again, or each a "spot" sample of one in 32.
+    an `exact` task run "all" inputs again, or each a "spot" sample of one in 32. With a `tolerance`
+    they compare numbers within it, and nobody is fined; None: the capability's, if any.
 
     If several nodes run the task and vote on its result, `votes` is the number of voters (None:
     five, or as many as there are), and `votes_max` the limit if the outcome is unclear (None: add
@@ -20,7 +21,10 @@ class TaskOptions(TypedDict):
     by line. If `weights` is None, votes are weighted by skill from 8 questions on, else by
     reputation. The outcome is unclear if less than `sure_ppm` of the total weight supports the
     answers. `voters` invites nodes by their PeerIds: nobody else votes, and without `votes` all of
-    them do."""
+    them do.
+
+    `needs` may have the keys `memory` (bytes, or a size such as "4GB"), `cores`, `gpus` and
+    `labels`. `avoid` has up to 16 PeerIds of accounts that neither run nor check the task."""
 
     verification: NotRequired[Literal["accepted", "exact", "judged", "votes"] | None]
     or_judged: NotRequired[bool]
@@ -41,6 +45,9 @@ class TaskOptions(TypedDict):
     voters: NotRequired[list[str]]
     check_fee: NotRequired[int | None]
     checks: NotRequired[Literal["all", "spot"]]
+    needs: NotRequired[dict[str, int | str | list[str]] | None]
+    avoid: NotRequired[list[str]]
+    tolerance: NotRequired[float | None]
 
 
 class AskPlan(TypedDict):
@@ -374,8 +381,21 @@ class Task(TypedDict):
     checked: bool | None
     items: int | None
     left_out: bool
-    checks: Literal["accepted", "all", "judged", "none", "spot", "spot_by_workers", "votes"]
+    checks: Literal[
+        "accepted",
+        "all",
+        "all_within_tolerance",
+        "judged",
+        "none",
+        "spot",
+        "spot_by_workers",
+        "spot_within_tolerance",
+        "votes",
+    ]
+    tolerance: float | None
+    outvoted: list[str]
     committee: str | None
+    needs: str
 
 
 class TaskLog(TypedDict):

@@ -4,7 +4,7 @@ calls' futures. One thread does all of it."""
 import time
 import warnings
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import CancelledError
 from contextlib import suppress
 from functools import partial
@@ -79,7 +79,7 @@ class Network:
         self._slots = FIRST_TASKS
         self._is_stopped = self._has_warned = False
 
-    def _make_feeder(self, lane: _Lane) -> Feeder[Any]:
+    def _make_feeder(self, lane: Iterable[Any]) -> Feeder[Any]:
         return work.make_feeder(self._caller, NATIVE, lane, self._terms, None)
 
     def adopt(self, call: Call, placed: Placed) -> None:
@@ -269,7 +269,7 @@ class Network:
             again = [call for call, each in outcomes if isinstance(each, Error)]
             outcomes = [pair for pair in outcomes if pair[0] and not isinstance(pair[1], Error)]
             for call in filter(None, [*again, *(item.given for item in unfinished)]):
-                self._queue.put(call)  # type: ignore[arg-type]
+                self._queue.put(call)
         else:
             lane.held.update(item.given for item in unfinished)  # type: ignore[misc]
             lane.feeder.put_back(unfinished)

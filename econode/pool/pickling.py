@@ -198,6 +198,7 @@ def _name_class(kind: Any) -> None:
     """cloudpickle gives each class that it pickles by value a random id, so no call with such a
     class would be found in the cache. A class that its module names gets that name instead."""
     module = sys.modules.get(kind.__module__)
-    if isinstance(kind, type) and getattr(module, kind.__qualname__, None) is kind:
+    name = kind.__qualname__
+    if isinstance(kind, type) and getattr(module, name, None) is kind:
         ids = cloudpickle.cloudpickle._DYNAMIC_CLASS_TRACKER_BY_CLASS
-        ids.setdefault(kind, f"{kind.__module__}.{kind.__qualname__}")
+        ids.setdefault(kind, f"{module and module.__name__}.{name}")

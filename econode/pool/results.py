@@ -40,7 +40,8 @@ def read_result(call: Call, outcome: Outcome) -> tuple[Any, BaseException | None
         if result[0] == RETURNED and len(result) == 2:
             return result[1], None
         if result[0] == RAISED and [type(each) for each in result] == [str] * 5:
-            return None, _rebuild(*map(_clean, result[1:]), call.program.sources, outcome.task)
+            name, base, message, lines = map(_clean, result[1:])
+            return None, _rebuild(name, base, message, lines, call.program.sources, outcome.task)
     return None, _refuse(outcome, "expected a returned value or an exception")
 
 
@@ -48,7 +49,7 @@ def _refuse(outcome: Outcome, why: str) -> FunctionFailed:
     return FunctionFailed(f"the result of task {outcome.task} cannot be read: {_clean(why)}")
 
 
-def _rebuild(  # type: ignore[misc]
+def _rebuild(
     name: str, base: str, message: str, lines: str, sources: Collection[str], task: str
 ) -> Exception:
     kind = vars(builtins).get(base)

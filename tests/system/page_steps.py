@@ -119,9 +119,9 @@ def keep_running(desk, _):
 
 
 @before("econode join ")
-def invite(desk, _):
+def invite(desk, town):
     newcomer = desk.folder / f"new-{len(list(desk.folder.glob('new-*')))}"
-    desk.home = desk.folder / "bob"
+    desk.home = bob if (bob := desk.folder / "bob").exists() else town.nodes[0].home.path
     desk.type("econode invite")
     desk.stdin = desk.stand_ins["econode1-..."] = re.search(r"econode1-\S+", desk.out)[0]
     desk.home = newcomer
@@ -129,7 +129,7 @@ def invite(desk, _):
     desk.until = "link_up"
 
 
-@before("--offer file-stats")
+@before("--offer file-stats", "--offer native")
 def await_the_offer(desk, _):
     desk.until = "tasks arrive automatically"
 
@@ -195,6 +195,33 @@ def await_the_committee(_, town):
 
 
 # --- programs -------------------------------------------------------------------------------------
+
+
+@before("--offer native", "def count_primes")
+def partners_offer_native(_, town):
+    for node in town.nodes[1:3]:
+        do(node, "config", "offer", "native", "--buyers", "all")
+        assert node.stop() == 0
+        node.start()
+
+    def count_sellers():
+        found = town.nodes[0].client.capabilities().capabilities
+        return sum(len(each.agents) for each in found if each.name == "native")
+
+    wait_until(lambda: count_sellers() == 2, "two offers of native")
+
+
+@before("numpy.random.default_rng")
+def keep_the_newcomer_running(desk, _):
+    _, log = desk.start("econode start")
+    wait_until(lambda: "link_up" in log.read_text(), "the newcomer linked")
+
+
+@before("econode run analysis.py")
+def save_the_analysis(desk, _):
+    page = (ROOT / "docs" / "functions.md").read_text()
+    desk.write("analysis.py", re.search(r'title="analysis.py"\n(.*?)```', page, re.S)[1])
+    desk.write("readings.csv", "station,celsius\n1,2.5\n")
 
 
 @before("econode graph show")

@@ -40,7 +40,7 @@ NOT_RUN = {
     "python -m devnet.experiments": "it takes minutes",
 }
 """By the beginning of a command."""
-QUICK = ("programs.md", "packs.md", "scripts.md", "graphs.md", "integrations.md")
+QUICK = ("pool.md", "programs.md", "packs.md", "scripts.md", "graphs.md", "integrations.md")
 """The pages that `make test-networks` follows beside the README; `make test-full` takes all."""
 MOOD = Capability(
     name="mood", kind="python", target="mood:find", verification="votes", answers="glad,sad,angry"

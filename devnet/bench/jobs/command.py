@@ -7,7 +7,7 @@ import typer
 
 from node.commands.common import JsonOption, hint, show
 
-NAMES = ("batch", "takeover", "crowd", "media")
+NAMES = ("batch", "takeover", "crowd", "data", "search", "media")
 
 
 def jobs(
@@ -34,14 +34,14 @@ def jobs(
     Example:
       econode bench jobs batch --full
     """
-    from devnet.bench.jobs import batch, crowd, media
+    from devnet.bench.jobs import batch, crowd, functions, media
     from devnet.bench.jobs.result import JobsReport, render
     from devnet.bench.report import Recorder
 
     if name not in (None, *NAMES):
         raise typer.BadParameter(f"expected one of {', '.join(NAMES)}, got {name!r}")
     runs = {"batch": batch.run_batch, "takeover": batch.run_takeover, "crowd": crowd.run_crowd}
-    runs["media"] = media.run_media
+    runs |= {"data": functions.run_data, "search": functions.run_search, "media": media.run_media}
     recorder = Recorder("jobs", {})
     parts = [
         part

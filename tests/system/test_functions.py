@@ -1,0 +1,241 @@
+"""`econode.Executor` on real nodes with real sandboxes."""
+
+import concurrent.futures
+import dataclasses
+import importlib
+import os
+import random
+import signal
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+import numpy as np
+import pytest
+from msgspec.structs import replace
+
+import econode
+from node.home.built_in import NATIVE
+from node.problem import Problem
+from tests.native.seller import needs_landlock
+from tests.system.lossy import read_facts
+from tests.system.network import Network, make_environment, wait_until
+
+pytestmark = needs_landlock
+INTERRUPTED = """\
+import dataclasses, sys, time, econode
+
+@dataclasses.dataclass
+class Order:
+    number: int
+
+def slow(order):
+    time.sleep(0.5)
+    return Order(order.number * 2)
+
+with econode.Executor(cache=True, local=0, node=econode.connect(sys.argv[1])) as pool:
+    for result in pool.map(slow, map(Order, range(4))):
+        print(result["number"], flush=True)
+print("spent", pool.spent)
+"""
+
+
+@pytest.fixture(scope="module")
+def market(tmp_path_factory):
+    """Node 0 buys from the three others. No test leaves a fine, a strike or a pause."""
+    network = Network(tmp_path_factory.mktemp("functions"), 4)
+    buyer = network.nodes[0]
+    for node in network.nodes:
+        offered = [] if node is buyer else [replace(NATIVE, buyers=(buyer.peer_id,))]
+        network.configure(node, {("agent", "memory_bytes"): 8 * 10**9}, offered)
+
+    def count_asks():
+        try:
+            return len(buyer.client.auctions.plan_tasks("native", 1).asks)
+        except Problem:
+            return 0
+
+    try:
+        network.start()
+        wait_until(lambda: count_asks() == 3, "all offers and price lists")
+        yield network
+        assert not {fact["kind"] for fact in read_facts(buyer, 1)} & {"outvoted", "slashed"}
+    finally:
+        network.end()
+
+
+@pytest.fixture
+def open_pool(market, tmp_path, monkeypatch):
+    """Makes Executors that send every call away, unless `local` is given."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("ECONODE_CACHE", str(tmp_path / "cache"))
+    node = econode.connect(market.nodes[0].home.path)
+    return lambda **options: econode.Executor(**{"local": 0, "node": node, **options})
+
+
+def count_tasks(market):
+    return sum(fact["kind"] == "task_opened" for fact in read_facts(market.nodes[0], 1))
+
+
+def read_free(market):
+    return market.nodes[0].client.stake().free
+
+
+def test_many_calls_are_packed_and_come_back_in_order_at_their_cost(market, open_pool):
+    tasks, free, offset = count_tasks(market), read_free(market), 7
+    with open_pool() as pool:
+        found = list(pool.map(lambda a, b: a * b + offset, range(600), range(1, 999)))
+    assert found == [n * (n + 1) + 7 for n in range(600)]
+    assert count_tasks(market) - tasks < 60
+    assert pool.spent > 600
+    assert read_free(market) >= free - pool.spent > 0
+    with pytest.raises(RuntimeError, match="after shutdown"):
+        pool.submit(int)
+
+
+@pytest.mark.parametrize("local", [0, 1])
+def test_values_files_and_exceptions_are_alike_wherever_a_call_runs(open_pool, local):
+    @dataclasses.dataclass
+    class Sum:
+        total: float
+        copy: Path
+        seconds: float
+
+    def work(text, numbers, key=None):
+        Path("copy.txt").write_text(text.read_text() + text.suffix)
+        {"known": 1}[key or "known"]
+        return Sum(numbers.sum(), Path("copy.txt"), econode.Unchecked(time.perf_counter()))
+
+    Path("für mich.txt").write_text("hello")
+    with open_pool(local=local, checks="all") as pool:
+        text, numbers = pool.share("für mich.txt"), np.arange(50_000.0)
+        good, bad = pool.submit(work, text, numbers), pool.submit(work, text, numbers, key="x")
+        unsendable = pool.submit(lambda: object())
+    assert good.result()["total"] == numbers.sum()
+    assert good.result()["copy"].read_text() == "hello.txt"
+    assert good.result()["copy"].is_relative_to(Path.cwd() / "econode-results")
+    assert (type(bad.exception()), str(bad.exception())) == (KeyError, "'x'")
+    assert '{"known": 1}[key or "known"]' in str(bad.exception().__cause__)
+    with pytest.raises(TypeError, match="never unpickled"):
+        unsendable.result()
+
+
+def test_a_sealed_file_reaches_the_function_and_no_members_disk(market, open_pool):
+    secret = os.urandom(16).hex()
+    Path("secret.txt").write_text(secret)
+    with open_pool(sealed=True) as pool:
+        assert (
+            pool.submit(lambda p: p.read_text()[::-1], pool.share("secret.txt")).result()
+            == secret[::-1]
+        )
+    stored = [path for path in (market.nodes[0].home.path / "files").rglob("*") if path.is_file()]
+    assert stored
+    assert not any(secret.encode() in path.read_bytes() for path in stored)
+
+
+def test_a_coin_is_not_reproducible(open_pool):
+    with open_pool(checks="all") as pool, pytest.raises(econode.NotReproducible):
+        pool.submit(lambda: random.SystemRandom().random()).result()
+
+
+def test_needs_that_nobody_meets_are_refused_before_any_payment(market, open_pool):
+    free = read_free(market)
+    with pytest.raises(econode.Refused, match=r"has 64 GB of memory.*the most is 8 GB"):
+        open_pool(needs={"memory": "64GB"})
+    assert read_free(market) == free
+
+
+def test_the_budget_holds_for_the_whole(open_pool):
+    with open_pool(budget=400) as pool:
+        futures = [pool.submit(abs, -number) for number in range(200)]
+    done = [each.result() for each in futures if not each.exception()]
+    assert done == sorted(done)
+    assert 10 < len(done) < 41
+    assert 200 < pool.spent <= 400
+    assert {each.exception().type for each in futures if each.exception()} == {"limit-reached"}
+
+
+def test_an_exception_in_the_block_cancels_calls_and_tasks(market, open_pool):
+    tasks = count_tasks(market)
+
+    def interrupt():
+        with open_pool() as pool:
+            futures.extend(pool.submit(time.sleep, 3_600 + number) for number in range(200))
+            wait_until(lambda: count_tasks(market) > tasks, "a task")
+            assert futures[-1].cancel()
+            raise KeyboardInterrupt
+
+    futures = []
+    with pytest.raises(KeyboardInterrupt):
+        interrupt()
+    assert not concurrent.futures.wait(futures, 0).not_done
+    wait_until(lambda: not market.nodes[0].client.stake().escrow, "all tasks cancelled")
+
+
+def test_a_killed_job_goes_on_where_it_was_and_pays_nothing_twice(market, open_pool):
+    Path("job.py").write_text(INTERRUPTED)
+    command = [sys.executable, "job.py", market.nodes[0].home.path]
+    environment = make_environment() | {"ECONODE_CACHE": os.environ["ECONODE_CACHE"]}
+    tasks = count_tasks(market)
+    with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE) as first:
+        assert first.stdout.readline() == b"0\n"
+        first.send_signal(signal.SIGKILL)
+    again = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=120)
+    assert again.stdout.split()[:5] == ["0", "2", "4", "6", "spent"], again.stderr
+    assert count_tasks(market) - tasks == 4
+
+
+def test_the_cache_never_gives_weaker_checks_than_asked(open_pool):
+    def cost(**options):
+        with open_pool(cache=True, **options) as pool:
+            assert pool.submit(pow, 3, 4).result() == 81
+        return pool.spent > 0
+
+    asked = ({}, {}, {"checks": "all"}, {}, {"tolerance": 0.0})
+    assert [cost(**options) for options in asked] == [True, False, True, False, True]
+
+
+def test_a_script_with_packages_runs_natively(market, tmp_path):
+    script = (
+        '# /// script\n# dependencies = [\n#   "numpy",\n# ]\n# ///\nimport sys, numpy\n'
+        'print(numpy.loadtxt("in.txt").sum(), input(), sys.argv[1])\n'
+        'open("out.txt", "w").write("done")\nsys.exit(3)\n'
+    )
+    for name, text in {"sum.py": script, "in.txt": "1 2 3", "stdin.txt": "typed\n"}.items():
+        (tmp_path / name).write_text(text)
+    files = ("--file", tmp_path / "in.txt", "--input", tmp_path / "stdin.txt")
+    done = market.nodes[0].econode(
+        "run", tmp_path / "sum.py", "x", *files, "--out", tmp_path / "out"
+    )
+    assert (done.code, done.out) == (3, "6.0 typed x\n"), done.err
+    assert {path.name: path.read_text() for path in (tmp_path / "out").iterdir()} == {
+        "out.txt": "done"
+    }
+
+
+def test_a_notebook_runs_its_cells_functions_and_shows_progress(market, tmp_path):
+    manager = importlib.import_module("jupyter_client.manager")
+    environment = make_environment() | {"ECONODE_HOME": str(market.nodes[0].home.path)}
+    environment |= {"IPYTHONDIR": str(tmp_path), "JUPYTER_RUNTIME_DIR": str(tmp_path)}
+    cells = (
+        "import econode, time\nfactor = 3\ndef scale(x):\n    time.sleep(0.4)\n    return factor // x",
+        "with econode.Executor(local=0) as pool:\n    print(list(pool.map(scale, [1, 3])))\n"
+        "    print(pool.submit(scale, 0).exception().__cause__)",
+    )
+    kernel, shown = manager.KernelManager(transport="ipc", ip=str(tmp_path / "k")), []
+    kernel.start_kernel(env=environment, cwd=str(tmp_path))
+    client = kernel.client()
+    try:
+        client.start_channels()
+        client.wait_for_ready(60)
+        for cell in cells:
+            reply = client.execute_interactive(cell, output_hook=shown.append, timeout=120)
+            assert reply["content"]["status"] == "ok", reply["content"]
+    finally:
+        client.stop_channels()
+        kernel.shutdown_kernel(now=True)
+    text = "".join(each["content"].get("text", "") for each in shown)
+    assert "[3, 1]" in text
+    assert "return factor // x" in text
+    assert "[####################] 2/2" in text
