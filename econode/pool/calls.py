@@ -9,7 +9,7 @@ from concurrent.futures import Future
 from dataclasses import dataclass, field
 from math import inf
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from econode.file_list import NamedFile
 
@@ -19,15 +19,23 @@ ALONE_SECONDS = 2.0
 """Work that the own machine does in so long is not worth a task."""
 
 
+class Source(NamedTuple):
+    """The place of a function's code, whose pickle does not name its file."""
+
+    name: str
+    lines: range
+    file: str
+
+
 @dataclass(frozen=True, slots=True, eq=False)
 class Program:
     """A pickled function with its environment. `runs_here`: this machine has its packages.
-    `sources` are the files that its code came from."""
+    `sources` are the places of its code."""
 
     lock: NamedFile
     code: NamedFile
     runs_here: bool
-    sources: frozenset[str]
+    sources: frozenset[Source]
 
 
 @dataclass(slots=True, eq=False)

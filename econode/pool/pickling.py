@@ -19,6 +19,7 @@ from typing import Any, Never
 from econode.file_list import FILES_MAX, NamedFile
 from econode.function_call import locate
 from econode.pool import modules, travelling
+from econode.pool.calls import Source
 
 try:
     import cloudpickle
@@ -50,12 +51,12 @@ class Shared:
 
 @dataclass(slots=True)
 class Pickled:
-    """A pickle with the shared files and the modules that it names, and its code's source files."""
+    """A pickle with the shared files and the modules that it names, and the places of its code."""
 
     data: bytes = b""
     paths: dict[NamedFile, Path] = field(default_factory=dict)
     modules: set[str] = field(default_factory=set)
-    sources: set[str] = field(default_factory=set)
+    sources: set[Source] = field(default_factory=set)
 
     def add(self, other: "Pickled") -> None:
         """Note that this pickle needs all that `other` needs."""
@@ -145,7 +146,9 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         if isinstance(value, Shared):
             return self._refer(value)
         if isinstance(value, CodeType):
-            self._notes.sources.add(value.co_filename)
+            last = max(line or 0 for *_, line in value.co_lines())
+            lines = range(value.co_firstlineno, last + 1)
+            self._notes.sources.add(Source(value.co_name, lines, value.co_filename))
             self._notes.modules.update(_list_imports(value))
         elif isinstance(value, ModuleType):
             self._notes.modules.add(value.__name__)

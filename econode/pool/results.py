@@ -10,9 +10,12 @@ from typing import Any
 from econode import values
 from econode.errors import FunctionFailed
 from econode.function_call import RAISED, RETURNED
-from econode.pool.calls import Call, Outcome
+from econode.pool.calls import Call, Outcome, Source
 
-_FRAME = re.compile(r'^  File "(.*)", line ([0-9]{1,9}), in .*\n(?!    )', re.M)
+_FRAME = re.compile(r'^  File "(.*)", line ([0-9]{1,9}), in (.*)\n(?!    )', re.M)
+"""A frame of a traceback that lacks its line of code."""
+_WRAPPER = re.compile(r'^  File "[^"]*", line [0-9]+, in call\n', re.M)
+"""The first frame, which is that of `travelling.prepare`."""
 
 
 class RemoteTraceback(Exception):
@@ -50,7 +53,7 @@ def _refuse(outcome: Outcome, why: str) -> FunctionFailed:
 
 
 def _rebuild(
-    name: str, base: str, message: str, lines: str, sources: Collection[str], task: str
+    name: str, base: str, message: str, lines: str, sources: Collection[Source], task: str
 ) -> Exception:
     kind = vars(builtins).get(base)
     error: Exception = FunctionFailed(f"{name}: {message}")
@@ -64,9 +67,14 @@ def _rebuild(
                 continue
 
     def add_source(frame: re.Match[str]) -> str:
-        line = linecache.getline(frame[1], int(frame[2])).strip() if frame[1] in sources else ""
-        return frame[0] + (line and f"    {line}\n")
+        number, function = int(frame[2]), frame[3]
+        files = {each.file for each in sources if each.name == function and number in each.lines}
+        if len(files) != 1:
+            return frame[0]
+        line = linecache.getline(file := files.pop(), number).strip()
+        return f'  File "{file}", line {number}, in {function}\n' + (line and f"    {line}\n")
 
+    lines = _WRAPPER.sub("", lines, 1)
     place = f"in task {task[:16]}{task[64:]}" if task else "on this machine"
     error.__cause__ = RemoteTraceback(f"{place}\n{_FRAME.sub(add_source, lines).rstrip()}")
     return error

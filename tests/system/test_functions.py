@@ -78,8 +78,9 @@ def count_tasks(market):
     return sum(fact["kind"] == "task_opened" for fact in read_facts(market.nodes[0], 1))
 
 
-def read_free(market):
-    return market.nodes[0].client.stake().free
+def read_free(market, bucket="free"):
+    buyer = market.nodes[0]
+    return getattr(buyer.client.stake(buyer.peer_id).accounts[0], bucket)
 
 
 def test_many_calls_are_packed_and_come_back_in_order_at_their_cost(market, open_pool):
@@ -170,7 +171,7 @@ def test_an_exception_in_the_block_cancels_calls_and_tasks(market, open_pool):
     with pytest.raises(KeyboardInterrupt):
         interrupt()
     assert not concurrent.futures.wait(futures, 0).not_done
-    wait_until(lambda: not market.nodes[0].client.stake().escrow, "all tasks cancelled")
+    wait_until(lambda: not read_free(market, "escrow"), "all tasks cancelled")
 
 
 def test_a_killed_job_goes_on_where_it_was_and_pays_nothing_twice(market, open_pool):
@@ -219,9 +220,10 @@ def test_a_notebook_runs_its_cells_functions_and_shows_progress(market, tmp_path
     environment = make_environment() | {"ECONODE_HOME": str(market.nodes[0].home.path)}
     environment |= {"IPYTHONDIR": str(tmp_path), "JUPYTER_RUNTIME_DIR": str(tmp_path)}
     cells = (
-        "import econode, time\nfactor = 3\ndef scale(x):\n    time.sleep(0.4)\n    return factor // x",
-        "with econode.Executor(local=0) as pool:\n    print(list(pool.map(scale, [1, 3])))\n"
-        "    print(pool.submit(scale, 0).exception().__cause__)",
+        "import econode, time\nfactor = 3",
+        "def scale(x):\n    time.sleep(0.6)\n    return factor // x",
+        "pool = econode.Executor(local=0)\nprint(list(pool.map(scale, [1, 3])))",
+        "print(pool.submit(scale, 0).exception().__cause__)",
     )
     kernel, shown = manager.KernelManager(transport="ipc", ip=str(tmp_path / "k")), []
     kernel.start_kernel(env=environment, cwd=str(tmp_path))
