@@ -250,8 +250,12 @@ def _open_file_command(
     run = partial(_run, executor, stack.enter_context(_running(executor)))
 
     def rehearse(sample: Path, data: bytes) -> bytes:
-        fetch = partial(trio.to_thread.run_sync, lambda _: sample.absolute())
-        keep = partial(trio.to_thread.run_sync, _name_sample)
+        async def fetch(_: NamedFile) -> Path:
+            return sample.absolute()
+
+        async def keep(path: Path) -> NamedFile:
+            return await trio.to_thread.run_sync(_name_sample, path)
+
         return run(tried.id, data, RunContext(fetch=fetch, keep=keep))
 
     given = (partial(run, served.id), None, limits.output_bytes_max)
