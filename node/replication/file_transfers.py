@@ -230,6 +230,8 @@ class FileTransfers:
                 case fetching.Failed(file, reason):
                     self._jobs[file].stop(reason)
                 case fetching.Lied(peer, file):
+                    if not self._jobs[file].is_patient and self._jobs[file].holders == [peer]:
+                        self._jobs[file].stop("its only source sent a wrong chunk")
                     logger.warning(
                         "peer %s sent a wrong chunk of file %s, and is not asked for it again",
                         *(compute_peer_id(peer)[-8:], file.root.hex()[:16]),

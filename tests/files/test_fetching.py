@@ -26,7 +26,7 @@ def simulate(kinds, seed=0, have=(), chunk_ms=None):
     speed = {peer: chunk_ms or draw.randint(5, 40) for peer in kinds}
     core.begin(FILE, have, now)
     actions = core.add_holders(FILE, kinds, now, is_patient=True)
-    for tick in count(fetching.ASK_MS_MIN, fetching.ASK_MS_MIN):
+    for tick in range(fetching.ASK_MS_MIN, 10**6, fetching.ASK_MS_MIN):
         while True:
             for action in actions:
                 if isinstance(action, fetching.Write):
@@ -48,6 +48,7 @@ def simulate(kinds, seed=0, have=(), chunk_ms=None):
             take = core.on_chunk if isinstance(reply, FileChunk) else core.on_have
             actions = take(peer, reply, now)
         now, actions = tick, core.on_timer(tick)
+    raise AssertionError("the fetch did not end")
 
 
 def _answer(kind, message, sent, now):
