@@ -18,7 +18,14 @@ from identity import cbor
 from identity.errors import InvalidSchema
 from node.agents.fit import find_misfit
 from protocols.economy import sellers
-from protocols.economy.operations.operation import Offer, OpenTasks, Operation, TaskSpec
+from protocols.economy.operations.operation import (
+    CommitWork,
+    Offer,
+    OpenTasks,
+    Operation,
+    TaskSpec,
+    WorkCommitment,
+)
 from protocols.economy.semantics import check_operation
 from protocols.economy.tasks import holders, panel
 from tests.economy.test_drawn import Market, count_lines, mix, quoting
@@ -145,6 +152,48 @@ def test_a_large_task_that_has_waited_is_no_longer_overtaken():
     assert [task.stage for task in large] == ["queued", "queued"]
     market.run([], wait_ms=60_000)
     assert sorted(task.stage for task in large) == ["bid_commit", "queued"]
+
+
+def test_a_task_that_has_waited_is_not_skipped_behind_a_younger_one_like_it():
+    market = make_market(1)
+    market.open(1, terms=needing(12 * GB))
+    while not market.of(facts.Awarded):
+        market.answer()
+    books = market.state.books
+    (running,) = books.tasks.values()
+    books.schedule(running, running.deadline_ms)  # stands for its heartbeats
+    market.open(1, terms=needing(30 * GB))
+    market.run(market.make_openings(1, terms=needing(30 * GB)), wait_ms=30_000)
+    _, old, young = books.tasks.values()
+    books.queue[CAPABILITY.id].move_to_end(old.number)
+    market.run([], wait_ms=30_000)
+    assert (old.stage, young.stage) == ("bid_commit", "queued")
+
+
+def test_a_task_just_below_a_mib_is_not_skipped_behind_one_whose_mib_is_too_dear():
+    market = make_market(1)
+    quote = facts.OfferedQuote(CAPABILITY.id, 1, 0, BUDGET, 0, 0)
+    market.run([(market.workers[0], Offer((CAPABILITY,), quotes=(quote,)))])
+    ((buyer, body),) = market.make_openings(1)
+    specs = tuple(replace(body.tasks[0], input_bytes=size) for size in (2**20, 2**20 - 1))
+    market.run([(buyer, replace(body, tasks=specs))])
+    assert [task.stage for task in market.state.books.tasks.values()] == ["queued", "bid_commit"]
+
+
+@pytest.mark.parametrize(("files", "grades"), [(FILES, []), (UNSET, ["poor"])])
+def test_an_executor_that_cannot_get_a_file_is_not_graded(files, grades):
+    market = make_market(2)
+    market.open(1, terms=TaskTerms(files=files))
+    while not market.of(facts.Awarded):
+        market.answer()
+    (task,) = market.state.books.tasks.values()
+    first, failure = task.executor, WorkCommitment(task.id, task.round, None, "file")
+    market.run([(first, CommitWork((failure,)))])
+    assert [fact.grade for fact in market.of(facts.Settled)] == grades
+    assert (task.excluded, market.state.stake.get(first, "locked")) == ((first,), 0)
+    assert market.load().dump() == market.state.dump()
+    market.finish()
+    assert list_outcomes(market) == ["settled"]
 
 
 def test_an_agent_with_buyers_is_drawn_for_those_alone():

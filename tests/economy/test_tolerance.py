@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from crdt import facts
 from crdt.facts.samples import Comparison, decode_item_set, encode_item_set
+from crdt.facts.tasks import FileRef
 from crdt.tasks import NOT_REPRODUCIBLE
 from identity.errors import InvalidSchema
 from identity.sealing import BOX_BYTES
@@ -16,9 +17,12 @@ from protocols.economy.operations.operation import Offer, RevealWork
 from protocols.economy.operations.samples import OpenSamples
 from protocols.economy.operations.tasks import AcceptWork, GiveKeys, TaskKey
 from protocols.economy.semantics import check_operation
+from protocols.economy.state import EconomyState
+from protocols.economy.statefile import dump_task, load_task
 from protocols.economy.tasks.tolerance import list_asked, list_dissents
 from tests.economy.spot_town import SpotTown, make_leaf
 from tests.economy.town import Town
+from tests.economy.world import check_receipt
 
 ITEMS, FEE = 8, 88
 WORKERS = ("w1", "w2", "w3")
@@ -164,6 +168,52 @@ def test_a_buyer_that_refuses_honest_checks_pays_as_much_and_has_no_result(execu
     assert (honest.finish(), town.finish()) == (["settled"], ["failed"])
     assert town.gain("alice") == honest.gain("alice")
     assert [town.gain(name) for name in WORKERS] == [town.of(facts.Awarded)[0].price, FEE, FEE]
+
+
+def list_keys(town, *names):
+    return tuple(sorted(town.keys[name] for name in names))
+
+
+@pytest.mark.parametrize("trick", ["outvote", "open nothing"])
+def test_a_buyer_that_leaves_only_its_own_checkers_pays_for_the_output(trick):
+    town = CloseTown((*WORKERS, "m1", "m2", "m3"), drifts=False)
+    for name in ("m1", "w2", "w3"):
+        if trick == "outvote":
+            town.means[name] = lambda _: "wrong"
+        else:
+            town.mute[name] = OpenSamples
+    assert town.finish(avoid=list_keys(town, "m2", "m3")) == ["failed"]
+    assert (town.list_winners(), town.gain("w1")) == (["w1"], town.of(facts.Awarded)[0].price)
+    (doubt,) = town.of(facts.NotReproduced)
+    assert (decode_item_set(doubt.items), town.row().reason) == ([*range(ITEMS)], NOT_REPRODUCIBLE)
+
+
+@pytest.mark.parametrize(
+    ("members", "avoided"),
+    [(("m1", "m2", "m3"), "m3"), ((), "w4")],
+    ids=["two members are left", "no member offers"],
+)
+def test_a_wrong_executor_is_outvoted_although_somebody_is_avoided(members, avoided):
+    town = CloseTown((*WORKERS, *(members or ["w4"])))
+    town.means["w1"] = lambda _: "wrong"
+    assert town.finish(avoid=list_keys(town, avoided)) == ["settled"]
+    assert town.of(facts.SpotChecked)[0].outvoted == (town.keys["w1"],)
+
+
+def test_the_state_and_a_briefs_task_hold_all_of_every_stage():
+    town, stages = CloseTown((*WORKERS, "w4")), set()
+    town.means["w1"], town.says["alice"] = lambda n: "wrong" if n == 2 else "right", True
+    town.means["w2"] = town.means["w1"]
+    town.buy(files=(FileRef(bytes(32), 1 << 30),), avoid=list_keys(town, "m1"))
+    while town.state.books.tasks:
+        (task,) = town.state.books.tasks.values()
+        stages.add(task.stage)
+        loaded = EconomyState.load(town.state.dump(), town.genesis, town.committee, check_receipt)
+        for each in (load_task(dump_task(task)), loaded.books.tasks[task.id]):
+            assert (each.terms, each.spot, each.works) == (task.terms, task.spot, task.works)
+        assert loaded.books.holders == town.state.books.holders
+        town.step()
+    assert stages >= {"delivery", "work_reveal", "acceptance", "extra_commit", "extra_reveal"}
 
 
 def test_an_output_that_is_not_delivered_burns_nothing():

@@ -23,7 +23,6 @@ from crdt.facts import (
     Unsold,
     Verification,
 )
-from econode.pack_format import compute_item_bytes
 from identity.errors import InvalidBytes
 from protocols.auction import mechanisms
 from protocols.auction.commit_reveal import compute_bid_commitment
@@ -52,7 +51,7 @@ from protocols.economy.tasks import prices, room
 from protocols.economy.tasks.deposits import adjust_deposit, fine_unopened
 from protocols.economy.tasks.endings import end_task, open_pool
 from protocols.economy.tasks.holders import forget_holder, note_holder
-from protocols.economy.tasks.in_use import has_free
+from protocols.economy.tasks.in_use import has_free, has_waited
 from protocols.economy.tasks.packs import check_pack_terms
 from protocols.economy.tasks.retries import end_round, list_askable
 from protocols.economy.tasks.slashing import pause
@@ -217,10 +216,8 @@ def open_bidding(books: Books) -> None:
             if len(books.facts) >= facts_max and books.semantics >= WORK_SINCE:
                 return
             task = next(iter(tasks.values()))
-            likeness, open_round = (
-                _liken(task),
-                _open_round_by_room if task.under_v5 else _open_round,
-            )
+            likeness = _liken(books, task)
+            open_round = _open_round_by_room if task.under_v5 else _open_round
             outcome = "blocked" if likeness in waiting else open_round(books, task)
             if outcome == "full":
                 break
@@ -233,13 +230,13 @@ def open_bidding(books: Books) -> None:
                 tasks.move_to_end(task.number)
 
 
-def _liken(task: Task) -> object:
+def _liken(books: Books, task: Task) -> object:
     """Equal for queued tasks that the same agents can take. Where one of them finds no bidder, a
     draw for the next would be in vain."""
     if task.excluded or task.declined or not task.under_v5:
         return task.id
-    kib = -(-compute_item_bytes(task.input_bytes, task.items) // 1_024)
-    return task.requester, task.budget, kib, task.verification, task.terms
+    size, is_old = room.measure_item(task), has_waited(books, task)
+    return task.requester, task.budget, size, is_old, task.verification, task.terms
 
 
 def _open_round(books: Books, task: Task) -> Literal["left", "blocked", "full"]:

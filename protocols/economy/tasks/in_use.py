@@ -33,11 +33,16 @@ def has_free(books: Books, task: Task, key: bytes) -> bool:
     return all(not (need and claim) or claim < free * CLAIM_PARTS for need, claim, free in kinds)
 
 
+def has_waited(books: Books, task: Task) -> bool:
+    """Whether the task has needs, and is old enough to queue at a busy agent."""
+    return bool(task.terms.needs) and books.time_ms >= task.opened_ms + OVERTAKEN_MS
+
+
 def _may_queue(books: Books, task: Task, needs: Needs, held: list[Needs], least: int) -> bool:
     """Small tasks would take each resource as it becomes free. So one large task that has waited
     may queue at the agent, which starts its runs in order."""
     is_largest = not any(is_within(needs.amounts, other.amounts) for other in held)
-    return is_largest and least >= 0 and books.time_ms >= task.opened_ms + OVERTAKEN_MS
+    return is_largest and least >= 0 and has_waited(books, task)
 
 
 def _sum_claims(books: Books, key: bytes) -> list[int]:

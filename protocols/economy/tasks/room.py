@@ -101,11 +101,16 @@ def fits(task: Task, seller: Seller, bond: int) -> bool:
 def compute_quote(task: Task, quote: OfferedQuote) -> int:
     """The most that an agent with this quote may bid for the task. Each item of a pack counts as
     an input of their mean size."""
-    size = compute_item_bytes(task.input_bytes, task.items)
-    kib, mib = -(-size // 1_024), size >> 20
+    kib, mib = measure_item(task)
     seconds = max(0, -(-task.terms.lease_ms // 1_000) - _QUOTE_INCLUDED_S)
     cost = quote.base + quote.per_kib * kib + quote.per_mib * mib + quote.per_second * seconds
     return task.items * max(1, cost + cost * quote.margin_ppm // PPM)
+
+
+def measure_item(task: Task) -> tuple[int, int]:
+    """The size of one input as quotes count it: in begun KiB, and in whole MiB."""
+    size = compute_item_bytes(task.input_bytes, task.items)
+    return -(-size // 1_024), size >> 20
 
 
 def choose_bidders(books: Books, task: Task) -> dict[bytes, int] | _Outcome:
@@ -160,6 +165,18 @@ def is_for_members(books: Books, capability: bytes, requester: bytes, terms: Tas
     return bool(terms.needs or terms.avoid) and books.has_verifiers(
         capability, requester, widen(terms)
     )
+
+
+def is_handpicked(books: Books, task: Task) -> bool:
+    """Whether the task's needs and avoided accounts rule out so many members that its checkers may
+    all be the requester's. Of checked tasks, only one with a tolerance is opened all the same."""
+    if not (task.terms.needs or task.terms.avoid):
+        return False
+    capability, requester, terms = task.capability, task.requester, task.terms
+    members = books.list_eligible_members(capability, requester, terms.verification)
+    usual = len(books.select_able(members, capability, widen(terms)))
+    left = len(books.select_able(members, capability, terms))
+    return left < min(usual, books.count_checkers_min(capability, requester, terms))
 
 
 def compute_seed(task: Task) -> bytes:

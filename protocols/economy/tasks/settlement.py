@@ -160,16 +160,19 @@ def fail_judged(books: Books, task: Task, judges: tuple[bytes, ...]) -> None:
     retry_task(books, task, executor)
 
 
-def end_undecided(books: Books, task: Task, *, is_disputed: bool = False) -> None:
+def end_undecided(
+    books: Books, task: Task, *, is_disputed: bool = False, is_unable: bool = False
+) -> None:
     """No result found enough agreement and no lie is proven: nobody is graded. Where results
     differ the executor is not asked again for this task: it may be the one that was wrong. Nor is
-    one that could not read the input. `is_disputed`: the results for a sampled item differ."""
+    one that could not read the input, or `is_unable` to get a file. `is_disputed`: the results for
+    a sampled item differ."""
     executor = _end_agreement(books, task)
     moves = compute_moves((executor, "locked", executor, "free", task.deposit))
     books.emit(Undecided(task=task.id, round=task.round, executor=executor, moves=moves))
     results = {(w.output, w.output_bytes) for w in task.works.values() if w.output is not None}
     differ = is_disputed if task.is_spot else len(results) > 1
-    is_excluded = differ or is_unreadable(task, executor)
+    is_excluded = differ or is_unable or is_unreadable(task, executor)
     retry_task(books, task, executor if is_excluded else None)
 
 

@@ -8,6 +8,9 @@ verifier says which of its results differ from the executor's beyond the toleran
 2. Further verifiers run the items on which the executor has no majority.
 3. If more verifiers agree on another result, the task is auctioned again. If an item has no
    majority at all, the task fails as not reproducible, and the runs are paid.
+
+A requester that has picked its checkers (`room.is_handpicked`) gets no output for free through
+them: they outvote only with enough members, and the run is paid if none of them opens a check.
 """
 
 from collections import Counter
@@ -27,7 +30,7 @@ from crdt.facts.samples import (
     decode_item_set,
     encode_item_set,
 )
-from econode.pack_format import OUTPUT
+from econode.pack_format import LEFT_OUT, OUTPUT
 from protocols.economy import sampling
 from protocols.economy.books import Books, Part, compute_moves
 from protocols.economy.model import Refused, Task, get_result
@@ -37,6 +40,7 @@ from protocols.economy.sampling import Check, CheckState
 from protocols.economy.task_terms import compute_bonus, compute_check_fee, compute_runs_fee
 from protocols.economy.tasks import outputs, settlement, verification
 from protocols.economy.tasks.bidding import find_round
+from protocols.economy.tasks.room import is_handpicked
 from protocols.genesis import PPM
 
 COMPARING_PHASES = 2
@@ -167,16 +171,34 @@ def evaluate(books: Books, task: Task) -> None:
         items, due_ms = tuple(sorted({each.item for each in asked})), task.stage_deadline_ms
         books.emit(ItemsDisputed(task=task.id, round=task.round, items=items, deadline_ms=due_ms))
     elif task.spot.checks:
-        tally = _count_votes(task)
+        tally = _count_votes(books, task)
         is_final = not tally.doubted or tally.wrong or task.spot.disputed
         if is_final or not _recheck(books, task, tally):
             _settle(books, task, tally)
     elif not verification.draw_rest(books, task):
+        _end_unchecked(books, task)
+
+
+def _end_unchecked(books: Books, task: Task) -> None:
+    """The output is delivered, and no verifier has shown a result."""
+    if is_handpicked(books, task):
+        items, leaf = encode_item_set(range(task.items)), LEFT_OUT.to_bytes() + bytes(64)
+        task.spot.checks = (Check(task.verifiers[0], "void", 0, items, b"", 0, leaf, 0, b""),)
+        _settle(books, task, _count_votes(books, task))
+    else:
         task.spot = sampling.Spot()
         settlement.end_undecided(books, task)
 
 
-def _count_votes(task: Task) -> _Tally:
+def _is_disputed_by_members(books: Books, task: Task, number: int) -> bool:
+    """Whether more members say that the item differs than may be the requester's."""
+    committee, dissents = books.committee, list_dissents(task)
+    parties = {each.party for each in dissents if number in decode_item_set(each.differing)}
+    own_max = max(0, committee.f - committee.is_member(task.requester))
+    return sum(map(committee.is_member, parties)) > own_max
+
+
+def _count_votes(books: Books, task: Task) -> _Tally:
     """A check that was refused leaves its items in doubt, but cannot outvote the executor: else a
     requester could have a result for free by refusing honest checks."""
     ayes: dict[bytes, set[int]] = {}
@@ -194,6 +216,8 @@ def _count_votes(task: Task) -> _Tally:
         groups.setdefault((check.item, check.group), set()).add(check.party)
     doubted = frozenset(number for number, count in opposed.items() if count > agreeing[number])
     wrong = {number for (number, _), keys in groups.items() if len(keys) > 1 + agreeing[number]}
+    if wrong and is_handpicked(books, task):
+        wrong = {number for number in wrong if _is_disputed_by_members(books, task, number)}
     return _Tally(ayes, doubted, tuple(sorted(wrong)))
 
 

@@ -47,6 +47,9 @@ from protocols.economy.tasks.settlement import (
 from protocols.economy.tasks.slashing import pause
 from protocols.genesis import PPM
 
+_NO_FILE = "file"
+"""The failure of an agent that cannot get one of the task's files."""
+
 
 def commit_work(books: Books, signer: bytes, item: WorkCommitment) -> None:
     """Take a sealed result or a failure. Raises Refused."""
@@ -73,6 +76,10 @@ def commit_work(books: Books, signer: bytes, item: WorkCommitment) -> None:
         books.emit(WorkFailed(task=task.id, round=task.round, party=signer, reason=item.failure))
         note_failure(books, task, signer, item.failure)
         note_unreadable(task, signer, item.failure)
+        if task.stage == "lease" and task.terms.files and item.failure == _NO_FILE:
+            # No receipts show that members hold the files, so the requester may keep them back.
+            end_undecided(books, task, is_unable=True)
+            return
     if task.stage == "lease":
         task.committed_ms = books.time_ms
     books.hear(task, signer)
