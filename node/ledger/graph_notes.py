@@ -17,6 +17,7 @@ class Work(msgspec.Struct, frozen=True, array_like=True):
 
     capability: bytes
     verification: Verification
+    tolerance: float | None = None
 
 
 class Order(msgspec.Struct, frozen=True):

@@ -66,7 +66,7 @@ def _list_within_tolerance(
 ) -> tuple[Choice, Choice]:
     """`list_choices` for tasks with a tolerance. `fees` are those of one verifier for all runs."""
     sellers = books.list_eligible(capability, requester, terms.verification)
-    drawn = min(WORKERS_DRAWN, max(0, len(sellers) - 1))
+    drawn = min(WORKERS_DRAWN, max(0, len(books.select_able(sellers, capability, terms)) - 1))
     obstacle = "" if has_comparers(books, capability, requester, terms) else "too_few_to_compare"
 
     def describe(checks: str, inputs: str, one_in: int) -> Choice:

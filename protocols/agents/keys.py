@@ -8,6 +8,7 @@ from crdt.facts.votes import SEATS_MAX
 from protocols.economy.model import COMMIT_STAGES
 from protocols.economy.operations.operation import Operation
 from protocols.economy.operations.tasks import GiveKeys
+from protocols.economy.sampling import WORKERS_MAX
 from protocols.economy.state import EconomyState
 
 
@@ -48,6 +49,8 @@ def compute_key_fees(state: EconomyState, terms: TaskTerms) -> int:
         return 0
     rules = state.parameters
     checkers = 0 if terms.verification == "accepted" else max(state.committee.n, terms.panel)
+    if terms.has_tolerance:
+        checkers = WORKERS_MAX
     if terms.votes:
         checkers = SEATS_MAX
     return rules.operation_fee * rules.rounds_max * (1 + checkers)

@@ -73,6 +73,23 @@ def test_results_that_drift_are_accepted_and_name_their_checks(market, buyer, se
     assert "all_within_tolerance" in [fact.get("checks") for fact in proven["facts"]]
 
 
+def test_a_capabilitys_own_tolerance_goes_with_needs_and_avoided_accounts(market, buyer):
+    result = buyer.run("root", "9", needs={"cores": 1}, avoid=[market.nodes[1].peer_id])
+    assert float(result) == pytest.approx(3)
+    assert result.executor != market.nodes[1].peer_id
+
+
+def test_a_graph_uses_the_tolerance_and_leaves_the_comparison_to_the_agent(market, buyer):
+    steps = {"a": {"capability": "root", "text": "16"}, "b": {"capability": "root", "from": "a"}}
+    assert float(buyer.run_graph({"step": steps}).results["b"]) == pytest.approx(2)
+    assert "rejected" not in {fact["kind"] for fact in read_facts(market.nodes[0], 1)}
+
+
+def test_ask_says_that_it_chooses_no_tolerance(buyer):
+    with pytest.raises(econode.Refused, match="within a tolerance"):
+        buyer.ask("POST", "/v1/ask/plan", body={"capability": "root"})
+
+
 def test_a_buyer_may_name_a_tolerance_for_an_exact_capability(buyer):
     result = buyer.run("twice", "a", tolerance=0)
     assert (result, result.checks) == (b"aa", "all_within_tolerance")

@@ -110,6 +110,14 @@ class AskService:
         ways = [way for place in places for way in await self._list_ways(place, named, size)]
         if not ways:
             raise _explain_absence(places, wanted.capability)
+        if not (ways := [way for way in ways if way.offered.way != "tolerance"]):
+            raise Problem(
+                "no-rule-fits",
+                f"results of {named!r} are checked within a tolerance, and no rule of `ask` chooses"
+                " such checks",
+                remedy="use `econode task submit`, or `node.run` in Python; nothing was paid",
+                status=409,
+            )
         limits = (wanted.budget or U63_MAX, wanted.duration_ms or DURATION_MS)
         asked = (*limits, size, wanted.stakes, wanted.questions, sealed, wanted.budget is None)
         try:

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Sequence
 from itertools import groupby
 
 import trio
+from msgspec.structs import replace
 
 from crdt.facts import TaskTerms, Verification
 from econode.fuel import RATES
@@ -28,6 +29,7 @@ from node.schemas.needs import read_avoided, read_needs
 from node.schemas.refusals import Rejection, explain_refusal
 from node.services import once
 from node.services.once import Begun
+from node.text.tolerances import encode_tolerance
 from protocols.agents.keys import sum_key_fees
 from protocols.agents.quotes import Quote, Supply, Wanted, cut_budget, make_quote, multiply_quote
 from protocols.economy.model import compute_task_id
@@ -90,7 +92,7 @@ class TaskOpener:
         step = run.order.job.graph.step[name]
         if name not in run.supplies:
             asked = (self._node.key.public, work.capability, work.verification)
-            terms = make_terms(step, work.verification)
+            terms = _make_work_terms(step, work)
             run.supplies[name] = read_supply(state, self._node.logs.directory, *asked, terms)
         wanted = make_wanted(step, work, run.sizes.get(name, 1))
         quote = cut_budget(state, self._node.key.public, run.supplies[name], wanted)
@@ -167,7 +169,7 @@ class TaskOpener:
         next estimate knows better. Raises GraphError."""
         for name in {places[0][0] for places in tasks}:
             work = run.order.works[name]
-            named = make_terms(run.order.job.graph.step[name], work.verification)
+            named = _make_work_terms(run.order.job.graph.step[name], work)
             run.supplies[name] = await gather_supply(
                 place, work.capability, work.verification, named
             )
@@ -295,7 +297,7 @@ def _cut(places: Sequence[At], size: int) -> list[list[At]]:
 def make_wanted(step: Step, work: Work, input_bytes: int) -> Wanted:
     """The terms that a step names for a task with such an input."""
     duration_ms = None if step.seconds is None else step.seconds * 1_000
-    return Wanted(input_bytes, make_terms(step, work.verification), step.budget, duration_ms)
+    return Wanted(input_bytes, _make_work_terms(step, work), step.budget, duration_ms)
 
 
 def compute_cost(
@@ -306,6 +308,14 @@ def compute_cost(
     state, work = place.chain.state, Work(b"", verification)
     quote = quote or make_quote(state, Supply(()), make_wanted(step, work, 0))
     return compute_escrow(state.parameters, place.committee.n, quote.budget, quote.terms)
+
+
+def _make_work_terms(step: Step, work: Work) -> TaskTerms:
+    """`make_terms`, with the tolerance that the step's capability declares."""
+    terms = make_terms(step, work.verification)
+    if work.tolerance is None:
+        return terms
+    return replace(terms, checks="all_within_tolerance", tolerance=encode_tolerance(work.tolerance))
 
 
 def make_terms(step: Step, verification: Verification) -> TaskTerms:

@@ -39,10 +39,11 @@ def choose_pace(size: PackSize | None, busy: int, *, may_wait: bool) -> Pace:
 
 
 def find_pace(run: Run, place: Place, name: str) -> Pace:
-    """The step's pace now. Only steps with many inputs for an `exact` capability are held back."""
+    """The step's pace now. Only steps with many inputs that verifiers run again are held back."""
     items, step = run.state.progress.items[name], run.order.job.graph.step[name]
     left = sum(item.state == "waiting" for item in items)
-    is_packable = step.capability and run.order.works[name].verification == "exact"
+    work = run.order.works[name]
+    is_packable = step.capability and (work.verification == "exact" or work.tolerance is not None)
     if not (is_packable and left and len(items) > AHEAD) or place.committee.semantics < WORK_SINCE:
         return Pace()
     tasks = dict.fromkeys(item.task for item in items)

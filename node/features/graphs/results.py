@@ -54,7 +54,8 @@ class ResultTaker:
         task = place.chain.state.get_task(item.task)
         if task is None or item.is_asked:
             return None
-        if task.stage == "acceptance":
+        is_compared = place.chain.state.books.tasks[task.task].has_tolerance  # the agent answers
+        if task.stage == "acceptance" and not is_compared:
             return AcceptWork(task.task, task.round, PPM)
         if run.state.progress.is_cancelled and task.stage in TAKEN_BACK_UNTIL:
             return CancelTask(task.task)

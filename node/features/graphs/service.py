@@ -105,7 +105,7 @@ class GraphService:
         state, me = place.chain.state, place.node.key.public
         try:
             chosen = choose_capability(state, step.name_work(), step.verification, me)
-            work = Work(chosen.id, chosen.verification)
+            work = Work(chosen.id, chosen.verification, chosen.tolerance)
             wanted = make_wanted(step, work, 1)
             supply = await gather_supply(place, chosen.id, chosen.verification, wanted.terms)
             check_fit(place, chosen.id, wanted.terms)

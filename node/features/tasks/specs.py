@@ -36,7 +36,7 @@ async def make_specs(place: Place, wanted: TaskBatch | FundingRequest) -> list[T
     found = {}
     for name in dict.fromkeys(task.capability for task in wanted.tasks):
         chosen = choose_for(place, name, wanted.options.get_verification())
-        terms = wanted.options.make_terms(chosen.verification)
+        terms = _add_tolerance(wanted.options, chosen).make_terms(chosen.verification)
         supply = await gather_supply(
             place, chosen.id, chosen.verification, terms, only_to_quote=True
         )
@@ -103,8 +103,7 @@ def read_terms(place: Place, chosen: Chosen, options: TaskOptions) -> TaskTerms:
     """The terms that `options` name. Raises Problem."""
     if options.check_fee is not None:
         require_rules(place, WORK_SINCE, "a task may name its check fee")
-    if options.tolerance is None and chosen.tolerance is not None:
-        options = msgspec.structs.replace(options, tolerance=chosen.tolerance)
+    options = _add_tolerance(options, chosen)
     if options.tolerance is not None:
         require_rules(place, WORK_SINCE, "a task may have a tolerance")
         is_run_again = chosen.verification == "exact" or chosen.tolerance is not None
@@ -115,6 +114,14 @@ def read_terms(place: Place, chosen: Chosen, options: TaskOptions) -> TaskTerms:
         if chosen.verification != "exact" or options.or_judged or options.audit_ppm < PPM:
             raise explain_reason("terms_not_for_spot_checks")
     return options.make_terms(chosen.verification, make_votes(place, chosen, options))
+
+
+def _add_tolerance(options: TaskOptions, chosen: Chosen) -> TaskOptions:
+    """The options with the capability's own tolerance, unless they name one. No offer of such a
+    capability fits terms without it."""
+    if options.tolerance is not None:
+        return options
+    return msgspec.structs.replace(options, tolerance=chosen.tolerance)
 
 
 async def is_sealed_here(place: Place, digest: bytes) -> bool:
