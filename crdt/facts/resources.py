@@ -4,7 +4,8 @@ from typing import Annotated
 
 import msgspec
 
-from identity.schema import Amount, Digest, Key
+from crdt.moves import Mentioned
+from identity.schema import Amount, Digest
 
 LABELS_MAX = 16
 AVOIDED_MAX = 16
@@ -18,7 +19,7 @@ Labels = Annotated[
 ]
 _Cores = Annotated[int, msgspec.Meta(ge=0, le=CORES_MAX)]
 _Gpus = Annotated[int, msgspec.Meta(ge=0, le=GPUS_MAX)]
-Avoided = Annotated[tuple[Key, ...], msgspec.Meta(min_length=1, max_length=AVOIDED_MAX)]
+Avoided = Annotated[tuple[Mentioned, ...], msgspec.Meta(min_length=1, max_length=AVOIDED_MAX)]
 Amounts = tuple[int, int, int]
 """Bytes of memory, cores and GPUs."""
 
@@ -66,7 +67,7 @@ class Served(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields
     """One of the only accounts whose tasks of a capability an agent runs or checks."""
 
     capability: Digest
-    buyer: Key
+    buyer: Mentioned
 
 
 ServedList = Annotated[tuple[Served, ...], msgspec.Meta(min_length=1, max_length=SERVED_MAX)]
