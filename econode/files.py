@@ -103,14 +103,19 @@ class AsyncFiles:
 files = Namespace(AsyncFiles)
 
 
+async def has_fetched(caller: Caller, file: NamedFile, task: str | None) -> bool:
+    """Have the node fetch a file, and wait some seconds for it. Returns whether it is whole."""
+    body = {"root": file.root.hex(), "size_bytes": file.size, "task": task}
+    return bool((await caller.ask_json("POST", "/v1/files/fetches", body=body))["whole"])
+
+
 async def download(
     caller: Caller, file: NamedFile, task: str | None, write: Callable[[bytes], object]
 ) -> None:
     """Have the node fetch a file, and pass its content to `write` in pieces."""
-    named = {"root": file.root.hex(), "size_bytes": file.size}
-    body = {**named, "task": task}
-    while not (await caller.ask_json("POST", "/v1/files/fetches", body=body))["whole"]:
+    while not await has_fetched(caller, file, task):
         continue
+    named = {"root": file.root.hex(), "size_bytes": file.size}
     async with aclosing(caller.download(_CONTENT, named)) as pieces:
         async for piece in pieces:
             write(piece)

@@ -9,6 +9,7 @@ The result is a list of the files that the function returned. Its body is a valu
 The module needs only the standard library.
 """
 
+import errno
 import pickle
 import traceback
 from collections.abc import Callable
@@ -23,7 +24,29 @@ TOLERANCE = 1e-9
 """The default share by which the floats of two runs may differ."""
 RETURNED, RAISED = "returned", "raised"
 SHARED_FOLDER = ".shared"
-_TEXT_CHARS_MAX = 20_000
+TEXT_CHARS_MAX = 20_000
+NO_GPUS = "the sandbox of native functions has no GPUs"
+OPEN_FILES, THREADS, DISK_SPACE = "open files", "threads", "disk space"
+_SHORTAGES = {
+    **dict.fromkeys((errno.EMFILE, errno.ENFILE), OPEN_FILES),
+    **dict.fromkeys((errno.ENOSPC, errno.EDQUOT, errno.EFBIG), DISK_SPACE),
+}
+
+
+class Shortage(Exception):
+    """The machine has run out of what the argument names. Another one may run the same call."""
+
+
+def raise_shortage(error: BaseException) -> None:
+    """Raise MemoryError or Shortage if `error` is the machine's answer and not the function's."""
+    if isinstance(error, MemoryError | Shortage):
+        raise error
+    if isinstance(error, OSError) and error.errno == errno.ENOMEM:
+        raise MemoryError from error
+    if isinstance(error, OSError) and type(error.errno) is int and error.errno in _SHORTAGES:
+        raise Shortage(_SHORTAGES[error.errno]) from error
+    if type(error) is RuntimeError and _tell(error) == "can't start new thread":
+        raise Shortage(THREADS) from error
 
 
 def locate(file: NamedFile) -> Path:
@@ -39,15 +62,13 @@ class Function:
         self._failure = b""
         try:
             self._function = pickle.loads(pickled)
-        except MemoryError:
-            raise
         except BaseException as error:  # whatever the buyer's code raises is its result
+            raise_shortage(error)
             self._failure = _encode_error(error)
 
     def call(self, arguments: bytes) -> tuple[bytes, list[Path]]:
         """Call the function in the present working folder. Returns the body of the result, and the
-        files that it names, relative to that folder. Raises only MemoryError, which is the
-        machine's answer and not the function's."""
+        files that it names, relative to that folder. Raises only as `raise_shortage` does."""
         if self._function is None:
             return self._failure, []
         folder, files = Path.cwd(), list[Path]()
@@ -66,20 +87,22 @@ class Function:
         try:
             positional, keywords = pickle.loads(arguments)
             return values.encode((RETURNED, self._function(*positional, **keywords)), attach), files
-        except MemoryError:
-            raise
         except BaseException as error:  # whatever the buyer's code raises is its result
+            raise_shortage(error)
             return _encode_error(error), []
+
+
+def _tell(error: BaseException) -> str:
+    try:
+        return str(error)
+    except Exception:  # `__str__` is the buyer's code, too
+        return ""
 
 
 def _encode_error(error: BaseException) -> bytes:
     """Messages and tracebacks may hold a machine's paths and addresses, so checks skip them."""
     kind, frames = type(error), error.__traceback__
     lines = traceback.format_exception(kind, error, frames and frames.tb_next)
-    try:
-        message = str(error)
-    except Exception:  # `__str__` is the buyer's code, too
-        message = ""
-    texts = message[:_TEXT_CHARS_MAX], "".join(lines)[-_TEXT_CHARS_MAX:]
+    texts = _tell(error)[:TEXT_CHARS_MAX], "".join(lines)[-TEXT_CHARS_MAX:]
     base = next(each.__name__ for each in kind.__mro__ if each.__module__ == "builtins")
     return values.encode((RAISED, kind.__name__, base, *map(values.Unchecked, texts)))

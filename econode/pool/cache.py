@@ -9,6 +9,9 @@ import shutil
 import sqlite3
 import threading
 import time
+import warnings
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
@@ -37,10 +40,14 @@ class Placed(NamedTuple):
 
 
 class Cache:
-    """The cache in `folder`, for an Executor that asks for these `checks` and this `tolerance`."""
+    """The cache in `folder`, for an Executor that asks for these `checks` and this `tolerance`, and
+    that avoids these accounts. If it cannot be written, it warns: a paid result is not lost."""
 
-    def __init__(self, folder: Path, checks: str, tolerance: float) -> None:
+    def __init__(
+        self, folder: Path, checks: str, tolerance: float, avoid: Collection[str] = ()
+    ) -> None:
         self._folder, self._checks, self._tolerance = folder, checks, tolerance
+        self._avoid, self._has_warned = set(avoid), False
         self._lock = threading.Lock()
         try:
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -62,48 +69,68 @@ class Cache:
         """Return the call's earlier outcome, or else the task that was opened for it. The files of
         the outcome are the cache's own."""
         key = _make_key(call)
-        columns = "checks, tolerance, task, number, count, files, body"
+        columns = "checks, tolerance, task, number, count, executor, files, body"
         rows = self._ask(f"SELECT {columns} FROM calls WHERE key = ?", key)
-        for checks, tolerance, task, number, count, names, body in rows:
+        for checks, tolerance, task, number, count, executor, names, body in rows:
             is_weaker = STRENGTHS.get(checks, 0) < STRENGTHS[self._checks]
             if is_weaker or (checks != OWN and tolerance > self._tolerance):
+                return None
+            if executor in self._avoid:
                 return None
             if body is None:
                 return Placed(task, number, count)
             files = [self._locate(key, *each) for each in enumerate(json.loads(names))]
             if all(each.is_file() for each in files):
-                self._ask("UPDATE calls SET used_s = ? WHERE key = ?", int(time.time()), key)
+                with self._writing():
+                    self._ask("UPDATE calls SET used_s = ? WHERE key = ?", int(time.time()), key)
                 return Outcome(body, files, checks, task)
         return None
 
     def note_placed(self, call: Call, placed: Placed) -> None:
         """Record the task that is paid for the call, in case this program ends before it."""
-        self._write(call, self._checks, placed, (None, None, None))
+        with self._writing():
+            self._write(call, self._checks, placed, (None, None, None))
 
     def keep(self, call: Call, outcome: Outcome) -> None:
         """Record a call's outcome, with copies of its files."""
-        for number, path in enumerate(outcome.files):
-            copy = self._locate(_make_key(call), number, path.name)
-            copy.parent.mkdir(parents=True, exist_ok=True)
-            shutil.copyfile(path, copy)
         names = json.dumps([path.name for path in outcome.files])
         checks = OWN if outcome.checks == OWN else self._checks
-        self._write(
-            call, checks, Placed(outcome.task, 0, 0), (outcome.executor, names, outcome.body)
-        )
+        result = outcome.executor, names, outcome.body
+        with self._writing():
+            if outcome.files:  # an earlier row must not name copies that are half written
+                self._ask("DELETE FROM calls WHERE key = ? AND body NOT NULL", _make_key(call))
+            for number, path in enumerate(outcome.files):
+                copy = self._locate(_make_key(call), number, path.name)
+                copy.parent.mkdir(parents=True, exist_ok=True)
+                shutil.copyfile(path, copy)
+            self._write(call, checks, Placed(outcome.task, 0, 0), result)
 
     def forget(self, call: Call) -> None:
         """Drop all that is known of a call."""
-        self._ask("DELETE FROM calls WHERE key = ?", _make_key(call))
-        shutil.rmtree(self._folder / _make_key(call).hex(), ignore_errors=True)
+        with self._writing():
+            self._ask("DELETE FROM calls WHERE key = ?", _make_key(call))
+            shutil.rmtree(self._folder / _make_key(call).hex(), ignore_errors=True)
 
     def forget_worker(self, executor: str) -> None:
         """Stop using the results of this agent that had only spot checks."""
-        self._ask("UPDATE calls SET checks = '' WHERE executor = ? AND checks = 'spot'", executor)
+        query = "UPDATE calls SET checks = '' WHERE executor = ? AND checks = 'spot'"
+        with self._writing():
+            self._ask(query, executor)
 
     def close(self) -> None:
         with self._lock:
             self._db.close()
+
+    @contextmanager
+    def _writing(self) -> Iterator[None]:
+        try:
+            yield
+        except (OSError, sqlite3.Error) as error:
+            if not self._has_warned:
+                self._has_warned = True
+                told = f"the cache in {self._folder} cannot be written: {error}"
+                with suppress(Warning):  # where warnings are errors, the job must still go on
+                    warnings.warn(f"{told}; a further run may pay again", stacklevel=1)
 
     def _write(self, call: Call, checks: str, placed: Placed, result: tuple[object, ...]) -> None:
         row = (_make_key(call), checks, self._tolerance, int(time.time()), *placed, *result)

@@ -26,10 +26,12 @@ _DOUBTS_MAX = 2
 
 class Disputes:
     """The disputes of one Executor, and the workers that were found wrong. `queue.changed` guards
-    it."""
+    it. `sealed`: the workers' files are encrypted, so their sizes say nothing."""
 
-    def __init__(self, queue: Queue, endings: Endings, scratch: Path, tolerance: float) -> None:
-        self._queue, self._endings = queue, endings
+    def __init__(
+        self, queue: Queue, endings: Endings, scratch: Path, tolerance: float, sealed: bool
+    ) -> None:
+        self._queue, self._endings, self._sealed = queue, endings, sealed
         self._scratch, self._tolerance = scratch, tolerance
         self._delivered: Counter[str] = Counter()
         self.workers: set[OwnWorker] = set()
@@ -63,6 +65,13 @@ class Disputes:
         with self._queue.changed:
             self.workers.add(worker)
         threading.Thread(target=self._run, args=(worker, doubted), daemon=True).start()
+
+    def stop(self) -> None:
+        """Kill the runs of all disputes. Their calls have then ended, or are in the queue."""
+        with self._queue.changed:
+            for worker in self.workers:
+                worker.stop()
+            self._queue.changed.wait_for(lambda: not self.workers)
 
     def _run(self, worker: OwnWorker, doubted: Sequence[tuple[Call, NotReproducible]]) -> None:
         again: list[Call] = []
@@ -105,7 +114,8 @@ class Disputes:
         try:
             files, body = decode_with_files(output or b"")
             sizes = [each.stat().st_size for each in own.files]
-            return self._differ(own.body, body) or sizes != [each.size for each in files]
+            has_other_files = not self._sealed and sizes != [each.size for each in files]
+            return has_other_files or self._differ(own.body, body)
         except ValueError:  # the bytes are no result
             return True
 

@@ -8,11 +8,11 @@ import tempfile
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import AbstractContextManager, ExitStack
 from functools import partial
-from itertools import islice
+from itertools import compress, islice, repeat
 from pathlib import Path
 from typing import Any, Literal, ParamSpec, TypeVar
 
@@ -103,7 +103,7 @@ class Executor(concurrent.futures.Executor):
             requirements = setup.read_packages(packages)
             scratch = Path(tempfile.mkdtemp(prefix="econode-pool-"))
             stack.callback(shutil.rmtree, scratch, ignore_errors=True)
-            kept = Cache(find_cache() / "results", checks, tolerance) if cache else None
+            kept = Cache(find_cache() / "results", checks, tolerance, avoid) if cache else None
             if kept is not None:
                 stack.callback(kept.close)
             self._cleanup = stack.pop_all()
@@ -114,7 +114,7 @@ class Executor(concurrent.futures.Executor):
         self._endings = Endings(Path(folder).absolute(), kept)
         is_shown = is_watched() if progress is None else progress
         self._progress = Progress((lambda: f"{self.spent} credits") if is_shown else None)
-        self._disputes = Disputes(self._queue, self._endings, scratch, tolerance)
+        self._disputes = Disputes(self._queue, self._endings, scratch, tolerance, sealed)
         self._network = Network(
             caller, terms, self._queue, self._endings, self._purse, self._disputes
         )
@@ -183,8 +183,9 @@ class Executor(concurrent.futures.Executor):
         if buffersize is not None and buffersize < 1:
             raise ValueError(f"expected a buffersize of at least 1, got {buffersize}")
         until_s = None if timeout is None else time.monotonic() + timeout
-        make_call = self._programs.bind(fn, {})
-        coming = (self._begin(make_call(args, {})) for args in zip(*iterables, strict=False))
+        seen: Seen = {}
+        make_call = self._programs.bind(fn, seen)
+        coming = (self._begin(make_call(args, {})) for args in _zip(iterables, seen))
         return _yield_in_order(_take_or_cancel(islice(coming, buffersize)), coming, until_s)
 
     def joblib(self) -> AbstractContextManager[Any]:
@@ -225,7 +226,7 @@ class Executor(concurrent.futures.Executor):
             if self._closing.is_alive():  # nobody will read the results, and they cost credits
                 self.shutdown(wait=False, cancel_futures=True)
                 self._network.stop()
-                for worker in [*self._workers, *self._disputes.workers]:
+                for worker in self._workers:
                     worker.stop()
                 self._closing.join()
         return False
@@ -280,6 +281,19 @@ class Executor(concurrent.futures.Executor):
             self._endings.end(call, run)
             self._queue.note_run(call.program, time.monotonic() - began_s)
         worker.close()
+
+
+def _zip(iterables: Sequence[Iterable[Any]], seen: Seen) -> Iterator[tuple[Any, ...]]:
+    """The arguments of each call. An iterator may change an array that it has yielded, and yield it
+    again, so `seen` keeps only what the function and the other iterables gave."""
+    steady = [isinstance(each, Collection | repeat) for each in iterables]
+    kept = set(seen)
+    for args in zip(*iterables, strict=False):
+        yield args
+        if not all(steady):
+            kept.update(seen.keys() & map(id, compress(args, steady)))
+            for key in seen.keys() - kept:
+                del seen[key]
 
 
 def _take_or_cancel(coming: Iterable[Future[T]]) -> deque[Future[T]]:

@@ -15,6 +15,7 @@ from econode.batches import Feeder, Item, Parcel
 from econode.caller import Caller
 from econode.errors import Error, NoAnswer, NotReproducible, Refused, TaskFailed
 from econode.file_list import InvalidFileList, decode_with_files
+from econode.files import has_fetched
 from econode.node import Node
 from econode.outcomes import OpenTask, Result
 from econode.packing import LIKE_MAX, SIZE_PATH, Room
@@ -25,6 +26,7 @@ from econode.pool.endings import Endings
 from econode.pool.purse import Purse
 from econode.pool.setup import NATIVE, check_market
 from econode.pool.watcher import Watcher
+from econode.transport import finish
 
 FIRST_TASKS = 4
 """The tasks that are opened before the node has said how many the sellers hold."""
@@ -109,9 +111,9 @@ class Network:
         """Do what is due, or else wait a moment. Returns False when all is done."""
         queue = self._queue
         with queue.changed:
-            puts, adopted, self._adopted = queue.puts, self._adopted, []
-        if adopted:
-            await self._take_over(adopted)
+            puts = queue.puts
+        if self._adopted:
+            await self._take_over()
         for task in self._watcher.take_news():
             await self._collect(task)
         if len(self._disputes.wrong) > self._wrong_known:
@@ -230,8 +232,10 @@ class Network:
         for call in held:
             self._queue.put(call, is_first=True)
 
-    async def _take_over(self, adopted: list[tuple[Call, Placed]]) -> None:
+    async def _take_over(self) -> None:
         position = (await self._caller.ask_json("GET", "/v1/status"))["position"]
+        with self._queue.changed:
+            adopted, self._adopted = self._adopted, []
         with self._watcher.adding():
             for call, (task, number, count) in adopted:
                 if not call.begin():
@@ -302,10 +306,15 @@ class Network:
             raise TaskFailed(result.task, f"its result cannot be read: {error}") from None
         paths = [self._endings.make_path(file.name) for file in files]
         for file, path in zip(files, paths, strict=True):
+            while not (self._is_stopped or finish(has_fetched(self._caller, file, result.task))):
+                continue
+            if self._is_stopped:  # its holder decides how long a file takes
+                raise CancelledError
             Node(self._caller).files.get(file, path, task=result.task)
         return Outcome(body, paths, result.checks, result.task, result.executor)
 
     async def _abandon(self, reason: BaseException) -> None:
+        self._disputes.stop()
         calls: list[Any] = [call for lane in self._lanes.values() for call in lane.held]
         calls += (call for call, _ in self._adopted)
         for opened, _ in self._open.values():

@@ -29,7 +29,7 @@ class OwnWorker:
 
     def run(self, call: Call, make_path: Callable[[str], Path]) -> Outcome:
         """Run a call, and move each file that it returns to `make_path` of its name. Raises
-        FunctionFailed if the process dies."""
+        FunctionFailed if the process dies, or the machine runs out of something."""
         _, arguments = decode_with_files(call.data)
         links = {str(locate(file)): str(path) for file, path in call.paths.items()}
         process = self._start()
@@ -45,6 +45,9 @@ class OwnWorker:
             raise FunctionFailed(
                 f"the function ended its process on this machine, by {how}"
             ) from None
+        if body is None:
+            self.close()
+            raise FunctionFailed(f"the function ran out of {files} on this machine")
         moved = {each: make_path(Path(each).name) for each in files}
         for source, target in moved.items():
             shutil.move(source, target)

@@ -1,7 +1,8 @@
 """A process that runs calls on the buyer's own machine, in the way that a sandbox would.
 
 It reads requests from standard input and writes replies to standard output, both as pickles: the
-two ends belong to the same user. Its argument is a folder for its working folders.
+two ends belong to the same user. A reply without a body names what has run out. Its
+argument is a folder for its working folders.
 """
 
 import os
@@ -13,7 +14,7 @@ import tempfile
 from functools import lru_cache
 from pathlib import Path
 
-from econode.function_call import Function
+from econode.function_call import Function, Shortage
 
 _FUNCTIONS_MAX = 16
 
@@ -35,7 +36,12 @@ def main() -> None:
         for link, target in links.items():
             Path(link).parent.mkdir(parents=True, exist_ok=True)
             Path(link).symlink_to(target)
-        body, files = _load(code).call(arguments)
+        try:
+            body, files = _load(code).call(arguments)
+        except (MemoryError, Shortage) as error:
+            pickle.dump((None, str(error) if isinstance(error, Shortage) else "memory"), replies)
+            replies.flush()
+            return
         sys.stdout.flush()
         pickle.dump((body, [str(folder / each) for each in files]), replies)
         replies.flush()

@@ -4,6 +4,8 @@ Large arguments become shared files, so each travels once however many calls hav
 """
 
 import dis
+import enum
+import hashlib
 import io
 import os
 import pickle
@@ -199,9 +201,37 @@ def _list_imports(code: CodeType) -> Iterator[str]:
 
 def _name_class(kind: Any) -> None:
     """cloudpickle gives each class that it pickles by value a random id, so no call with such a
-    class would be found in the cache. A class that its module names gets that name instead."""
+    class would be found in the cache. A class that its module names gets that name instead.
+
+    A warm process that knows an id keeps its earlier class, with its bases and members. So the id
+    also has a digest of the definition, which a notebook or an edit may change.
+    """
     module = sys.modules.get(kind.__module__)
     name = kind.__qualname__
     if isinstance(kind, type) and getattr(module, name, None) is kind:
         ids = cloudpickle.cloudpickle._DYNAMIC_CLASS_TRACKER_BY_CLASS
-        ids.setdefault(kind, f"{module and module.__name__}.{name}")
+        if kind not in ids:
+            parts = [(x.__qualname__, _outline(_list_parts(x))) for x in kind.__mro__]
+            digest = hashlib.sha256(ascii(parts).encode()).hexdigest()[:16]
+            ids[kind] = f"{kind.__module__}.{name}.{digest}"
+
+
+def _list_parts(kind: type) -> tuple[Any, ...]:
+    """Without those that Python adds when an instance is pickled, or the class is inspected."""
+    added = ("__slotnames__", "__annotations__")
+    return tuple(each for each in vars(kind).items() if each[0] not in added)
+
+
+def _outline(part: Any) -> Any:
+    """What is equal for equal definitions in all processes: constants and code."""
+    if isinstance(part, enum.Enum):
+        return ascii(part.value)
+    if isinstance(part, FunctionType):
+        return _outline(part.__code__)
+    if isinstance(part, CodeType):
+        return part.co_code, part.co_names, _outline(part.co_consts)
+    if type(part) is tuple:
+        return [*map(_outline, part)]
+    if type(part) is int:
+        return hex(part)
+    return part if type(part) in (str, bytes, float, bool) else type(part).__name__

@@ -9,7 +9,7 @@ from typing import Any
 
 from econode import values
 from econode.errors import FunctionFailed
-from econode.function_call import RAISED, RETURNED
+from econode.function_call import RAISED, RETURNED, TEXT_CHARS_MAX
 from econode.pool.calls import Call, Outcome, Source
 
 _FRAME = re.compile(r'^  File "(.*)", line ([0-9]{1,9}), in (.*)\n(?!    )', re.M)
@@ -43,7 +43,7 @@ def read_result(call: Call, outcome: Outcome) -> tuple[Any, BaseException | None
         if result[0] == RETURNED and len(result) == 2:
             return result[1], None
         if result[0] == RAISED and [type(each) for each in result] == [str] * 5:
-            name, base, message, lines = map(_clean, result[1:])
+            name, base, message, lines = (_clean(each[:TEXT_CHARS_MAX]) for each in result[1:])
             return None, _rebuild(name, base, message, lines, call.program.sources, outcome.task)
     return None, _refuse(outcome, "expected a returned value or an exception")
 

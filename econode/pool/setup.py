@@ -8,7 +8,7 @@ from typing import Any
 from econode import environments
 from econode.caller import Caller
 from econode.errors import Error, Refused
-from econode.function_call import CAPABILITY
+from econode.function_call import CAPABILITY, NO_GPUS
 from econode.work import Terms
 
 NATIVE = f"{CAPABILITY}@{environments.CAPABILITY_VERSION}"
@@ -25,6 +25,9 @@ def check_counts(**counts: object) -> None:
 
 async def check_market(caller: Caller, terms: Terms) -> None:
     """Raise Error unless the network would take a task with these terms now."""
+    if terms.get("needs", {}).get("gpus", 0) not in (0, "0", None):
+        remedy = "ask for none; for work on GPUs a seller offers a command: `econode serve`"
+        raise Error("needs-not-met", NO_GPUS, "needs", remedy)
     options = {key: value for key, value in terms.items() if key not in ("sealed", "seconds")}
     body = {"capability": NATIVE, "count": 1, "options": options}
     remedy = "their owners offer it by `econode config offer native --buyers YOUR_PEERID`"
@@ -50,9 +53,9 @@ def read_packages(packages: Sequence[str] | str | os.PathLike[str]) -> list[str]
 
 def count_own_workers(needs: Mapping[str, Any] | None) -> int:
     """Count the calls with these needs, which the node has checked, that this machine runs at once.
-    It is not known to have any GPU or label."""
+    It is not known to have any label."""
     needs = needs or {}
-    if int(needs.get("gpus", 0)) or needs.get("labels"):
+    if needs.get("labels"):
         return 0
     count = len(os.sched_getaffinity(0)) // max(1, int(needs.get("cores", 1)))
     if memory := _estimate_bytes(needs.get("memory", 0)):

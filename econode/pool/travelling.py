@@ -1,5 +1,5 @@
 """The functions that an Executor sends along with the user's. They are pickled by value, so they
-may use only the standard library and `econode.values`."""
+may use only the standard library, `econode.values` and `econode.function_call`."""
 
 import contextlib
 import filecmp
@@ -15,6 +15,7 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from econode.function_call import raise_shortage
 from econode.values import Unchecked
 
 _TIMINGS = ("fit_time", "score_time", "fit_error")
@@ -80,9 +81,8 @@ def _execute(source: str, name: str) -> int:
             return (ended.code or 0) & 0xFF
         print(ended.code, file=sys.stderr)
         return 1
-    except MemoryError:
-        raise
     except Exception as error:  # as Python itself ends a script
+        raise_shortage(error)
         frames = error.__traceback__
         traceback.print_exception(type(error), error, frames and frames.tb_next)
         return 1

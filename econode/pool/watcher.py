@@ -6,7 +6,6 @@ from collections.abc import Iterator
 from contextlib import aclosing, contextmanager
 
 from econode.caller import Caller
-from econode.errors import Error
 from econode.transport import finish
 
 _POLL_SECONDS = 2.0
@@ -67,7 +66,7 @@ class Watcher:
     def _run(self, position: int) -> None:
         try:
             finish(self._follow(position))
-        except (Error, RuntimeError):  # the latter if the connection was closed
+        except Exception:  # whatever ends the stream, the tasks are polled instead
             with self._changed:
                 self._is_following, self._poll_s = False, 0.0
 

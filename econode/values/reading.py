@@ -5,15 +5,17 @@ import decimal
 import fractions
 import re
 import zoneinfo
+from collections import Counter
 from collections.abc import Callable, Sequence
 from importlib import import_module
 from typing import Any
 
 from econode.values.tree import DTYPE, InvalidValue, Tree, read_tree
 
-_KEYS_PER_HASH_MAX = 8
-"""A table whose keys share few hashes takes quadratic time to build."""
-_FRACTION_BITS_MAX = 1 << 17
+_KEYS_PER_HASH_MAX = 64
+"""On average over all keys. Those that share a hash take quadratic time to put into a table."""
+_FACTOR_BITS_MAX = 1 << 17
+"""Of the numbers that fractions and ranges divide, which takes quadratic time."""
 _FREQUENCY = re.compile(r"-?[0-9]{0,9}[A-Za-z]{1,5}(-[0-9A-Z]{1,4})?")
 
 
@@ -45,15 +47,19 @@ def _expect(part: Any, *kinds: type) -> Any:
 
 
 def _check_keys(keys: Sequence[Any]) -> Sequence[Any]:
-    if len(keys) > _KEYS_PER_HASH_MAX * (1 + len(set(map(hash, keys)))):
+    if sum(n * n for n in Counter(map(hash, keys)).values()) > _KEYS_PER_HASH_MAX * len(keys):
         raise ValueError("too many keys have the same hash")
     return keys
 
 
-def _build_fraction(*parts: int) -> fractions.Fraction:
-    if max(_expect(each, int).bit_length() for each in parts) > _FRACTION_BITS_MAX:
-        raise ValueError(f"a fraction has more than {_FRACTION_BITS_MAX} bits")
-    return fractions.Fraction(*parts)
+def _check_factors(parts: Sequence[int]) -> Sequence[int]:
+    if max(_expect(each, int).bit_length() for each in parts) > _FACTOR_BITS_MAX:
+        raise ValueError(f"a fraction or a range has more than {_FACTOR_BITS_MAX} bits")
+    return parts
+
+
+def _build_range(*bounds: int) -> range:
+    return range(*_check_factors(bounds))
 
 
 def _build_clock(kind: Any) -> Callable[[str, int, Any], Any]:
@@ -172,9 +178,9 @@ _KINDS: dict[str, Callable[..., Any]] = {
     "unchecked": lambda value: value,
     "int": lambda text: int(text, 16),
     "complex": lambda real, imaginary: complex(real, imaginary),
-    "range": range,
+    "range": _build_range,
     "decimal": lambda text: decimal.Decimal(_expect(text, str)),
-    "fraction": _build_fraction,
+    "fraction": lambda *parts: fractions.Fraction(*_check_factors(parts)),
     "datetime": _build_clock(datetime.datetime),
     "time": _build_clock(datetime.time),
     "date": datetime.date.fromisoformat,
@@ -189,7 +195,7 @@ _KINDS: dict[str, Callable[..., Any]] = {
     "frame": _build_frame,
     "series": _build_series,
     "index": _build_index,
-    "range_index": lambda name, *bounds: _pandas().RangeIndex(range(*bounds), name=name),
+    "range_index": lambda name, *bounds: _pandas().RangeIndex(_build_range(*bounds), name=name),
     "multi_index": lambda *levels: _pandas().MultiIndex.from_arrays(
         [_as_index(each, is_stored=True) for each in levels]
     ),

@@ -24,12 +24,13 @@ from typing import Any, BinaryIO
 if __name__ == "__main__":
     sys.path.append(os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)))))
 
-from econode.function_call import SHARED_FOLDER, Function
+from econode.function_call import DISK_SPACE, OPEN_FILES, SHARED_FOLDER, THREADS, Function, Shortage
 from node.native import confinement
 
 COUNT = struct.Struct(">Q")
 REPLY = struct.Struct(">c?IQ")
 RETURNED, NO_MEMORY = b"o", b"m"
+SHORTAGES = {OPEN_FILES: b"f", THREADS: b"t", DISK_SPACE: b"d"}
 TURN_S, TURN_BYTES = 0.5, 1 << 20
 """No further call of a request is begun after so long, or after so many bytes of replies."""
 SOUND = "the sandbox holds"
@@ -50,6 +51,9 @@ def serve(config: dict[str, Any]) -> None:
             except MemoryError:
                 replies.write(REPLY.pack(NO_MEMORY, True, 0, 0))
                 return
+            except Shortage as shortage:
+                replies.write(REPLY.pack(SHORTAGES[str(shortage)], True, 0, 0))
+                return
 
 
 def _load(config: dict[str, Any]) -> Function:
@@ -68,12 +72,19 @@ def _answer(function: Function, calls: list[bytes], folder: str, replies: Binary
         names = b"\0".join(map(os.fsencode, files))
         sent += len(body)
         is_last = number == len(calls) or sent > TURN_BYTES or time.monotonic() > until_s
-        is_last = is_last or os.listdir(folder) != [SHARED_FOLDER]
+        is_last = is_last or not _is_tidy(folder)
         replies.write(REPLY.pack(RETURNED, is_last, len(names), len(body)) + names)
         replies.write(body)
         replies.flush()
         if is_last:
             return
+
+
+def _is_tidy(folder: str) -> bool:
+    try:
+        return os.listdir(folder) == [SHARED_FOLDER]
+    except OSError:  # the function holds all the open files that it may
+        return False
 
 
 def _keep_bytecode(packages: str, folder: str) -> None:

@@ -23,7 +23,7 @@ import trio
 
 from econode.calling import RunFailed, fail_in_output, fail_in_time, name_limit
 from econode.file_list import FILES_MAX, InvalidFileList, check_name
-from econode.function_call import SHARED_FOLDER
+from econode.function_call import DISK_SPACE, OPEN_FILES, SHARED_FOLDER, THREADS
 from econode.numeric_profile import NUMERIC_PROFILE
 from econode.rlimits import name_signal
 from node.native import child, confinement, folders
@@ -90,6 +90,14 @@ def parse_head(head: bytes, bounds: Bounds) -> tuple[bool, int, int]:
     status, is_last, names_bytes, body_bytes = child.REPLY.unpack(head)
     if status == child.NO_MEMORY:
         raise _hit("memory", "the function ran out of memory", "memory_bytes", bounds)
+    if status == child.SHORTAGES[OPEN_FILES]:
+        most = min(bounds.files_max, OPEN_FILES_MAX)
+        what = name_limit("the function opened too many files", "files_max", most)
+        raise RunFailed("crashed", what, limit="files_max")
+    if status == child.SHORTAGES[THREADS]:
+        raise _hit("crashed", "the function could not start a thread", "processes_max", bounds)
+    if status == child.SHORTAGES[DISK_SPACE]:
+        raise _hit("crashed", "the function ran out of disk space", "file_bytes_max", bounds)
     if status != child.RETURNED or names_bytes > _NAMES_BYTES_MAX:
         raise _fail_in_protocol()
     if body_bytes > bounds.output_bytes_max:

@@ -320,7 +320,7 @@ class FileTransfers:
         if file in self._holds:
             if len(self._holds[file]) < fetching.HOLDERS_MAX // 2:
                 self._holds[file][peer] = None
-            if (job := self._jobs.get(file)) and job.written is not None:
+            if peer in self._holds[file] and file in self._jobs:  # a task's holders must fit, too
                 self._do(self._fetches.add_holders(file, [peer], read_timer_ms(), is_patient=False))
         elif self._store.find(file) is None:
             is_busy = self._nursery is None or self._hold_counts[group] >= HOLDS_MAX

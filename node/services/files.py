@@ -5,6 +5,7 @@ import stat
 from collections.abc import AsyncIterable, Iterable, Iterator, Sequence
 from functools import partial
 from hashlib import sha256
+from itertools import zip_longest
 from pathlib import Path
 from typing import BinaryIO
 
@@ -53,14 +54,14 @@ class Files:
 
     async def run(self) -> None:
         """Transfer files, and delete decrypted copies that no task needs, until cancelled."""
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(self.transfers.run)
-            while True:
-                await trio.sleep(LOOK_SECONDS)
-                places = self._node.places.values()
-                for task in list(self.used):
-                    if not any(task in place.chain.state.books.tasks for place in places):
-                        self._release(self.used.pop(task))
+        try:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self.transfers.run)
+                while True:
+                    await trio.sleep(LOOK_SECONDS)
+                    self._release()
+        finally:  # a stopped node keeps no decrypted copy
+            self._remove_copies(set().union(*self.used.values()))
 
     def list_samples(self) -> Iterator[Sample]:
         yield "econode_file_store_bytes", (), self.store.count_bytes()
@@ -89,6 +90,8 @@ class Files:
             draft, gathered = Draft(self.store.locate(name)), bytearray()
             async for piece in pieces:
                 gathered += piece
+                if draft.size + len(gathered) > size:
+                    raise OSError(0, f"it has more than the {size} bytes that were announced")
                 if len(gathered) >= 4 * CHUNK_BYTES:
                     await trio.to_thread.run_sync(draft.write, [bytes(gathered)])
                     gathered.clear()
@@ -130,8 +133,8 @@ class Files:
     ) -> Path:
         """Get a file from a task's `parties` and from the members that are to hold it. Raises
         FileUnavailable or NoRoom."""
-        members = {key for place in places for key in place.committee.members}
-        holders = [*parties, *rank_holders(file.root, members)]
+        ranks = zip_longest(*(rank_holders(file.root, x.committee.members) for x in places))
+        holders = [*parties, *(key for rank in ranks for key in rank if key is not None)]
         others = [key for key in holders if key != self._node.key.public]
         return await self.transfers.fetch(file, others, sponsor)
 
@@ -177,8 +180,14 @@ class Files:
         seconds = HELD_SECONDS if all(taken) else LOOK_SECONDS
         put_newest(self._held, (place.id, file), trio.current_time() + seconds, REMEMBERED_MAX)
 
-    def _release(self, files: set[FileRef]) -> None:
-        for file in files.difference(*self.used.values()):
+    def _release(self) -> None:
+        places = self._node.places.values()
+        for task in list(self.used):
+            if not any(task in place.chain.state.books.tasks for place in places):
+                self._remove_copies(self.used.pop(task).difference(*self.used.values()))
+
+    def _remove_copies(self, files: set[FileRef]) -> None:
+        for file in files:
             if file in self.store.entries and self.store.entries[file].is_private:
                 self.store.remove(file)
 

@@ -15,7 +15,7 @@ from econode.calling import RunFailed, fail_in_output
 from econode.environments import LOCK_BYTES_MAX, Lock, decode_lock
 from econode.errors import Error
 from econode.file_list import InvalidFileList, NamedFile, decode_with_files, encode_with_files
-from econode.function_call import locate
+from econode.function_call import NO_GPUS, locate
 from econode.package_index import MACHINE, PYTHON
 from node.machine.beat import await_beat
 from node.native import child, folders
@@ -145,6 +145,8 @@ class NativeRuns:
         self, items: Sequence[bytes], limits: Limits, context: RunContext, log: RunLog
     ) -> list[Ran]:
         """The outcomes of the first of `items`, at least one, from one turn of a sandbox."""
+        if context.terms.needs and context.terms.needs.gpus:
+            return [_reject("NoGpus", f"{NO_GPUS}; submit the task without that need")]
         chosen = {each.name: getattr(limits, each.name) for each in fields(Bounds)}
         bounds = Bounds(**chosen | {"memory_bytes": _choose_memory(context, limits)})
         warm, is_done = None, False

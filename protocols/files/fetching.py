@@ -138,6 +138,7 @@ class Fetches:
             is_known = peer in fetch.holders or peer in fetch.liars
             if not is_known and len(fetch.holders) + len(fetch.liars) < HOLDERS_MAX:
                 fetch.holders[peer] = 0 if fetch.holders else fetch.first + 1
+                fetch.deadline_ms = max(fetch.deadline_ms, now_ms + SEARCH_MS_MAX)
                 actions.append(Send(peer, FileAsk(file)))
         return actions + self._fill(now_ms)
 

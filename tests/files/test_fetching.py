@@ -92,6 +92,16 @@ def test_a_fetch_without_an_honest_holder_ends(kind, why):
     assert why in simulate({b"a": kind})[1][-1].reason
 
 
+def test_a_holder_that_is_added_late_has_time_to_answer():
+    core, late_ms = fetching.Fetches(), fetching.SEARCH_MS_MAX - 1
+    core.begin(FILE, (), 0)
+    core.add_holders(FILE, [b"silent"], 0, is_patient=False)
+    core.add_holders(FILE, [b"buyer"], late_ms, is_patient=True)
+    core.on_timer(late_ms + 100)
+    assert len(core) == 1
+    assert isinstance(core.on_timer(late_ms + fetching.SEARCH_MS_MAX)[0], fetching.Failed)
+
+
 def test_a_new_member_changes_the_order_of_no_others():
     members = [bytes([n]) * 32 for n in range(7)]
     ranked = rank_holders(FILE.root, members)

@@ -5,6 +5,9 @@ Who adds a decoder adds a row; `test_decoders.py` finds those that have none.
 
 from collections.abc import Callable
 from contextlib import suppress
+from datetime import UTC, datetime, timedelta
+from decimal import Decimal
+from fractions import Fraction
 from functools import partial
 from io import BytesIO
 from typing import NamedTuple
@@ -19,9 +22,10 @@ from devnet.vectors import check
 from devnet.vectors.check import CHECKS
 from devnet.vectors.consensus_traces import PLACE as TRACED
 from devnet.vectors.places import CLIENT, FIRST, NETWORK
-from econode import pack_format
+from econode import environments, pack_format, values
+from econode.errors import Error
 from econode.file_calls import find_files
-from econode.file_list import NamedFile, encode_with_files
+from econode.file_list import InvalidFileList, NamedFile, decode_with_files, encode_with_files
 from identity import keys, schema, sealing
 from identity.envelope import parse
 from identity.errors import InvalidBytes, InvalidKey, InvalidSchema, InvalidSeal
@@ -178,6 +182,19 @@ def make_file_inputs() -> list[bytes]:
     return [named, join_keys({bytes(32): bytes(32)}, named)]
 
 
+def make_values() -> list[bytes]:
+    """Without numpy and pandas, whose kinds `tests/pool/` changes part by part."""
+    containers = {"a": [1.5, None, b"bytes"], (1, 2): {frozenset("x")}}
+    numbers = (1 << 70, 2j, range(9), Decimal("1.5"), Fraction(1, 3), values.Unchecked(1))
+    times = [datetime(2026, 1, 2, tzinfo=UTC), timedelta(1)]
+    return [values.encode(each) for each in (containers, numbers, times)]
+
+
+def make_locks() -> list[bytes]:
+    package = environments.Package("some-name", "1.0rc1", ("0" * 64,))
+    return [environments.Lock("3.11", "x86_64", (package,)).encode()]
+
+
 def make_run_reports() -> list[bytes]:
     report = RunReport(True, 5, 2, 40, "für\x1b[2J\r\n".encode(), "KeyError: 'a'", "wall_s")
     return [schema.encode(report)]
@@ -279,6 +296,9 @@ TARGETS: dict[str, Target] = {
     "briefed_task": Target(load_task, (InvalidBytes,), economy.list_briefed_tasks),
     "file_message": Target(file_messages.decode_file_message, (InvalidBytes,), make_file_messages),
     "file_input": Target(read_file_input, (InvalidBytes,), make_file_inputs),
+    "file_list": Target(decode_with_files, (InvalidFileList,), make_file_inputs),
+    "value": Target(values.decode, (values.InvalidValue,), make_values),
+    "lock": Target(environments.decode_lock, (Error,), make_locks),
     "run_report": Target(read_run_report, (InvalidBytes,), make_run_reports),
     "item": judge("item-card", "item-*"),
     "chunk": judge("checkpoint-state"),

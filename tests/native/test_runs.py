@@ -4,17 +4,21 @@ import os
 import shutil
 import signal
 import sys
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 import trio
 
+from crdt.facts.resources import Needs, Resources
+from crdt.facts.tasks import TaskTerms
 from econode.environments import decode_lock, make_lock
 from econode.file_list import NamedFile, decode_with_files, encode_with_files
 from econode.function_call import locate
 from econode.pack_format import LEFT_OUT, OUTPUT, REJECTED
 from node.native import environments
 from node.work import native_runs
+from node.work.admission import Admission
 from node.work.executor import Failed
 from node.work.health import FAILURES_MAX
 from tests.native.seller import BOB, SPEC, needs_landlock, read_result, selling
@@ -211,6 +215,15 @@ async def test_the_quota_evicts_the_least_used_and_spares_those_in_use(tmp_path,
                 assert "environment_bytes_max" in failed.detail
             await until(lambda: seller.list_environments() == {"a", "b"})
             nursery.cancel_scope.cancel()
+
+
+async def test_a_task_that_needs_a_gpu_is_rejected(tmp_path):
+    async with selling(tmp_path) as seller:
+        seller.executor.admission = Admission(Resources(cores=1, gpus=1))
+        context = replace(seller.make_context(), terms=TaskTerms(needs=Needs(gpus=1)))
+        item = seller.make_items(tell_pid, [()])[0]
+        failed = await seller.executor.execute(SPEC.id, item, context=context)
+    assert (failed.rejection, "has no GPUs" in failed.detail) == ("NoGpus", True)
 
 
 async def test_an_exception_is_a_result(tmp_path):

@@ -4,6 +4,7 @@ Each probe aims at a file, a socket or a process that the test made.
 """
 
 import ctypes
+import errno
 import fcntl
 import json
 import mmap
@@ -218,6 +219,15 @@ def start_threads():
         threading.Thread(target=threading.Event().wait).start()
 
 
+def start_huge_threads():
+    threading.stack_size(8 << 30)
+    threading.Thread().start()
+
+
+def fill_disk():
+    raise OSError(errno.ENOSPC, "No space left on device")
+
+
 def leave_first_thread():
     threading.Thread(target=threading.Event().wait).start()
     ctypes.CDLL(None).syscall({"x86_64": 60, "aarch64": 93}[os.uname().machine], 0)
@@ -247,6 +257,10 @@ def nest():
         ),
         (lambda: write_files(4, MIB), {"file_bytes_max": 2 * MIB}, "file_bytes_max"),
         (lambda: write_files(4, MIB, True), {"file_bytes_max": 2 * MIB}, "file_bytes_max"),
+        (lambda: write_files(99, 0), {"files_max": 64}, "files_max"),
+        (fill_disk, {}, "ran out of disk space"),
+        (lambda: mmap.mmap(-1, 8 << 30), {}, "memory_bytes"),
+        (start_huge_threads, {}, "could not start a thread"),
         (start_threads, {}, "at most 256 threads"),
         (leave_first_thread, {}, "killed by SIGKILL"),
         (nest, {}, "a folder that cannot be read"),

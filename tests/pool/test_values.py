@@ -123,6 +123,8 @@ def test_a_crafted_result_runs_nothing(tmp_path):
         write_tree(["file", 0]),
         write_tree(["array", "<U1", ["tuple", 1], b"\xff" * 4]),
         write_tree(["set", *(["int", hex(n * (2**61 - 1))] for n in range(99))]),
+        write_tree(["set", *range(999), *(["int", hex(n * (2**61 - 1))] for n in range(999))]),
+        write_tree(["range", 0, ["int", "f" * 80_000], ["int", "7" * 40_000]]),
         values.LABEL + (200_000).to_bytes(4) + b"[" * 200_000,
         encode(b"abc")[:-1],
         encode(b"abc") + b"d",
@@ -130,6 +132,7 @@ def test_a_crafted_result_runs_nothing(tmp_path):
         with pytest.raises(values.InvalidValue):
             decode(data)
     assert decode(encode(bomb)) == bomb
+    assert decode(encode(powers := {2.0**n for n in range(-999, 999)})) == powers
     assert not (tmp_path / "ran").exists()
 
 

@@ -1,0 +1,100 @@
+"""A node's files as tasks see them, without peers."""
+
+from contextlib import aclosing
+from types import SimpleNamespace as Fake
+
+import pytest
+import trio
+
+from crdt.facts.tasks import FileRef
+from identity import schema
+from identity.keys import PrivateKey
+from node.replication.seals import Seals
+from node.services.files import Files
+from protocols.files.fetching import HOLDERS_MAX
+from protocols.files.messages import FileAsk, FileHold, decode_file_message
+from protocols.files.tree import RANKED_MAX, rank_holders
+from tests.waiting import until
+
+FILE = FileRef(bytes(32), 3)
+
+
+class Streams:
+    """Notes who is asked for a file. Nobody answers."""
+
+    def __init__(self):
+        self.asked = {}
+
+    async def run(self, *, task_status):
+        task_status.started()
+        await trio.sleep_forever()
+
+    def can_reach(self, peer):
+        return True
+
+    def send(self, peer, frame):
+        if isinstance(decode_file_message(frame), FileAsk):
+            self.asked[peer] = None
+        return True
+
+
+def make_place(members):
+    committee = Fake(members=members, is_member=members.__contains__)
+    return Fake(committee=committee, chain=Fake(state=Fake(books=Fake(tasks={}))))
+
+
+@pytest.fixture
+async def parts(tmp_path, nursery):
+    key, streams = PrivateKey.generate(), Streams()
+    node = Fake(key=key, home=Fake(path=tmp_path), places={0: make_place([key.public])})
+    node.config, node.seals = Fake(storage=Fake(file_store_bytes_max=1 << 20)), Seals(key)
+    node.transport = Fake(open_side=lambda *_: streams, is_member=lambda _: False)
+    files, running = Files(node), trio.CancelScope()
+
+    async def run():
+        with running:
+            await files.run()
+
+    nursery.start_soon(run)
+    await until(lambda: files.transfers._nursery)
+    return Fake(files=files, node=node, streams=streams, running=running)
+
+
+async def upload(data):
+    yield data
+
+
+async def test_an_upload_takes_no_more_room_than_it_announced(parts):
+    async with aclosing(upload(b"more")) as pieces:
+        with pytest.raises(OSError, match="more than the 3 bytes"):
+            await parts.files.put(pieces, 3, False)
+    assert not parts.files.store.entries
+
+
+async def test_a_stopped_node_keeps_no_decrypted_copy(parts):
+    files = parts.files
+    file = await files.put(upload(b"secret"), 6, True)
+    key = parts.node.seals.derive_file_key(files.read_head(file))
+    copy = await files.open_sealed(file, key, b"task")
+    assert copy.read_bytes() == b"secret"
+    parts.running.cancel()
+    await until(lambda: parts.running.cancelled_caught)
+    assert not copy.exists()
+    assert files.store.find(file)
+
+
+async def test_the_first_holders_of_each_committee_are_asked(parts, nursery):
+    large = [bytes([n]) * 32 for n in range(200)]
+    last = next(key for key in large if key not in rank_holders(FILE.root, large))
+    places = [make_place([key for key in large if key != last]), make_place([last])]
+    nursery.start_soon(parts.files.fetch, FILE, places, [], b"")
+    await until(lambda: parts.streams.asked)
+    assert (len(parts.streams.asked), last in parts.streams.asked) == (RANKED_MAX + 1, True)
+
+
+async def test_strangers_who_ask_to_hold_a_file_leave_room_for_its_holders(parts, nursery):
+    for number in range(HOLDERS_MAX):
+        await parts.files.transfers._take(bytes([number]) * 32, schema.encode(FileHold(FILE)))
+        await until(lambda: parts.streams.asked)
+    nursery.start_soon(parts.files.fetch, FILE, [], [b"buyer"], b"")
+    await until(lambda: b"buyer" in parts.streams.asked)

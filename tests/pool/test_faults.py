@@ -1,0 +1,183 @@
+"""Whatever fails around an Executor, each future ends, and no paid result is lost or confused."""
+
+import enum
+import errno
+import pickle
+import subprocess
+import sys
+import threading
+import time
+from concurrent.futures import CancelledError
+from itertools import repeat
+from pathlib import Path
+
+import cloudpickle
+import numpy as np
+import pytest
+
+from econode import values
+from econode.errors import Error, FunctionFailed, NotReproducible, NotRunning
+from econode.file_list import NamedFile, encode_with_files
+from econode.function_call import RAISED, RETURNED, TEXT_CHARS_MAX
+from econode.pool import setup
+from econode.pool.cache import Cache, Placed
+from econode.pool.calls import Call, Outcome, Program, Queue
+from econode.pool.disputes import Disputes
+from econode.pool.endings import Endings
+from econode.pool.executor import _zip
+from econode.pool.network import Network
+from econode.pool.own_machine import OwnWorker
+from econode.pool.pickling import Packer
+from econode.pool.purse import Purse
+from econode.pool.results import read_result
+from econode.pool.watcher import Watcher
+from econode.transport import finish
+from econode.work import Terms
+from tests.waiting import wait_until
+
+CODE = NamedFile(bytes(32), 1, "function")
+SEVEN = values.encode((RETURNED, 7))
+
+
+class Gone:
+    """A node that has gone."""
+
+    async def ask_json(self, *_, **__):
+        raise NotRunning("not-running", "the node has gone")
+
+
+def make_call(folder, function=int):
+    (folder / CODE.name).write_bytes(cloudpickle.dumps(function))
+    data = encode_with_files([CODE], pickle.dumps(((), {})))
+    return Call(Program(CODE, CODE, True, frozenset()), data, {CODE: folder / CODE.name})
+
+
+def make_network(folder, caller, sealed=False):
+    queue, endings = Queue(0), Endings(folder, None)
+    disputes = Disputes(queue, endings, folder, 0.0, sealed)
+    return Network(caller, Terms(), queue, endings, Purse(None), disputes), disputes
+
+
+def doubt(call, output=None):
+    call.begin()
+    return call, NotReproducible("ab", "it differs", "worker", True, "", output, ())
+
+
+def test_a_call_of_an_earlier_run_fails_if_the_node_has_gone(tmp_path):
+    (network, _), call = make_network(tmp_path, Gone()), make_call(tmp_path)
+    network.adopt(call, Placed("ab", 0, 1))
+    finish(network.run())
+    assert isinstance(call.future.exception(0), NotRunning)
+
+
+def test_a_dispute_ends_with_the_network(tmp_path):
+    network, disputes = make_network(tmp_path, Gone())
+    call = make_call(tmp_path, lambda: time.sleep(3_600))
+    disputes.settle([doubt(call)])
+    network.stop()
+    finish(network.run())
+    assert isinstance(call.future.exception(0), NotReproducible)
+
+
+def test_a_file_that_never_comes_does_not_keep_a_stopped_executor(tmp_path):
+    class Slow:
+        async def ask_json(self, *_, **__):
+            network.stop()
+            return {"whole": False}
+
+    class Returned(bytes):
+        task = "ab"
+
+    network, _ = make_network(tmp_path, Slow())
+    with pytest.raises(CancelledError):
+        network._read(Returned(encode_with_files([CODE], SEVEN)))
+
+
+def test_tasks_are_polled_whatever_ends_the_event_stream():
+    class Garbled:
+        async def follow(self, *_, **__):
+            yield "event", {}
+
+    watcher = Watcher(Garbled(), threading.Condition())
+    watcher.add("ab", 0)
+    wait_until(lambda: watcher.take_news() == {"ab"}, "a poll", 10)
+
+
+@pytest.mark.filterwarnings("ignore:worker worker gave a wrong result")
+@pytest.mark.parametrize("sealed", [False, True])
+def test_the_size_of_a_sealed_file_blames_no_worker(tmp_path, sealed):
+    _, disputes = make_network(tmp_path, Gone(), sealed)
+    call = make_call(tmp_path, lambda: (Path("out").write_text("x"), Path("out"))[1])
+    body = values.encode((RETURNED, Path("out")), lambda _: 0)
+    disputes.settle([doubt(call, encode_with_files([NamedFile(bytes(32), 97, "out")], body))])
+    assert call.future.result(60).read_text() == "x"
+    disputes.stop()
+    assert disputes.wrong == ([] if sealed else ["worker"])
+
+
+def test_a_full_disk_is_not_the_functions_result(tmp_path):
+    def write():
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    with pytest.raises(FunctionFailed, match="ran out of disk space on this machine"):
+        OwnWorker(tmp_path).run(make_call(tmp_path, write), Path)
+
+
+def test_a_cache_that_cannot_be_written_loses_no_result(tmp_path):
+    cache, call = Cache(tmp_path / "cache", "spot", 0.0), make_call(tmp_path)
+    cache._ask("PRAGMA query_only = ON")
+    call.begin()
+    with pytest.warns(UserWarning, match="cannot be written"):
+        cache.note_placed(call, Placed("ab", 0, 1))
+    Endings(tmp_path, cache).end(call, lambda: Outcome(SEVEN, (), "spot", "ab", "worker"))
+    cache.close()
+    assert call.future.result(0) == 7
+
+
+def test_the_cache_gives_no_result_of_an_avoided_account(tmp_path):
+    call = make_call(tmp_path)
+    trusting, wary = (Cache(tmp_path / "cache", "spot", 0.0, x) for x in (["other"], ["worker"]))
+    trusting.keep(call, Outcome(SEVEN, (), "spot", "ab", "worker"))
+    assert (trusting.find(call).body, wary.find(call)) == (SEVEN, None)
+    trusting.close()
+    wary.close()
+
+
+def test_a_workers_traceback_is_cut(tmp_path):
+    body = values.encode((RAISED, "KeyError", "KeyError", "", "x" * 9 * TEXT_CHARS_MAX))
+    error = read_result(make_call(tmp_path), Outcome(body))[1]
+    assert len(str(error.__cause__)) < 2 * TEXT_CHARS_MAX
+
+
+def test_gpus_are_refused_before_the_node_is_asked():
+    with pytest.raises(Error, match="has no GPUs"):
+        finish(setup.check_market(Gone(), Terms(needs={"gpus": 1})))
+
+
+def test_an_array_that_an_iterator_changes_travels_anew(tmp_path):
+    def refill():
+        for number in range(3):
+            buffer[:] = number
+            yield buffer
+
+    def store(data, name):
+        stored.append(pickle.loads(data)[0])
+        return NamedFile(bytes([len(stored)]) * 32, len(data), name), tmp_path
+
+    buffer, table, stored, seen = np.zeros(10_000), np.full(10_000, 9), [], {}
+    for args in _zip([repeat(table), refill()], seen):
+        Packer(store).pack(args, seen)
+    assert stored == [9, 0, 1, 2]
+
+
+def test_a_warm_process_tells_a_changed_class_from_its_earlier_one(monkeypatch):
+    def dump(**members):
+        kind = enum.Enum("Side", members, module="__main__")
+        monkeypatch.setattr(sys.modules["__main__"], "Side", kind, raising=False)
+        return Packer(None).dump(kind.LEFT)
+
+    first, second = dump(LEFT=1, RIGHT=2), dump(LEFT=2, RIGHT=1)
+    assert dump(LEFT=1, RIGHT=2) == first
+    load = "import pickle, sys; print(*(pickle.load(sys.stdin.buffer).value for _ in 'ab'))"
+    done = subprocess.run([sys.executable, "-c", load], input=first + second, capture_output=True)
+    assert done.stdout == b"1 2\n", done.stderr
