@@ -208,7 +208,8 @@ def _name_class(kind: Any) -> None:
     """
     module = sys.modules.get(kind.__module__)
     name = kind.__qualname__
-    if isinstance(kind, type) and getattr(module, name, None) is kind:
+    is_named = getattr(module, name, None) is kind
+    if is_named and isinstance(kind, type):
         ids = cloudpickle.cloudpickle._DYNAMIC_CLASS_TRACKER_BY_CLASS
         if kind not in ids:
             parts = [(x.__qualname__, _outline(_list_parts(x))) for x in kind.__mro__]
