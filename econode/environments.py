@@ -169,6 +169,7 @@ def _resolve(
             raise Error("cannot-lock", f"uv did not finish: {error}", remedy="try again") from None
         if done.returncode:
             said = " ".join(done.stderr.decode(errors="replace").split()).removeprefix("error: ")
+            said = said.removesuffix(".")
             raise Error(
                 "cannot-lock",
                 f"the packages cannot be locked for Python {package_index.PYTHON}: {said}",

@@ -92,7 +92,6 @@ FUNCTION_LINES_MAX = 60
 SIZE_EXCEPTIONS: dict[str, str] = {
     "econode/async_node.py": "one public class, most of whose lines document its arguments",
     "econode/offering.py::capability": "two thirds of it document its eleven arguments",
-    "node/features/offers/commands/serve.py::serve": "two thirds of it are options and help",
     "node/features/tasks/commands/task.py::submit": "most of it is options and help",
     "econode/node.py": "generated from econode/async_node.py, with its docstrings",
 }

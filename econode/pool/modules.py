@@ -49,10 +49,12 @@ def name_packages(modules: Iterable[str]) -> set[str]:
 
 
 def name_readers(packages: Iterable[str], files: Iterable[str]) -> set[str]:
-    """Name the packages with which pandas reads files of these names, if it is among `packages`."""
+    """Name the packages with which pandas reads files of these names, if it is among `packages`.
+    Where pyarrow is installed, pandas stores text differently, so workers get it, too."""
     if "pandas" not in map(read_name, packages):
         return set()
-    return {reader for name in files for end, reader in _READERS.items() if name.endswith(end)}
+    readers = {reader for name in files for end, reader in _READERS.items() if name.endswith(end)}
+    return readers | {"pyarrow"}.intersection(list_versions())
 
 
 @cache

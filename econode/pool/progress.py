@@ -64,5 +64,6 @@ class Progress:
             : shutil.get_terminal_size((120, 1)).columns - 1
         ]
         with suppress(OSError, ValueError):  # a closed terminal must not end the job
-            print(f"\r{line:<{self._width}}", end=end, file=sys.stderr, flush=True)
+            sys.stderr.write(f"\r{line:<{self._width}}{end}")
+            sys.stderr.flush()
         self._width = 0 if end else len(line)

@@ -16,6 +16,11 @@ _FRAME = re.compile(r'^  File "(.*)", line ([0-9]{1,9}), in (.*)\n(?!    )', re.
 """A frame of a traceback that lacks its line of code."""
 _WRAPPER = re.compile(r'^  File "[^"]*", line [0-9]+, in call\n', re.M)
 """The first frame, which is that of `travelling.prepare`."""
+_HINTS = {
+    FileNotFoundError: "A function runs in an empty folder. Give it a file by pool.share(path).",
+    ImportError: "Name a package in Executor(packages=[...]). Import a module of your own at the"
+    " top of the file, not inside the function.",
+}
 
 
 class RemoteTraceback(Exception):
@@ -74,6 +79,9 @@ def _rebuild(
         line = linecache.getline(file := files.pop(), number).strip()
         return f'  File "{file}", line {number}, in {function}\n' + (line and f"    {line}\n")
 
+    for hinted, hint in _HINTS.items():
+        if isinstance(error, hinted):
+            error.add_note(hint)
     lines = _WRAPPER.sub("", lines, 1)
     place = f"in task {task[:16]}{task[64:]}" if task else "on this machine"
     error.__cause__ = RemoteTraceback(f"{place}\n{_FRAME.sub(add_source, lines).rstrip()}")

@@ -79,7 +79,7 @@ def _execute(source: str, name: str) -> int:
     except SystemExit as ended:
         if ended.code is None or isinstance(ended.code, int):
             return (ended.code or 0) & 0xFF
-        print(ended.code, file=sys.stderr)
+        sys.stderr.write(f"{ended.code}\n")
         return 1
     except Exception as error:  # as Python itself ends a script
         raise_shortage(error)

@@ -54,8 +54,11 @@ def test_an_offer_needs_buyers(home, buyers):
     ("item", "told"),
     [
         (NATIVE, "must say whose"),
-        (change(NATIVE, buyers=("all",), verification="exact"), "expected verification judged"),
-        (change(NATIVE, buyers=("all",), name="other", verification="exact"), "judged"),
+        (change(NATIVE, buyers=("all",), tolerance=None), "needs a tolerance"),
+        (
+            change(NATIVE, buyers=("all",), name="other", verification="exact", tolerance=None),
+            "tolerance",
+        ),
     ],
 )
 def test_an_edited_configuration_is_refused(home, item, told):
@@ -65,8 +68,8 @@ def test_an_edited_configuration_is_refused(home, item, told):
 
 
 def test_no_executor_takes_it_as_exact():
-    with pytest.raises(InvalidCapability, match="judged"):
-        replace(SPEC, verification="exact")
+    with pytest.raises(InvalidCapability, match="tolerance"):
+        replace(SPEC, verification="exact", tolerance=None)
 
 
 def test_the_promise_follows_the_program():

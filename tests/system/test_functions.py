@@ -112,12 +112,15 @@ def test_values_files_and_exceptions_are_alike_wherever_a_call_runs(open_pool, l
     with open_pool(local=local, checks="all") as pool:
         text, numbers = pool.share("für mich.txt"), np.arange(50_000.0)
         good, bad = pool.submit(work, text, numbers), pool.submit(work, text, numbers, key="x")
+        missing = pool.submit(open, "für mich.txt")
         unsendable = pool.submit(lambda: object())
     assert good.result()["total"] == numbers.sum()
     assert good.result()["copy"].read_text() == "hello.txt"
     assert good.result()["copy"].is_relative_to(Path.cwd() / "econode-results")
     assert (type(bad.exception()), str(bad.exception())) == (KeyError, "'x'")
     assert '{"known": 1}[key or "known"]' in str(bad.exception().__cause__)
+    with pytest.raises(FileNotFoundError, match=r"by pool\.share"):
+        missing.result()
     with pytest.raises(TypeError, match="never unpickled"):
         unsendable.result()
 

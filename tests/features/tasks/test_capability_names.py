@@ -100,9 +100,9 @@ def test_what_is_built_in_is_always_exact(name):
                 choose_capability(_state(item), named)
 
 
-@pytest.mark.parametrize("verification", ["exact", "accepted"])
-def test_native_code_is_always_judged(verification):
+@pytest.mark.parametrize("verification", ["exact", "accepted", "judged"])
+def test_native_code_is_always_compared_within_its_tolerance(verification):
     spec = make_spec(NATIVE)
-    judged = OfferedCapability(spec.id, spec.name, spec.version, "judged")
+    judged = OfferedCapability(spec.id, spec.name, spec.version, "judged", tolerance=10**6)
     other = OfferedCapability(spec.id, spec.name, spec.version, verification)
-    assert choose_capability(_state(judged, other, other), "native").verification == "judged"
+    assert choose_capability(_state(judged, other, other), "native").tolerance == 1e-9
