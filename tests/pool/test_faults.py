@@ -3,10 +3,10 @@
 import enum
 import errno
 import pickle
+import signal
 import subprocess
 import sys
 import threading
-import time
 from concurrent.futures import CancelledError
 from itertools import repeat
 from pathlib import Path
@@ -72,7 +72,7 @@ def test_a_call_of_an_earlier_run_fails_if_the_node_has_gone(tmp_path):
 
 def test_a_dispute_ends_with_the_network(tmp_path):
     network, disputes = make_network(tmp_path, Gone())
-    call = make_call(tmp_path, lambda: time.sleep(3_600))
+    call = make_call(tmp_path, lambda: signal.pause())
     disputes.settle([doubt(call)])
     network.stop()
     finish(network.run())
