@@ -302,7 +302,7 @@ def _take_or_cancel(coming: Iterable[Future[T]]) -> deque[Future[T]]:
     try:
         for future in coming:
             futures.append(future)
-    except BaseException:  # also Ctrl-C: the calls would be paid for nothing
+    except BaseException:  # Ctrl-C, too
         for future in futures:
             future.cancel()
         raise
