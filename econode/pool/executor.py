@@ -172,7 +172,7 @@ class Executor(concurrent.futures.Executor):
             fn: The function.
             *iterables: One iterable for each of its arguments.
             timeout: The most seconds from now until the last result. Default: no limit.
-            chunksize: Ignored: calls are packed by their measured run time.
+            chunksize: Ignored: calls are packed by their measured run time. Default: 1.
             buffersize: The most calls that are submitted and not yet yielded. Default: all.
 
         Returns:

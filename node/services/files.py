@@ -11,7 +11,7 @@ from typing import BinaryIO
 
 import trio
 
-from crdt.facts import OutputHeld, TaskEnded
+from crdt.facts import WorkRevealed
 from crdt.facts.tasks import FileRef
 from identity import file_sealing
 from identity.errors import InvalidSeal
@@ -209,9 +209,10 @@ class Spreader(Woken):
         self._sending = 0
 
     def on_executed(self, executed: Executed) -> None:
-        for fact in executed.find(OutputHeld, TaskEnded) if self.returned else ():
-            assert isinstance(fact, OutputHeld | TaskEnded)
-            if (files := self.returned.pop(fact.task, None)) and fact.output is not None:
+        me = self._place.node.key.public
+        for fact in executed.find(WorkRevealed) if self.returned else ():
+            assert isinstance(fact, WorkRevealed)  # a light node, too, learns of its own
+            if fact.party == me and (files := self.returned.pop(fact.task, None)):
                 self._due |= files
                 self._news.set()
 

@@ -200,7 +200,8 @@ def _plan_votes(
 ) -> TaskPlan:
     """Without an auction: agents are drawn, and the terms say what each is paid."""
     rules, n = state.parameters, state.committee.n
-    able = list_fitting(state, demand.capability, requester, demand.terms or TaskTerms())
+    terms = demand.terms or TaskTerms(verification="votes")
+    able = list_fitting(state, demand.capability, requester, terms)
     voters = list(filter(votes.admits, able))
     chosen = "invited agents vote" if votes.invited else "agents are drawn"
     price = demand.budget // votes.seats_max

@@ -53,6 +53,8 @@ def make(kind, text, name=""):
         case inspect.StrType():
             if name in ("peer_id", "peer", "agent", "primary", "requester", "opener", "parties"):
                 return PEER
+            if name == "labels":  # their pattern allows no hostile text
+                return "eu"
             if name == "base64":
                 return b64encode(text.encode()).decode()
             is_id = kind.pattern or name in ("id", "task", "auction", "committee", "network_id")

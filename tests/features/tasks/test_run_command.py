@@ -26,11 +26,11 @@ def test_results_replace_files_only_when_asked_and_are_never_lost(tmp_path):
     (tmp_path / "a").write_text("mine")
     done = ScriptResult(0, b"", "", {"b": b"2", "a": b"1"}, 0, TASK, 1)
     with pytest.raises(Problem, match="already exists"):
-        run._save(done, tmp_path, force=False)
+        run._save(done.files, "task-1", tmp_path, force=False)
     (aside,) = tmp_path.glob("task-*")
     assert [(aside / name).read_text() for name in "ab"] == ["1", "2"]
     assert ((tmp_path / "a").read_text(), (tmp_path / "b").exists()) == ("mine", False)
-    run._save(done, tmp_path, force=True)
+    run._save(done.files, "task-1", tmp_path, force=True)
     assert (tmp_path / "a").read_text() == "1"
 
 
