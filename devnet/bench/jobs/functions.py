@@ -34,7 +34,7 @@ def station_mean(table: Path, station: int) -> Any:
 def run_data(full: bool, directory: Path | None, progress: Progress) -> Iterator[Part]:
     """Raises Problem where the network does not come up."""
     with _open_lab(directory, progress, "pandas", "pyarrow") as lab:
-        stations, size = (200, 500_000_000) if full else (60, 30_000_000)
+        stations, size = (200, 500_000_000) if full else (40, 20_000_000)
         progress(f"data: writing {size // 1_000_000} MB, and running {stations} calls here alone")
         path = _write_readings(lab.folder / "readings.parquet", stations, size)
         expected, alone_s = _time(lambda: [station_mean(path, each) for each in range(stations)])
@@ -44,8 +44,7 @@ def run_data(full: bool, directory: Path | None, progress: Progress) -> Iterator
             return list(pool.map(station_mean, [table] * stations, range(stations)))
 
         progress(f"data: {stations} calls")
-        least_s = alone_s / count_cores()
-        yield _run(lab, "data", "pandas", on_network, expected, least_s, packages=["pandas"])
+        yield from _run_twice(lab, "data", on_network, expected, alone_s, packages=["pandas"])
         yield from _run_short(lab, full, progress)
 
 
@@ -72,7 +71,7 @@ def run_search(full: bool, directory: Path | None, progress: Progress) -> Iterat
     """Raises Problem where the network does not come up."""
     with _open_lab(directory, progress, "sklearn") as lab:
         digits = importlib.import_module("sklearn.datasets").load_digits(return_X_y=True)
-        steps = 8 if full else 3
+        steps = 8 if full else 2
         grid = {"C": [2.0**n for n in range(steps)], "gamma": [4.0**-n / 200 for n in range(steps)]}
 
         def search(n_jobs: int | None) -> list[Any]:
@@ -87,7 +86,7 @@ def run_search(full: bool, directory: Path | None, progress: Progress) -> Iterat
 
         progress(f"search: {5 * steps**2} fits, here alone and then on the network")
         expected, alone_s = _time(lambda: search(None))
-        yield _run(lab, "search", "digits", on_network, expected, alone_s / count_cores())
+        yield from _run_twice(lab, "search", on_network, expected, alone_s)
 
 
 @contextmanager
@@ -104,6 +103,20 @@ def _open_lab(directory: Path | None, progress: Progress, *modules: str) -> Iter
     with open_lab(NAMES, directory, offer) as lab:
         lab.wait_offers(len(SELLERS))
         yield lab
+
+
+def _run_twice(
+    lab: Lab,
+    job: str,
+    work: Callable[[econode.Executor], list[Any]],
+    expected: Sequence[Any],
+    alone_s: float,
+    **options: Any,
+) -> Iterator[Part]:
+    """With defaults the own machine may do most calls, so the network does them all once more."""
+    least_s = alone_s / count_cores()
+    yield _run(lab, job, "defaults", work, expected, least_s, **options)
+    yield _run(lab, job, "network alone", work, expected, least_s, local=0, **options)
 
 
 def _run(
@@ -128,8 +141,6 @@ def _run(
     faults, burned = wrong[:3], lab.count_burned() - burned
     if burned:
         faults.append(f"{burned} credits burned")
-    if not pool.spent:
-        faults.append("the network ran none of the calls")
     return Part(
         job=job,
         name=name,
