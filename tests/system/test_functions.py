@@ -143,6 +143,23 @@ def test_a_coin_is_not_reproducible(open_pool):
         pool.submit(lambda: random.SystemRandom().random()).result()
 
 
+def test_a_wrong_worker_is_outvoted_and_then_avoided(market, open_pool, recwarn):
+    home, wrong = str(market.nodes[1].home.path), market.nodes[1].peer_id
+
+    def double(number):
+        return 2.0 * number + 1e-6 * os.getcwd().startswith(home + "/")
+
+    with open_pool(checks="all") as pool:
+        for number in range(40):  # a task may be run and checked without that worker
+            assert pool.submit(double, number).result() == 2.0 * number
+            if told := [str(each.message) for each in recwarn if "wrong" in str(each.message)]:
+                break
+        assert told == [f"worker {wrong} gave a wrong result"]
+        assert pool.submit(double, 99).result() == 198.0
+    opened = [fact for fact in read_facts(market.nodes[0], 1) if fact["kind"] == "task_opened"]
+    assert opened[-1]["terms"]["avoid"] == [wrong]
+
+
 def test_needs_that_nobody_meets_are_refused_before_any_payment(market, open_pool):
     free = read_free(market)
     with pytest.raises(econode.Refused, match=r"has 64 GB of memory.*the most is 8 GB"):
