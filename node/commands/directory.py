@@ -18,7 +18,6 @@ from node.commands.common import (
     show,
 )
 from node.commands.reading import read_peer_part, resolve_peer
-from node.schemas.needs import tell_amounts
 from node.schemas.views import CARDS_PER_PAGE_MAX, Card
 
 VALUE_MAX = (1 << 63) - 1
@@ -62,6 +61,8 @@ def find(
     Example:
       econode directory find --capability word-count --min-score 500000
     """
+    from node.schemas.needs import tell_amounts
+
     with open_client(home, committee) as client:
         found = client.find_cards(
             capability,
@@ -107,6 +108,8 @@ def show_card(
 
 
 def _render(card: Card) -> list[str]:
+    from node.schemas.needs import tell_amounts
+
     return render_pairs(
         [
             ("agent", card.peer_id),
