@@ -18,6 +18,7 @@ from crdt.facts.resources import (
 from identity.errors import InvalidKey
 from identity.keys import parse_peer_id
 from node.problem import Problem
+from node.schemas.views import Machine
 from node.text.quantities import Unclear, read_size, read_whole
 
 Written = int | str | tuple[str, ...]
@@ -120,7 +121,7 @@ def tell_size(size: int, like: int | None = None) -> str:
     return f"{size * 100 // factor / 100:g} {name}"
 
 
-def tell_amounts(stated: Needs | Resources | None) -> str:
+def tell_amounts(stated: Needs | Resources | Machine | None) -> str:
     """Such as "4 GB, 2 cores, 1 GPU, labels: eu"; empty if nothing is stated."""
     if stated is None:
         return ""

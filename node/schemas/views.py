@@ -4,7 +4,6 @@ account histories."""
 from collections.abc import Sequence
 from typing import Literal
 
-from crdt.facts.resources import Resources
 from node.schemas.answer import Answer, FactDocument
 
 SNAPSHOTS_EXPLAINED_MAX = 100
@@ -126,6 +125,17 @@ class CardCapability(Answer, frozen=True):
     version: str
 
 
+class Machine(Answer, frozen=True):
+    """The machine of an agent, as its owner states it. One run may take `memory_bytes`, and all
+    runs together `memory_total_bytes`."""
+
+    memory_bytes: int
+    memory_total_bytes: int
+    cores: int
+    gpus: int
+    labels: tuple[str, ...]
+
+
 class Card(Answer, frozen=True):
     """An agent's signed self-description (its card), together with its reputation score and its
     staked credits in the committee.
@@ -145,7 +155,7 @@ class Card(Answer, frozen=True):
     capabilities: tuple[CardCapability, ...]
     position: int
     entry: str
-    resources: Resources | None = None
+    resources: Machine | None = None
 
 
 class Cards(Answer, frozen=True):

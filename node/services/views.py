@@ -7,6 +7,7 @@ They are computed from its state, peers' logs and the ledger.
 from contextlib import AbstractContextManager
 
 import trio
+from msgspec.structs import astuple
 
 from crdt.directory import Offer, Query, Standing
 from crdt.log import compute_root
@@ -157,7 +158,9 @@ class ViewsService:
             ),
             position=offer.position,
             entry=entry.hex(),
-            resources=agent.resources if agent else None,
+            resources=service.Machine(*astuple(stated))
+            if (stated := agent and agent.resources)
+            else None,
         )
 
 

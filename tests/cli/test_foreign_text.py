@@ -53,7 +53,7 @@ def make(kind, text, name=""):
         case inspect.StrType():
             if name in ("peer_id", "peer", "agent", "primary", "requester", "opener", "parties"):
                 return PEER
-            if name == "labels":  # their pattern allows no hostile text
+            if name == "labels":  # the committee's rules allow no hostile text
                 return "eu"
             if name == "base64":
                 return b64encode(text.encode()).decode()

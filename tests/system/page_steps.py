@@ -220,7 +220,7 @@ def keep_the_newcomer_running(desk, _):
 @before("econode run analysis.py")
 def save_the_analysis(desk, _):
     page = (ROOT / "docs" / "functions.md").read_text()
-    desk.write("analysis.py", re.search(r'title="analysis.py"\n(.*?)```', page, re.S)[1])
+    desk.write("analysis.py", re.search(r"```text\n(.*?)```", page, re.S)[1])
     desk.write("readings.csv", "station,celsius\n1,2.5\n")
 
 
