@@ -26,7 +26,7 @@ def run_media(full: bool, directory: Path | None, progress: Progress) -> Iterato
     progress("founding a network of four")
     with open_lab(NAMES, directory) as lab:
         (folder := lab.folder / "clips").mkdir()
-        clips = [_film(folder / f"{n}.y4m", n, 120 if full else 1) for n in range(8 if full else 3)]
+        clips = [_film(folder / f"{n}.y4m", n, 5 if full else 1) for n in range(20 if full else 3)]
         sample = _film(lab.folder / "sample.y4m", 0, 0.1)
         offer = ("--command", _COMMAND, "--name", "shrink", "--param", "height=240:16..2160")
         lab.sell(SELLERS, *offer, "--verification", "exact", "--sample", str(sample))
