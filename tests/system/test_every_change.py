@@ -108,6 +108,10 @@ def keep(w: Walk) -> None:
     w.ask("PUT /v1/blobs", bytes(w.most(BLOB_BYTES_MAX)))
     blobs = [os.urandom(w.most(SEVERAL_BYTES_MAX // 64)) for _ in range(w.most(64))]
     w.ask("PUT /v1/blobs/several", {"blobs": [base64.b64encode(x).decode() for x in blobs]})
+    size = w.most(BLOB_BYTES_MAX + 1)  # a file's own limit is too large for a test
+    w.ask("POST /v1/files/uploads", {"size_bytes": size, "mark": "ab" * 32})
+    file = w.ask("PUT /v1/files/content", bytes(size), w.count("/v1/files", "files"))
+    assert w.ask("POST /v1/files/fetches", {"root": file["root"], "size_bytes": size})["whole"]
 
 
 def admit(w: Walk) -> None:
