@@ -87,6 +87,11 @@ def name_limit(what: str, limit: str, value: float) -> str:
     return f"{what} (limit {limit} = {int(value) if value == int(value) else value})"
 
 
+def fail_at_limit(reason: str, what: str, limit: str, limits: object) -> RunFailed:
+    """Make the failure of a run that exceeded `limit`, which is an attribute of `limits`."""
+    return RunFailed(reason, name_limit(what, limit, getattr(limits, limit)), limit=limit)
+
+
 def fail_in_time(seconds_max: float) -> RunFailed:
     """Make the exception that reports that a task's program exceeded its time limit."""
     return RunFailed(

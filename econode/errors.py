@@ -139,8 +139,8 @@ class NotReproducible(TaskFailed):
 
 
 class FunctionFailed(Error):
-    """A function that an `Executor` ran has raised an exception that is no builtin one, or gave no
-    result that can be read. The traceback is the exception's `__cause__`.
+    """A call of an `Executor` failed: the function raised an exception of its own class, or gave no
+    readable result. If it raised, the traceback is this exception's `__cause__`.
 
     Args:
         detail: The exception's type and message, or the reason why there is no result.

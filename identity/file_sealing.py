@@ -95,5 +95,5 @@ def _derive(key: bytes, salt: bytes) -> bytes:
 
 
 def _make_nonce(index: int, size: int) -> bytes:
-    """It covers the content's size, so that a file cannot be cut short."""
+    """The nonce covers the content's size, so that a file cannot be cut short."""
     return index.to_bytes(4) + size.to_bytes(8)

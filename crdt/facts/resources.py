@@ -1,4 +1,4 @@
-"""What a task needs of a machine, what an agent's machine has, and whom the agent serves."""
+"""A task's needs, the resources of an agent's machine, and the buyers that an agent serves."""
 
 from typing import Annotated
 
@@ -50,7 +50,7 @@ class Resources(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     @property
     def amounts(self) -> Amounts:
-        """What all runs may take together."""
+        """The memory, cores and GPUs that all runs may take together."""
         return max(self.memory_bytes, self.memory_total_bytes), self.cores, self.gpus
 
     def meets(self, needs: Needs) -> bool:

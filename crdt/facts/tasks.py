@@ -42,7 +42,7 @@ TOLERANCE_ONE = 10**15
 Tolerance = Annotated[int, msgspec.Meta(ge=0, le=TOLERANCE_ONE)]
 """By how much the numbers in two results may differ, relative to their size, in units of 10^-15."""
 Way = Verification | Literal["tolerance"]
-"""What matches a task with an offer: the verification, or that the capability has a tolerance."""
+"""The kind of checks, which a task and an offer must share: a verification, or "tolerance"."""
 
 
 class FileRef(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):

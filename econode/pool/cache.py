@@ -9,14 +9,14 @@ import shutil
 import sqlite3
 import threading
 import time
-import warnings
 from collections.abc import Collection, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
 from econode.errors import Error
 from econode.pool.calls import OWN, Call, Outcome
+from econode.pool.progress import warn
 
 UNUSED_SECONDS_MAX = 30 * 86_400
 STRENGTHS = {"spot": 1, "all": 2, OWN: 3}
@@ -129,8 +129,7 @@ class Cache:
             if not self._has_warned:
                 self._has_warned = True
                 told = f"the cache in {self._folder} cannot be written: {error}"
-                with suppress(Warning):  # where warnings are errors, the job must still go on
-                    warnings.warn(f"{told}; a further run may pay again", stacklevel=1)
+                warn(f"{told}; a further run may pay again")
 
     def _write(self, call: Call, checks: str, placed: Placed, result: tuple[object, ...]) -> None:
         row = (_make_key(call), checks, self._tolerance, int(time.time()), *placed, *result)

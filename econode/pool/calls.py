@@ -19,6 +19,12 @@ ALONE_SECONDS = 2.0
 """Work that the own machine does in so long is not worth a task."""
 
 
+def read_stamp(path: Path) -> tuple[int, ...]:
+    """Return numbers that change when a file is written or replaced. Raises OSError."""
+    found = path.stat()
+    return found.st_ino, found.st_size, found.st_mtime_ns
+
+
 class Source(NamedTuple):
     """The place of a function's code, whose pickle does not name its file."""
 
@@ -46,6 +52,8 @@ class Call:
     program: Program
     data: bytes
     paths: Mapping[NamedFile, Path]
+    stamps: Mapping[Path, tuple[int, ...]] = field(default_factory=dict)
+    """`read_stamp` of each of the user's files, from before it was shared."""
     future: "Future[Any]" = field(default_factory=Future)
     doubts: int = 0
     """How often its task has ended as not reproducible."""
@@ -60,7 +68,7 @@ class Call:
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """What a call gave: the body of its result, the returned files on this machine, and the checks
+    """The outcome of a call: its result's body, the returned files on this machine, and the checks
     that it had. `task` and `executor` are empty if this machine ran the call."""
 
     body: bytes

@@ -5,10 +5,8 @@ If two runs here agree, the function is reproducible, so a worker that gave some
 
 import filecmp
 import threading
-import warnings
 from collections import Counter
 from collections.abc import Sequence
-from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from tempfile import mkdtemp
@@ -18,6 +16,7 @@ from econode.file_list import decode_with_files
 from econode.pool.calls import Call, Outcome, Queue
 from econode.pool.endings import Endings
 from econode.pool.own_machine import OwnWorker
+from econode.pool.progress import warn
 from econode.values import find_difference
 
 _DOUBTS_MAX = 2
@@ -56,8 +55,7 @@ class Disputes:
         if self._endings.cache is not None:
             self._endings.cache.forget_worker(agent)
         doubt = f"; {count} results that it gave before had only spot checks" if count else ""
-        with suppress(Warning):  # where warnings are errors, the job must still go on
-            warnings.warn(f"worker {agent} gave a wrong result{doubt}", stacklevel=1)
+        warn(f"worker {agent} gave a wrong result{doubt}")
 
     def settle(self, doubted: Sequence[tuple[Call, NotReproducible]]) -> None:
         """Begin to end the calls of a task that was not reproducible."""

@@ -10,7 +10,7 @@ from econode.pool import travelling
 from econode.pool.pickling import Seen
 
 JOBS = 256
-"""What `n_jobs=-1` stands for. joblib submits twice as many calls ahead, which fills packs."""
+"""The number of jobs for `n_jobs=-1`. joblib submits twice as many calls, which fills packs."""
 
 Submit = Callable[[Callable[..., Any], tuple[Any, ...], dict[str, Any], Seen], "Future[Any]"]
 

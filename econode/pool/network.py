@@ -2,7 +2,6 @@
 calls' futures. One thread does all of it."""
 
 import time
-import warnings
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import CancelledError
@@ -23,6 +22,7 @@ from econode.pool.cache import Placed
 from econode.pool.calls import Call, Outcome, Program, Queue
 from econode.pool.disputes import Disputes
 from econode.pool.endings import Endings
+from econode.pool.progress import warn
 from econode.pool.purse import Purse
 from econode.pool.setup import NATIVE, check_market
 from econode.pool.watcher import Watcher
@@ -205,8 +205,7 @@ class Network:
             lane.paused_s = time.monotonic() + _REFUSED_SECONDS
             if not self._has_warned:
                 self._has_warned = True
-                with suppress(Warning):  # where warnings are errors, the job must still go on
-                    warnings.warn(f"this machine works alone for now: {error}", stacklevel=1)
+                warn(f"this machine works alone for now: {error}")
             return
         while call := self._queue.take(lane.program):
             self._endings.fail(call, error)

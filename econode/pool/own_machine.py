@@ -15,7 +15,7 @@ from econode.errors import FunctionFailed
 from econode.file_list import decode_with_files
 from econode.function_call import locate
 from econode.numeric_profile import NUMERIC_PROFILE, list_missing_flags
-from econode.pool.calls import Call, Outcome
+from econode.pool.calls import Call, Outcome, read_stamp
 
 
 class OwnWorker:
@@ -29,7 +29,7 @@ class OwnWorker:
 
     def run(self, call: Call, make_path: Callable[[str], Path]) -> Outcome:
         """Run a call, and move each file that it returns to `make_path` of its name. Raises
-        FunctionFailed if the process dies, or the machine runs out of something."""
+        FunctionFailed if the process dies, a resource runs out, or a shared file has changed."""
         _, arguments = decode_with_files(call.data)
         links = {str(locate(file)): str(path) for file, path in call.paths.items()}
         process = self._start()
@@ -48,6 +48,9 @@ class OwnWorker:
         if body is None:
             self.close()
             raise FunctionFailed(f"the function ran out of {files} on this machine")
+        for path, stamp in call.stamps.items():  # workers have the content that was shared
+            if read_stamp(path) != stamp:
+                raise FunctionFailed(f"{path} has changed since it was shared; share it again")
         moved = {each: make_path(Path(each).name) for each in files}
         for source, target in moved.items():
             shutil.move(source, target)

@@ -224,7 +224,7 @@ def _list_parts(kind: type) -> tuple[Any, ...]:
 
 
 def _outline(part: Any) -> Any:
-    """What is equal for equal definitions in all processes: constants and code."""
+    """Reduce a part of a class to its constants and code, which are equal in all processes."""
     if isinstance(part, enum.Enum):
         return ascii(part.value)
     if isinstance(part, FunctionType):

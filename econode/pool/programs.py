@@ -15,7 +15,7 @@ from econode import environments
 from econode.errors import Error
 from econode.file_list import FILES_MAX, NamedFile, encode_with_files
 from econode.pool import modules, travelling
-from econode.pool.calls import Call, Program
+from econode.pool.calls import Call, Program, read_stamp
 from econode.pool.pickling import Later, Packer, Pickled, Seen, Shared
 
 
@@ -46,6 +46,7 @@ class Programs:
         self._packer = Packer(self._store)
         self._lock = threading.RLock()
         self._stored: dict[bytes, tuple[NamedFile, Path]] = {}
+        self._stamps: dict[tuple[NamedFile, Path], tuple[int, ...]] = {}
         self._known: dict[object, _Known] = {}
 
     def share(self, given: Any) -> Shared:
@@ -55,8 +56,10 @@ class Programs:
         path = Path(given).expanduser().absolute()
         if path.is_dir():
             raise IsADirectoryError(errno.EISDIR, "share each file of the folder", str(path))
-        path.stat()
-        return Shared(self._put(path), path)
+        stamp = read_stamp(path)
+        file = self._put(path)
+        self._stamps[file, path] = stamp
+        return Shared(file, path)
 
     def bind(self, function: Callable[..., Any], seen: Seen) -> Callable[..., Call]:
         """Pickle a function as it is now. Returns what makes a call of it from its arguments."""
@@ -82,7 +85,8 @@ class Programs:
                 f"expected at most {FILES_MAX - 2} shared files in a call, got {len(paths) - 2}"
             )
             raise Error("too-many-files", detail, remedy="share an archive of them")
-        return Call(known.program, encode_with_files(list(paths), given.data), paths)
+        stamps = {pair[1]: self._stamps[pair] for pair in paths.items() if pair in self._stamps}
+        return Call(known.program, encode_with_files(list(paths), given.data), paths, stamps)
 
     def _find_program(self, function: Any, code: Pickled, given: Pickled) -> _Known:
         inner = function.func if isinstance(function, partial) else function

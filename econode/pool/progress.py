@@ -1,9 +1,10 @@
-"""Counts an Executor's calls, and shows them as a progress bar."""
+"""Shows the user how an Executor's calls get on: a progress bar, and warnings."""
 
 import shutil
 import sys
 import threading
 import time
+import warnings
 from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import suppress
@@ -11,6 +12,12 @@ from typing import Any
 
 _DRAW_SECONDS = 0.5
 _BAR_CHARS = 20
+
+
+def warn(text: str) -> None:
+    """Warn the user. Where warnings are errors, the job must still go on."""
+    with suppress(Warning):
+        warnings.warn(text, stacklevel=2)
 
 
 def is_watched() -> bool:

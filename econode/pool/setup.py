@@ -8,7 +8,8 @@ from typing import Any
 from econode import environments
 from econode.caller import Caller
 from econode.errors import Error, Refused
-from econode.function_call import CAPABILITY, NO_GPUS
+from econode.function_call import CAPABILITY
+from econode.machine_size import count_cores, read_memory_bytes
 from econode.work import Terms
 
 NATIVE = f"{CAPABILITY}@{environments.CAPABILITY_VERSION}"
@@ -25,9 +26,6 @@ def check_counts(**counts: object) -> None:
 
 async def check_market(caller: Caller, terms: Terms) -> None:
     """Raise Error unless the network would take a task with these terms now."""
-    if terms.get("needs", {}).get("gpus", 0) not in (0, "0", None):
-        remedy = "ask for none; for work on GPUs a seller offers a command: `econode serve`"
-        raise Error("needs-not-met", NO_GPUS, "needs", remedy)
     options = {key: value for key, value in terms.items() if key not in ("sealed", "seconds")}
     body = {"capability": NATIVE, "count": 1, "options": options}
     remedy = "their owners offer it by `econode config offer native --buyers YOUR_PEERID`"
@@ -57,9 +55,9 @@ def count_own_workers(needs: Mapping[str, Any] | None) -> int:
     needs = needs or {}
     if needs.get("labels"):
         return 0
-    count = len(os.sched_getaffinity(0)) // max(1, int(needs.get("cores", 1)))
+    count = count_cores() // max(1, int(needs.get("cores", 1)))
     if memory := _estimate_bytes(needs.get("memory", 0)):
-        count = min(count, os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") // memory)
+        count = min(count, read_memory_bytes() // memory)
     return count
 
 

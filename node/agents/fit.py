@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 from crdt.facts import TaskTerms
 from crdt.facts.resources import Needs, Resources
+from econode.function_call import CAPABILITY, NO_GPUS
 from node.place import Place
 from node.problem import Problem
 from node.schemas.needs import tell_amounts, tell_count, tell_size
@@ -22,12 +23,22 @@ def check_fit(place: Place, capability: bytes, terms: TaskTerms) -> None:
     if terms.needs or terms.avoid:
         require_rules(place, WORK_SINCE, "a task may state needs or avoid accounts")
     books, me = place.chain.state.books, place.node.key.public
+    if terms.needs and terms.needs.gpus and _is_native(books, capability):
+        remedy = f"ask for none; work on GPUs is sold by `econode serve`; {_UNPAID}"
+        raise Problem("needs-not-met", NO_GPUS, where="needs", remedy=remedy, status=409)
     if (problem := find_misfit(books, capability, me, terms)) is None:
         return
     # A light node knows all members, but of a larger market only the largest sellers.
     is_cut = place.light and len(books.list_eligible(capability, b"", None)) >= SELLERS_MAX
     if not is_cut:
         raise problem
+
+
+def _is_native(books: Books, capability: bytes) -> bool:
+    """Whether the capability is `native`, for any version of Python."""
+    sellers = books.list_eligible(capability, b"", "judged")
+    offered = (each for key in sellers[:1] for each in books.agents[key].capabilities)
+    return any((x.id, x.name, x.way) == (capability, CAPABILITY, "tolerance") for x in offered)
 
 
 def find_misfit(books: Books, capability: bytes, buyer: bytes, terms: TaskTerms) -> Problem | None:

@@ -9,7 +9,7 @@ import msgspec
 
 from econode.function_call import TOLERANCE
 from node import file_stats
-from node.home.buyers import read_buyers
+from node.home.buyers import split_buyers
 from node.home.config import Capability
 from node.home.config_file import CONFIG_BYTES_MAX, load_config, render_table
 from node.home.folder import Home
@@ -55,9 +55,8 @@ NATIVE = Capability(
     specification=native.SPECIFICATION,
     price_per_second=1,
 )
-"""It is valid only with `buyers`."""
+"""The capability `native`. A copy of it must name `buyers` before it is offered."""
 OFFERABLE = {**BUILT_IN, NATIVE.name: NATIVE}
-_BUYERS_MAX = 64
 NEWCOMER_PRICE = 5
 """Credits for a task before version 5 of the rules, half of what agents ask by default: there an
 agent without reputation loses each tie."""
@@ -82,7 +81,7 @@ def list_new_offers(
                 remedy="set it to true, or leave --offer out",
                 status=409,
             )
-    names, chosen = list(dict.fromkeys(names)), None if buyers is None else _read_buyers(buyers)
+    names, chosen = list(dict.fromkeys(names)), None if buyers is None else split_buyers([buyers])
     if chosen and (offered := [name for name in names if name in known]):
         raise Problem(
             "already-configured",
@@ -110,16 +109,6 @@ def list_new_offers(
                 "serve` once the node runs",
             )
     return [msgspec.structs.replace(OFFERABLE[name], buyers=chosen) for name in wanted]
-
-
-def _read_buyers(text: str) -> tuple[str, ...]:
-    buyers = tuple(dict.fromkeys(text.replace(",", " ").split()))
-    remedy = "give PeerIds as `econode id` prints them, joined by commas, or the one word all"
-    if not 1 <= len(buyers) <= _BUYERS_MAX:
-        detail = f"expected 1 to {_BUYERS_MAX} buyers, got {len(buyers)}"
-        raise Problem("invalid-buyers", detail, where="--buyers", remedy=remedy)
-    read_buyers(buyers, "--buyers")
-    return buyers
 
 
 def price_offers(offers: Iterable[Capability], home: Home) -> list[Capability]:

@@ -59,7 +59,7 @@ def _read_glibc() -> tuple[int, ...]:
 
 
 def _try_sandbox(home: Path) -> str:
-    """What is wrong with the sandbox; nothing if it holds."""
+    """The sandbox's fault, in words; empty if it has none."""
     try:
         with tempfile.TemporaryDirectory(prefix="econode-sandbox-") as folder:
             work, canary = Path(folder, "work"), Path(folder, "canary")

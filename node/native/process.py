@@ -21,7 +21,7 @@ from typing import Any, NamedTuple
 
 import trio
 
-from econode.calling import RunFailed, fail_in_output, fail_in_time, name_limit
+from econode.calling import RunFailed, fail_at_limit, fail_in_output, fail_in_time, name_limit
 from econode.file_list import FILES_MAX, InvalidFileList, check_name
 from econode.function_call import DISK_SPACE, OPEN_FILES, SHARED_FOLDER, THREADS
 from econode.numeric_profile import NUMERIC_PROFILE
@@ -89,15 +89,19 @@ def parse_head(head: bytes, bounds: Bounds) -> tuple[bool, int, int]:
     """Whether a reply is the last, and the sizes of its names and its body. Raises RunFailed."""
     status, is_last, names_bytes, body_bytes = child.REPLY.unpack(head)
     if status == child.NO_MEMORY:
-        raise _hit("memory", "the function ran out of memory", "memory_bytes", bounds)
+        raise fail_at_limit("memory", "the function ran out of memory", "memory_bytes", bounds)
     if status == child.SHORTAGES[OPEN_FILES]:
         most = min(bounds.files_max, OPEN_FILES_MAX)
         what = name_limit("the function opened too many files", "files_max", most)
         raise RunFailed("crashed", what, limit="files_max")
     if status == child.SHORTAGES[THREADS]:
-        raise _hit("crashed", "the function could not start a thread", "processes_max", bounds)
+        raise fail_at_limit(
+            "crashed", "the function could not start a thread", "processes_max", bounds
+        )
     if status == child.SHORTAGES[DISK_SPACE]:
-        raise _hit("crashed", "the function ran out of disk space", "file_bytes_max", bounds)
+        raise fail_at_limit(
+            "crashed", "the function ran out of disk space", "file_bytes_max", bounds
+        )
     if status != child.RETURNED or names_bytes > _NAMES_BYTES_MAX:
         raise _fail_in_protocol()
     if body_bytes > bounds.output_bytes_max:
@@ -137,10 +141,6 @@ def _choose_nap(taken_s: float, done: int, left: int, size: int) -> float:
 
 def _fail_in_protocol() -> RunFailed:
     return RunFailed("crashed", "the function disturbed the pipe that carries its results")
-
-
-def _hit(reason: str, what: str, limit: str, bounds: Bounds) -> RunFailed:
-    return RunFailed(reason, name_limit(what, limit, getattr(bounds, limit)), limit=limit)
 
 
 class Sandbox:
@@ -356,7 +356,7 @@ class Sandbox:
             code = await trio.to_thread.run_sync(self._process.wait)
         if code == -signal.SIGXFSZ:
             what = "the function wrote too large a file"
-            return _hit("crashed", what, "file_bytes_max", self._bounds)
+            return fail_at_limit("crashed", what, "file_bytes_max", self._bounds)
         how = f"was killed by {name_signal(-code)}" if code < 0 else f"exited with code {code}"
         return RunFailed("crashed", f"the function's process {how}")
 
@@ -390,13 +390,13 @@ class Sandbox:
         self.memory_bytes = sum(fields.values()) << 10
         if self.memory_bytes > bounds.memory_bytes:
             what = f"the function used {self.memory_bytes} bytes of memory"
-            raise _hit("memory", what, "memory_bytes", bounds)
+            raise fail_at_limit("memory", what, "memory_bytes", bounds)
         times = _read_proc(f"{place}/stat").rpartition(b")")[2].split()[11:13]
         self._cpu_s = sum(map(int, times)) / os.sysconf("SC_CLK_TCK")
         if self._began_cpu_s is None:
             self._began_cpu_s = self._cpu_s
         if self._cpu_s - self._began_cpu_s > bounds.cpu_s:
-            raise _hit("timeout", "the function used too much CPU time", "cpu_s", bounds)
+            raise fail_at_limit("timeout", "the function used too much CPU time", "cpu_s", bounds)
         if trio.current_time() - self._began_s > bounds.wall_s:
             raise fail_in_time(bounds.wall_s)
         self._check_disk(0)
@@ -423,7 +423,7 @@ class Sandbox:
     def _check_disk(self, size: int, more_bytes: int = 0) -> None:
         if size > self._bounds.file_bytes_max:
             what = f"the function's files take {size} bytes"
-            raise _hit("crashed", what, "file_bytes_max", self._bounds)
+            raise fail_at_limit("crashed", what, "file_bytes_max", self._bounds)
         if self._reserve.is_touched(more_bytes):
             raise RunFailed("crashed", "the worker's disk is nearly full")
 

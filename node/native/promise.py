@@ -1,4 +1,4 @@
-"""What the capability `native` promises."""
+"""The name, version and specification of the capability `native`."""
 
 from econode.environments import CAPABILITY_VERSION
 from econode.function_call import CAPABILITY

@@ -8,9 +8,9 @@ import trio
 from msgspec import UnsetType
 
 from crdt.facts.resources import Amounts, Needs, Resources, is_within, subtract
+from econode.machine_size import count_cores, read_memory_bytes
 from node.home.config import Config
 from node.machine.gpus import GIVEN_GPUS, list_gpus
-from node.machine.size import count_cores, read_memory_bytes
 from node.work.context import RunContext
 from node.work.limits import read_limits
 
@@ -19,7 +19,7 @@ _MEMORY_BITS = 5
 
 
 def read_resources(settings: Config) -> Resources:
-    """What [agent] states, and else what this machine has."""
+    """The resources that [agent] states, and else those of this machine."""
     agent, most = settings.agent, read_limits(settings).memory_bytes
     whole = agent.memory_bytes or _round_down(read_memory_bytes())
     is_named = agent.memory_bytes or settings.limits.memory_bytes
@@ -71,7 +71,7 @@ class Admission:
         return None
 
     def get_left(self) -> Amounts:
-        """What is left beside all runs; negative where some wait."""
+        """The memory, cores and GPUs that the runs leave free; negative where some runs wait."""
         left = self.resources.amounts
         for claim in self._claims:
             left = subtract(left, claim.amounts)

@@ -1,4 +1,4 @@
-"""What a run knows beside its input: its buyer, its task's terms, and how to reach files."""
+"""The context of a run: its buyer, its task's terms, and access to the task's files."""
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field

@@ -13,7 +13,6 @@ text: it differs from process to process.
 import enum
 import os
 import shutil
-import signal
 import ssl
 from bisect import bisect_right
 from collections.abc import Awaitable, Callable, Iterable, Sequence
@@ -32,13 +31,12 @@ import node
 from econode.authorities import make_context
 from econode.calling import (
     RunFailed,
-    classify_exit,
+    fail_at_limit,
     fail_in_output,
     fail_in_time,
-    make_code,
-    name_limit,
 )
 from econode.errors import Error
+from econode.machine_size import count_cores
 from econode.serving import ITEMS_HEADER
 from identity.errors import EconodeError
 from node.home.capability import CapabilitySpec, InvalidCapability
@@ -47,7 +45,6 @@ from node.home.folder import NATIVE_NAME
 from node.machine import open_files
 from node.machine.gpus import GIVEN_GPUS
 from node.machine.programs import resolve_program
-from node.machine.size import count_cores
 from node.native.promise import TARGET as NATIVE
 from node.scripts.forms import FUELLED, compute_sold_s, refuse_unpaid
 from node.scripts.python import ENDED_BY_SANDBOX
@@ -65,7 +62,8 @@ from node.work.native_runs import NativeRuns
 from node.work.pace import Pace
 from node.work.run_logs import RunLog, RunLogs
 from node.work.services import call_hosted, call_hosted_several, call_service
-from node.work.worker_process import Ended, OutputFlood, WorkerEnded, WorkerProcess, remove_tree
+from node.work.worker_failures import explain_end, explain_reply, read_reply
+from node.work.worker_process import OutputFlood, WorkerEnded, WorkerProcess, remove_tree
 from protocols.agents.workload import Load
 
 PROGRESS_NAME = worker.PROGRESS_NAME
@@ -126,8 +124,6 @@ Timed = TypeVar("Timed", Completed, ItemsRun)
 
 _ITEM_BYTES = 32
 """More than a request to a worker needs for each of several inputs, and for its head."""
-_PASSING_SIGNALS = (signal.SIGKILL, signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
-"""Come from outside, as a rule: an operator, or a machine without memory."""
 _SOUND = (
     worker.STATUS_OUTPUT,
     worker.STATUS_RAISED,
@@ -379,7 +375,7 @@ class Executor:
         limits = self.get_limits(spec.id)
         if len(data) > limits.input_bytes_max:
             what = f"its input is too large: {len(data)} bytes"
-            return _hit("refused", what, "input_bytes_max", limits)
+            return fail_at_limit("refused", what, "input_bytes_max", limits)
         if isinstance(spec.target, str):
             return refuse_unpaid(spec.target, data, lease_ms) or None
         return None
@@ -497,7 +493,7 @@ class Executor:
             )
         finally:
             await self._release(process, False, bool(replies) and replies[-1][0] in _SOUND)
-        return [_read_reply(*reply, run.limits) for reply in replies]
+        return [read_reply(*reply, run.limits) for reply in replies]
 
     async def _start(
         self, argv: Sequence[str] | None = None, is_sandbox: bool = False
@@ -528,11 +524,11 @@ class Executor:
                 target, data, limits.output_bytes_max, run.log.errors.write
             )
         except WorkerEnded as error:
-            raise _explain_end(error.ended, "", limits) from None
+            raise explain_end(error.ended, "", limits) from None
         finally:
             await self._release(process, is_sandbox, status in _SOUND)
         if status != worker.STATUS_OUTPUT:
-            raise _explain_reply(status, payload.decode(errors="replace"), limits)
+            raise explain_reply(status, payload.decode(errors="replace"), limits)
         return payload
 
     async def _release(self, process: WorkerProcess, is_sandbox: bool, is_sound: bool) -> None:
@@ -561,7 +557,7 @@ class Executor:
         finally:
             await process.close()
         if ended.code != 0:
-            raise _explain_end(ended, complaint, run.limits)
+            raise explain_end(ended, complaint, run.limits)
         if ended.strays:
             raise RunFailed("crashed", "left a child process running")
         return output
@@ -601,46 +597,6 @@ def _make_outcome(ran: Ran) -> Outcome:
     return Completed(ran) if isinstance(ran, bytes) else convert_failure(ran)
 
 
-def _read_reply(status: bytes, payload: bytes, limits: Limits) -> Ran:
-    if status == worker.STATUS_OUTPUT:
-        return payload
-    return _explain_reply(status, payload.decode(errors="replace"), limits)
-
-
 def convert_failure(failed: RunFailed) -> Failed:
     reason = Reason(failed.reason) if failed.reason in set(Reason) else Reason.REFUSED
     return Failed(reason, failed.detail, failed.is_passing, failed.rejection, failed.limit)
-
-
-def _hit(reason: str, what: str, limit: str, limits: Limits) -> RunFailed:
-    return RunFailed(reason, name_limit(what, limit, getattr(limits, limit)), limit=limit)
-
-
-def _explain_reply(status: bytes, text: str, limits: Limits) -> RunFailed:
-    """Why a Python worker gave no output: see `node/work/worker.py`."""
-    word, _, rest = text.partition("\n")
-    if status == worker.STATUS_REJECTED:
-        return RunFailed("crashed", rest, rejection=make_code(word))
-    if status == worker.STATUS_LIMIT and word in asdict(limits):
-        return _hit("crashed", rest, word, limits)
-    if status == worker.STATUS_MEMORY:
-        return _hit("memory", text, "memory_bytes", limits)
-    if status == worker.STATUS_FLOOD:
-        return RunFailed("output", text, limit="output_bytes_max")
-    if status == worker.STATUS_UNREACHABLE:
-        return RunFailed("unreachable", text, True)
-    return RunFailed("crashed", text)
-
-
-def _explain_end(ended: Ended, errors: str, limits: Limits) -> RunFailed:
-    """Why a process ended without output. `errors` is the end of its standard error."""
-    if ended.code == -worker.CPU_SIGNAL:
-        return _hit("timeout", "the program used too much CPU time", "cpu_s", limits)
-    if ended.code == -signal.SIGXFSZ:
-        return _hit("crashed", "it wrote too large a file", "file_bytes_max", limits)
-    detail = ended.describe() + (f": {errors.strip()[-512:]}" if errors.strip() else "")
-    rejection, limit = classify_exit(ended.code, errors)
-    if limit is not None:
-        return _hit("memory" if limit == "memory_bytes" else "crashed", detail, limit, limits)
-    is_passing = ended.code is None or -ended.code in _PASSING_SIGNALS
-    return RunFailed("crashed", detail, is_passing, rejection)

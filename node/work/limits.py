@@ -4,9 +4,9 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass, fields, replace
 from typing import Any
 
+from econode.machine_size import count_cores, read_memory_bytes
 from node.home.capability import InvalidCapability
 from node.home.config import WORKERS_MAX, Config
-from node.machine.size import count_cores, read_memory_bytes
 
 TASK_SECONDS, METHOD_SECONDS = 86_400.0, 15.0
 """What `wall_s = 0` stands for: for a task's run, and for a method of an actor."""

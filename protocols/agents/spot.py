@@ -33,7 +33,7 @@ RunName = tuple[bytes, int, int]
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """What a verifier found by comparing its results within a task's tolerance.
+    """A verifier's verdicts from comparing its results within a task's tolerance.
 
     `differing` and `shown` are indexes in its sample: of the results that differ, and of the one
     that it proves. That has `shown_bytes` bytes, and is close to the result of the verifier `near`.

@@ -192,7 +192,7 @@ class Sellers:
         self._sized: _Racks = {}
         """The sellers that state resources, on finer shelves. Only tasks with needs pay for it."""
         self._placed: dict[tuple[bytes, bytes], tuple[_ShelfName, Seller, Status]] = {}
-        """What `_sized` holds, by agent and capability."""
+        """The sellers in `_sized`, by agent and capability."""
         self._due: dict[tuple[bytes, bytes], tuple[Seller, Status] | None] = {}
         """The changes that `_sized` lacks."""
 

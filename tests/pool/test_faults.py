@@ -16,10 +16,9 @@ import numpy as np
 import pytest
 
 from econode import values
-from econode.errors import Error, FunctionFailed, NotReproducible, NotRunning
+from econode.errors import FunctionFailed, NotReproducible, NotRunning
 from econode.file_list import NamedFile, encode_with_files
 from econode.function_call import RAISED, RETURNED, TEXT_CHARS_MAX
-from econode.pool import setup
 from econode.pool.cache import Cache, Placed
 from econode.pool.calls import Call, Outcome, Program, Queue
 from econode.pool.disputes import Disputes
@@ -147,11 +146,6 @@ def test_a_workers_traceback_is_cut(tmp_path):
     body = values.encode((RAISED, "KeyError", "KeyError", "", "x" * 9 * TEXT_CHARS_MAX))
     error = read_result(make_call(tmp_path), Outcome(body))[1]
     assert len(str(error.__cause__)) < 2 * TEXT_CHARS_MAX
-
-
-def test_gpus_are_refused_before_the_node_is_asked():
-    with pytest.raises(Error, match="has no GPUs"):
-        finish(setup.check_market(Gone(), Terms(needs={"gpus": 1})))
 
 
 def test_an_array_that_an_iterator_changes_travels_anew(tmp_path):

@@ -9,6 +9,7 @@ import signal
 import subprocess
 import sys
 import time
+from contextlib import suppress
 from pathlib import Path
 
 import numpy as np
@@ -23,6 +24,7 @@ from tests.system.lossy import read_facts
 from tests.system.network import Network, make_environment, wait_until
 
 pytestmark = needs_landlock
+ASK = 10
 INTERRUPTED = """\
 import dataclasses, sys, time, econode
 
@@ -89,8 +91,8 @@ def test_many_calls_are_packed_and_come_back_in_order_at_their_cost(market, open
         found = list(pool.map(lambda a, b: a * b + offset, range(600), range(1, 999)))
     assert found == [n * (n + 1) + 7 for n in range(600)]
     assert count_tasks(market) - tasks < 60
-    assert pool.spent > 600
-    assert read_free(market) >= free - pool.spent > 0
+    assert pool.spent >= 600 * ASK
+    assert 0.99 * pool.spent <= free - read_free(market) <= pool.spent  # members get fees back
     with pytest.raises(RuntimeError, match="after shutdown"):
         pool.submit(int)
 
@@ -125,7 +127,7 @@ def test_values_files_and_exceptions_are_alike_wherever_a_call_runs(open_pool, l
         unsendable.result()
 
 
-def test_a_sealed_file_reaches_the_function_and_no_members_disk(market, open_pool):
+def test_a_sealed_file_reaches_the_function_and_stays_encrypted_in_every_store(market, open_pool):
     secret = os.urandom(16).hex()
     Path("secret.txt").write_text(secret)
     with open_pool(sealed=True) as pool:
@@ -133,9 +135,25 @@ def test_a_sealed_file_reaches_the_function_and_no_members_disk(market, open_poo
             pool.submit(lambda p: p.read_text()[::-1], pool.share("secret.txt")).result()
             == secret[::-1]
         )
-    stored = [path for path in (market.nodes[0].home.path / "files").rglob("*") if path.is_file()]
-    assert stored
-    assert not any(secret.encode() in path.read_bytes() for path in stored)
+
+    def are_all_encrypted():
+        stored = [x for node in market.nodes for x in (node.home.path / "files").rglob("*")]
+        with suppress(FileNotFoundError):
+            contents = [path.read_bytes() for path in stored if path.is_file()]
+            return bool(contents) and not any(secret.encode() in each for each in contents)
+
+    wait_until(are_all_encrypted, "only encrypted copies in every node's store")
+
+
+def test_a_shared_file_that_changes_gives_no_result_and_poisons_no_cache(open_pool):
+    Path("data.txt").write_text("old")
+    with open_pool(local=1, cache=True) as pool:
+        shared = pool.share("data.txt")
+        Path("data.txt").write_text("newer")
+        with pytest.raises(econode.FunctionFailed, match="has changed since it was shared"):
+            pool.submit(Path.read_text, shared).result()
+        Path("data.txt").write_text("old")
+        assert pool.submit(Path.read_text, pool.share("data.txt")).result() == "old"
 
 
 def test_a_coin_is_not_reproducible(open_pool):
@@ -164,6 +182,13 @@ def test_needs_that_nobody_meets_are_refused_before_any_payment(market, open_poo
     free = read_free(market)
     with pytest.raises(econode.Refused, match=r"has 64 GB of memory.*the most is 8 GB"):
         open_pool(needs={"memory": "64GB"})
+    with pytest.raises(econode.Refused, match="has no GPUs"):
+        open_pool(needs={"gpus": 1})
+    with (
+        econode.connect(market.nodes[0].home.path) as node,
+        pytest.raises(econode.Refused, match="has no GPUs"),
+    ):
+        node.submit("native", b"", needs={"gpus": 1})
     assert read_free(market) == free
 
 

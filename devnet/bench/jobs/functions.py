@@ -16,7 +16,7 @@ from devnet.bench.jobs.result import Part
 from devnet.bench.work import others
 from econode import values
 from econode.function_call import CAPABILITY, TOLERANCE
-from node.machine.size import count_cores
+from econode.machine_size import count_cores
 from node.problem import Problem
 
 DASK_RATIO_MAX = 1.3 * 1.15
@@ -49,7 +49,7 @@ def run_data(full: bool, directory: Path | None, progress: Progress) -> Iterator
 
 
 def _run_short(lab: Lab, full: bool, progress: Progress) -> Iterator[Part]:
-    """What a call costs beside its work, without the own machine."""
+    """Time the overhead of calls, with no call run on the buyer's machine."""
     count = others.BUSY_ITEMS if full else others.BUSY_ITEMS // 20
     for name, size in (("cold start", 1), ("warm start", 1), ("short calls", count)):
         progress(f"data, {name}: {size} calls of {others.BUSY_S} s")
@@ -141,6 +141,8 @@ def _run(
     faults, burned = wrong[:3], lab.count_burned() - burned
     if burned:
         faults.append(f"{burned} credits burned")
+    if options.get("local") == 0 and cost < len(found):
+        faults.append(f"the network cannot have run {len(found)} calls for {cost} credits")
     return Part(
         job=job,
         name=name,

@@ -24,7 +24,7 @@ class Part(msgspec.Struct, frozen=True, kw_only=True):
     faults: tuple[str, ...] = ()
 
     def retime(self, name: str, seconds: float) -> "Part":
-        """The same work, as another system did it."""
+        """A copy of this part with the name and the time of another system."""
         return msgspec.structs.replace(self, name=name, seconds=seconds, cost=0, faults=())
 
     def add_fault(self, fault: str) -> "Part":

@@ -145,7 +145,7 @@ class TaskService:
         return task if number is None else await self._items.describe(row, task, number)
 
     async def read_cost(self, prefix: str) -> int | None:
-        """What a task that has ended cost its requester; for an item, what its pack did."""
+        """The credits that an ended task cost its requester; for an item, the cost of its pack."""
         row, path = await self._find_task(prefix), self._node.home.ledger_path
         if row.ended_ms is None:
             return None

@@ -43,8 +43,8 @@ class NeedsFold:
             self._awarded.setdefault((opened.requester, opened.terms.files), set()).add(winner)
 
     def list_scores(self, task: bytes, bidder: bytes, score: int) -> list[int]:
-        """What the bidder's score may become. Only an earlier winner of this requester's tasks
-        with these files may get the upper half; one that failed since is no holder."""
+        """The range of the bidder's score. Only an earlier winner of this requester's tasks
+        with these files may get its upper half, and only if it has not failed one since."""
         opened = self.tasks[task]
         winners = self._awarded.get((opened.requester, opened.terms.files), ())
         upper = [(score + _MILLION) // 2] if bidder in winners else []

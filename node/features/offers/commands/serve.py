@@ -196,15 +196,15 @@ def serve(
     _check_company(kind, name, tool, judge, verification if tolerance is None else None)
     given = SAMPLE if sample is None else read_file(sample)
     _check_dask(kind, dask)
-    served = _split_buyers(buyers)
     open_client(home).close()  # whether the node runs is said before anything starts
 
     from node.features.offers.commands.program import check_terms, read_file_command
+    from node.home.buyers import split_buyers
 
     check_terms(name or "function", version, verification, answers)
     terms: dict[str, Any] = {"name": name, "version": version, "answers": answers, "price": price}
     terms |= {"specification": specification, "verification": verification}
-    terms |= {"jobs": jobs or (1 if dask is None else _JOBS_MAX), "buyers": served}
+    terms |= {"jobs": jobs or (_JOBS_MAX if dask else 1), "buyers": buyers and split_buyers(buyers)}
     if tolerance is not None:
         terms |= {"tolerance": tolerance, "verification": verification or "judged"}
     with_files = read_file_command(command, param or [])
@@ -271,17 +271,6 @@ def _offer(
             cluster.admit_workers(sample, digest)
         count_room = None if cluster is None else cluster.count_room
         return lend(home, program, terms | {"verification": way}, as_json, count_room)
-
-
-def _split_buyers(options: list[str] | None) -> tuple[str, ...] | None:
-    """Raises Problem for a name that is no PeerId."""
-    from node.home.buyers import read_buyers
-
-    if not options:
-        return None
-    names = tuple(name.strip() for option in options for name in option.split(","))
-    read_buyers(names, "--buyers")
-    return names
 
 
 def _check_dask(kind: str, address: str | None) -> None:

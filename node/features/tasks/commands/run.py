@@ -86,7 +86,7 @@ BudgetOption = Annotated[
 
 
 class _Program(NamedTuple):
-    """What `run` was asked to run. `data` names the standard input."""
+    """The program and the inputs that `econode run` was given. `data` names the standard input."""
 
     source: str | bytes
     argv: list[str]

@@ -13,7 +13,7 @@ from node.problem import Problem
 
 @dataclass(frozen=True, slots=True)
 class Ran:
-    """What a script gave. `files` are those that it wrote, by their names in its folder."""
+    """The results of a script. `files` are those that it wrote, by their names in its folder."""
 
     exit_code: int
     output: bytes
