@@ -11,8 +11,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 import econode
 from devnet.manifest import choose_ports
+from node.home.config import Capability
 from tests.system.network import ROOT, wait_reached, wait_until
 from tests.system.own_service import OwnService
+from tests.system.pages import list_shown
 
 EXAMPLES = ROOT / "docs" / "examples"
 STEPS = []
@@ -80,6 +82,11 @@ def do(node, *words):
 def catch_up(town, node):
     position = max(each.client.status().position for each in town.nodes)
     wait_reached(node, position)
+
+
+def count_sellers(town, name):
+    found = town.nodes[0].client.capabilities().capabilities
+    return sum(len(each.agents) for each in found if each.name == name)
 
 
 def make_address():
@@ -203,12 +210,7 @@ def partners_offer_native(_, town):
         do(node, "config", "offer", "native", "--buyers", "all")
         assert node.stop() == 0
         node.start()
-
-    def count_sellers():
-        found = town.nodes[0].client.capabilities().capabilities
-        return sum(len(each.agents) for each in found if each.name == "native")
-
-    wait_until(lambda: count_sellers() == 2, "two offers of native")
+    wait_until(lambda: count_sellers(town, "native") == 2, "two offers of native")
 
 
 @before("numpy.random.default_rng")
@@ -222,6 +224,33 @@ def save_the_analysis(desk, _):
     page = (ROOT / "docs" / "functions.md").read_text()
     desk.write("analysis.py", re.search(r"```text\n(.*?)```", page, re.S)[1])
     desk.write("readings.csv", "station,celsius\n1,2.5\n")
+
+
+@before("--name shrink")
+def film_a_clip(desk, _):
+    (desk.folder / "clips").mkdir()
+    desk.type("ffmpeg -v error -f lavfi -i testsrc2=duration=0.2 clip.mp4; cp clip.mp4 clips")
+
+
+@before("--capability shrink")
+def a_partner_sells_it(desk, town):
+    desk.home = town.nodes[1].home.path
+    desk.start(list_shown(ROOT / "docs" / "files.md")[0])
+    desk.home = town.nodes[0].home.path
+    wait_until(lambda: count_sellers(town, "shrink") == 1, "the partner's offer", 90)
+
+
+@before("econode task plan --capability train")
+def partners_state_their_machines(desk, town):
+    machine = {"memory_bytes": 8 * 10**9, "cores": 2, "gpus": 1, "labels": ["eu"]}
+    train = Capability(name="train", kind="command", target=("cat",))
+    for node in town.nodes[1:]:
+        assert node.stop() == 0
+        town.configure(node, {("agent", key): value for key, value in machine.items()}, [train])
+        node.start()
+        wait_until(lambda node=node: node.count_connected() >= 4, "the partner linked")
+    desk.write("data.csv", "a,b\n")
+    wait_until(lambda: count_sellers(town, "train") == 4, "the partners' offers")
 
 
 @before("econode graph show")
