@@ -229,7 +229,8 @@ def save_the_analysis(desk, _):
 @before("--name shrink")
 def film_a_clip(desk, _):
     (desk.folder / "clips").mkdir()
-    desk.type("ffmpeg -v error -f lavfi -i testsrc2=duration=0.2 clip.mp4; cp clip.mp4 clips")
+    film, _ = desk.start("ffmpeg -f lavfi -i testsrc2=duration=0.2 clip.mp4; cp clip.mp4 clips")
+    assert film.wait(60) == 0
 
 
 @before("--capability shrink")
