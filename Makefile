@@ -1,7 +1,7 @@
 # Everything a person or CI does with Econode; `make` lists it. Needs Python 3.11 to 3.14 with venv.
 .SUFFIXES:
 .NOTPARALLEL:
-.PHONY: help setup setup-dev setup-market setup-mcp setup-a2a setup-otel setup-dask setup-scripts setup-native example examples-test guest test test-full lint types api-test browser-test check devnet jobs soak chaos bench sim-nightly market-nightly fuzz fuzz-nightly lock debian-test image-test install-test clean alerts-check deploy-check
+.PHONY: help setup setup-dev setup-market setup-mcp setup-a2a setup-otel setup-dask setup-scripts setup-native setup-meaning example examples-test guest test test-full lint types api-test browser-test check devnet jobs soak chaos bench sim-nightly market-nightly fuzz fuzz-nightly lock debian-test image-test install-test clean alerts-check deploy-check
 
 BIN = .venv/bin
 ARGS =
@@ -12,7 +12,7 @@ WORKERS = 3
 PYTEST = $(BIN)/python -m pytest -n $(WORKERS) --dist loadfile
 
 # The extras that .venv has: `make setup` lifts them with the rest, and puts them into a new .venv.
-EXTRAS := $(wildcard $(patsubst %,.venv/%.stamp,market mcp a2a otel dask scripts native))
+EXTRAS := $(wildcard $(patsubst %,.venv/%.stamp,market mcp a2a otel dask scripts native meaning))
 
 # What was made by a Python that has gone, or in another folder, is made anew.
 ifneq ($(wildcard .venv/run.stamp),)
@@ -27,7 +27,7 @@ help: ## List these targets
 setup: .venv/project.stamp $(EXTRAS) ## Make .venv with the locked dependencies and the command econode
 	@:
 
-setup-dev: .venv/project.stamp .venv/dev.stamp .venv/mcp.stamp .venv/a2a.stamp .venv/otel.stamp .venv/dask.stamp .venv/scripts.stamp .venv/native.stamp ## The same, with the tools for tests and checks
+setup-dev: .venv/project.stamp .venv/dev.stamp .venv/mcp.stamp .venv/a2a.stamp .venv/otel.stamp .venv/dask.stamp .venv/scripts.stamp .venv/native.stamp .venv/meaning.stamp ## The same, with the tools for tests and checks
 	@:
 
 setup-market: .venv/project.stamp .venv/market.stamp ## The same as setup, with the solver CP-SAT for auctions of bundles
@@ -49,6 +49,9 @@ setup-scripts: .venv/project.stamp .venv/scripts.stamp ## The same as setup, wit
 	@:
 
 setup-native: .venv/project.stamp .venv/native.stamp ## The same as setup, with what sends and runs functions with their libraries
+	@:
+
+setup-meaning: .venv/project.stamp .venv/meaning.stamp ## The same as setup, with what searches notes by meaning
 	@:
 
 # Each stamp is written last: an interrupted step leaves none and is done anew.
@@ -89,8 +92,16 @@ setup-native: .venv/project.stamp .venv/native.stamp ## The same as setup, with 
 	@sh requirements/install.sh native
 	@touch $@
 
+.venv/meaning.stamp: .venv/run.stamp requirements/requirements-meaning.lock
+	@sh requirements/install.sh meaning
+	@touch $@
+
 .venv/functions.stamp: .venv/native.stamp requirements/requirements-functions.lock
 	@sh requirements/install.sh functions
+	@touch $@
+
+.venv/agents.stamp: .venv/run.stamp requirements/requirements-agents.lock
+	@sh requirements/install.sh agents
 	@touch $@
 
 .venv/examples.stamp: .venv/scripts.stamp requirements/requirements-examples.lock
@@ -114,11 +125,11 @@ test: setup-dev ## Run the quick tests; ARGS="-k word" chooses
 
 .PHONY: test-networks
 test-networks: WORKERS = 2
-test-networks: setup-dev .venv/browser.stamp .venv/functions.stamp ## Run the tests of real and simulated networks, the dashboard and the benchmarks
+test-networks: setup-dev .venv/browser.stamp .venv/functions.stamp .venv/agents.stamp ## Run the tests of real and simulated networks, the dashboard and the benchmarks
 	@$(PYTEST) -m "not full and networks" $(ARGS)
 
 test-full: WORKERS = 2
-test-full: setup-dev .venv/functions.stamp ## Run the tests, the long ones too
+test-full: setup-dev .venv/functions.stamp .venv/agents.stamp ## Run the tests, the long ones too
 	@$(PYTEST) $(ARGS)
 
 .PHONY: generate
@@ -138,7 +149,7 @@ browser-test: setup-dev .venv/browser.stamp ## Test the dashboard in a headless 
 api-test: setup-dev ## Ask the local API more than 2,000 made-up requests; ECONODE_API_CASES sets how many
 	@$(BIN)/python -m pytest -s tests/api/test_contract.py $(ARGS)
 
-types: setup-dev ## Check types
+types: setup-dev .venv/agents.stamp ## Check types
 	@$(BIN)/mypy
 
 check: test lint types ## Tests, style and types
@@ -154,7 +165,7 @@ example: .venv/examples.stamp ## Run a program of docs/examples on a network of 
 examples-test: setup-dev .venv/examples.stamp ## Test the README's examples, with scikit-learn and Optuna
 	@$(BIN)/python -m pytest tests/system/test_examples.py $(ARGS)
 
-jobs: setup .venv/functions.stamp ## Run real jobs on real nodes with defaults alone; ARGS="batch --full"
+jobs: setup .venv/functions.stamp .venv/agents.stamp ## Run real jobs on real nodes with defaults alone; ARGS="batch --full"
 	@$(BIN)/econode bench jobs $(ARGS)
 
 soak: setup ## Let real nodes live through an hour of everything; ARGS="--minutes 120"

@@ -46,6 +46,8 @@ nav:
   - How-to guides:
       - Buy and sell work:
           - functions.md
+          - models.md
+          - calls.md
           - packs.md
           - needs.md
           - tolerance.md
@@ -61,6 +63,10 @@ nav:
           - actors.md
           - application-data.md
           - local-api.md
+          - memory.md
+          - documents.md
+          - agents-memory.md
+          - memory-search.md
           - integrations.md
       - Run a node:
           - operations.md

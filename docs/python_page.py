@@ -6,7 +6,7 @@ type that their signatures mention.
 
 import ast
 import copy
-import importlib
+import importlib.util
 import re
 import textwrap
 from collections.abc import Iterator
@@ -44,6 +44,7 @@ SECTIONS = {
     "Running your own functions": ["econode.Executor", "econode.Unchecked"],
     "Offering functions": ["econode.capability", "econode.offering.Capability", "econode.progress"],
     "Actors": ["econode.Actor", "econode.actor.ActorRef", "econode.actor.ActorMethod"],
+    "LangGraph": ["econode.langgraph.EconodeStore", "econode.langgraph.NoteItem"],
     "Proofs": ["econode.check_proof"],
     "Text files": ["econode.plain_text.decode", "econode.plain_text.NotText"],
     "Exceptions": [
@@ -60,7 +61,11 @@ SECTIONS = {
         "econode.LeaseLost",
     ],
 }
+NOT_IMPORTED = {"econode.langgraph": "EconodeStore"}
+"""Modules that need a package which may be absent, each with the class that users construct."""
 INTERNAL = {
+    "EconodeStore": {"batch", "abatch"},
+    "NoteItem": {"dict"},
     "Connection": {"asker", "copy"},
     "Lease": {"pause_s", "take", "renew", "conclude", "release"},
 }
@@ -82,12 +87,14 @@ class Entry:
 
     @property
     def function(self) -> Function | None:
-        """The function itself, or an exception's constructor; users construct no other class."""
+        """The function itself, or the constructor of a class that users construct."""
         if isinstance(self.definition, Function):
             return self.definition
         if isinstance(self.definition, ast.ClassDef):
-            kind = getattr(importlib.import_module(self.module), self.definition.name)
             found = (x for x in self.definition.body if getattr(x, "name", "") == "__init__")
+            if self.module in NOT_IMPORTED:
+                return next(found) if self.title == NOT_IMPORTED[self.module] else None
+            kind = getattr(importlib.import_module(self.module), self.definition.name)
             return next(found, None) if issubclass(kind, Exception) else None
         return None
 
@@ -116,7 +123,7 @@ class Entry:
 
 @cache
 def _parse(module: str) -> ast.Module:
-    return ast.parse(Path(importlib.import_module(module).__file__).read_bytes())
+    return ast.parse(Path(importlib.util.find_spec(module).origin).read_bytes())
 
 
 def find(module: str, name: str) -> Entry | None:
@@ -203,7 +210,8 @@ def _make_anchor(title: str) -> str:
 
 def _render_signature(entry: Entry) -> str:
     """Return a function's signature, with the values of the constants that are its defaults."""
-    function, values = entry.function, vars(importlib.import_module(entry.module))
+    function = entry.function
+    values = {} if entry.module in NOT_IMPORTED else vars(importlib.import_module(entry.module))
     returns = ast.unparse(function.returns).strip("'")
     if any(ast.unparse(each) == "property" for each in function.decorator_list):
         return f"{function.name}: {returns}"

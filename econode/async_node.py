@@ -6,18 +6,21 @@ from contextlib import AbstractAsyncContextManager, aclosing
 from functools import partial
 from typing import Any, Literal, Unpack, cast
 
-from econode import asking, counter, election, graphs, responses, work
+from econode import asking, calls, counter, election, graphs, responses, work
 from econode.actor import ActorRef
 from econode.actor_calls import CALL_S, refer
 from econode.asking import Explained, Wishes
 from econode.barrier import Barrier
 from econode.caller import Caller
+from econode.calls import CallResult
 from econode.cell import PATH as CELL
 from econode.cell import Cell, Patience, split_owner
 from econode.counter import Count
+from econode.documents import AsyncDocument
 from econode.election import Leader
 from econode.graphs import GraphResult, Job
 from econode.lease import LEASE_S, Lease, hold
+from econode.memory import AsyncMemory
 from econode.once import Once, do_once
 from econode.packing import AHEAD as AHEAD
 from econode.script import ScriptResult, pack, unpack
@@ -143,6 +146,56 @@ class AsyncNode:
         total = len(inputs) if isinstance(inputs, Sized) else None
         run = partial(work.work_off, self._caller, capability, ahead=ahead, total=total)
         return trace_each(f"map {capability}", inputs, lambda read: run(read, terms, accept))
+
+    async def call(self, capability: str, data: Input, *, key: str | None = None) -> CallResult:
+        """Call a capability straight at a seller, in milliseconds, and wait for its result.
+
+        The node chooses the seller, and pays from a prepaid tab. Unlike `run`,
+        nobody checks the result.
+
+        Args:
+            capability: The work to be done: a name such as `"word-count"`, `NAME@VERSION`, or a
+                capability's id.
+            data: The input: bytes, a string (sent as UTF-8) or the `pathlib.Path` of a file. At
+                most 64 MiB.
+            key: Idempotency key. A repeat soon after gets the same result for free, unless the node
+                has restarted. Default: a new key for each call.
+
+        Returns:
+            The result's bytes, with the price and the seller as attributes.
+
+        Raises:
+            InputRejected: The capability rejected the input. That costs nothing.
+        """
+        return await calls.call(self._caller, capability, data, key)
+
+    def call_stream(self, capability: str, data: Input) -> AsyncGenerator[bytes, None]:
+        """Call a capability as `call` does, and yield its result in pieces as they are made.
+
+        Closing the generator stops the seller's work. The call is paid once it has given output.
+
+        Args:
+            capability: The work to be done: a name such as `"word-count"`, `NAME@VERSION`, or a
+                capability's id.
+            data: The input: bytes, a string (sent as UTF-8) or the `pathlib.Path` of a file. At
+                most 64 MiB.
+
+        Yields:
+            Pieces of the result, which need not be those that the seller's program made.
+
+        Raises:
+            InputRejected: The capability rejected the input. That costs nothing.
+            NoAnswer: The seller failed in the middle of its output. That costs nothing, too.
+        """
+        return calls.stream(self._caller, capability, data)
+
+    async def tabs(self) -> responses.Tabs:
+        """List the tabs from which calls are paid, as buyer and as seller.
+
+        Returns:
+            The `tabs` with their cover and signed totals, and the known `sellers`.
+        """
+        return cast(responses.Tabs, await self._caller.ask_json("GET", "/v1/tabs"))
 
     async def run_script(
         self,
@@ -927,5 +980,29 @@ class AsyncNode:
         """
         answer: Document = await self._caller.ask_json(method, path, params, body=body, key=key)
         return answer
+
+    def memory(self, space: str = "private") -> AsyncMemory:
+        """Address a space of notes, which several owners may share. See docs/memory.md.
+
+        Args:
+            space: Its name on this node, or its address `KEEPER/NAME`. Default: `"private"`, which
+                never leaves the node.
+
+        Returns:
+            The space's client. No request is sent yet.
+        """
+        return AsyncMemory(self._caller, space)
+
+    def document(self, name: str, space: str = "private") -> AsyncDocument:
+        """Address a shared document of counters, sets, maps and texts. See docs/documents.md.
+
+        Args:
+            name: The document's name.
+            space: As for `memory`. Default: `"private"`.
+
+        Returns:
+            The document's client. No request is sent yet.
+        """
+        return AsyncDocument(self._caller, name, space)
 
     from econode.files import files

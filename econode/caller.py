@@ -77,8 +77,9 @@ class Caller:
         *,
         content: bytes | Upload = b"",
         key: str | None = None,
+        answer_s: float | None = None,
     ) -> Answer:
-        """Send a request, with retries, and return the response.
+        """Send a request, with retries, and return the response. `answer_s` is the read timeout.
 
         Raises Refused, NotRunning or NoAnswer.
         """
@@ -89,7 +90,7 @@ class Caller:
         lost: NoAnswer | None = None
         while True:
             try:
-                request = await self._make(method, path, params, headers, content)
+                request = await self._make(method, path, params, headers, content, answer_s)
                 answer = await self._transport.ask(request)
                 if answer.status < 400:
                     return answer
@@ -115,9 +116,18 @@ class Caller:
             content = json.dumps(body).encode()
         return json.loads((await self.send(method, path, params, content=content, key=key)).content)
 
-    async def download(self, path: str, params: Mapping[str, Any]) -> AsyncGenerator[bytes, None]:
-        """Yield a response's body in pieces. Raises Refused, NotRunning or NoAnswer."""
-        request = await self._make("GET", path, params, {}, b"")
+    async def download(
+        self,
+        path: str,
+        params: Mapping[str, Any],
+        *,
+        content: bytes | None = None,
+        answer_s: float | None = None,
+    ) -> AsyncGenerator[bytes, None]:
+        """Yield the body of the response to a GET, or to a POST of `content`, in pieces. Raises
+        Refused, NotRunning or NoAnswer."""
+        method = "GET" if content is None else "POST"
+        request = await self._make(method, path, params, {}, content or b"", answer_s)
         async with aclosing(self._transport.stream(request)) as pieces:
             async for piece in pieces:
                 if isinstance(piece, Answer):
@@ -193,12 +203,13 @@ class Caller:
         params: Mapping[str, Any] | None,
         headers: Mapping[str, str],
         content: bytes | Upload,
+        answer_s: float | None = None,
     ) -> Request:
         if self._address is None:
             self._address = await self._look()
         authorised = {**headers, "authorization": f"Bearer {self._address.token}"}
         given = {"committee": self.committee, **(params or {})}
-        return Request(method, self._address.url + path, authorised, given, content)
+        return Request(method, self._address.url + path, authorised, given, content, answer_s)
 
     async def _look(self) -> Address:
         """Find the node's address and check the identity of the server there, so that the API token

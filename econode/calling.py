@@ -10,15 +10,22 @@ import errno
 import inspect
 import os
 import re
-from collections.abc import Callable, Iterator
+import threading
+import time
+from collections.abc import Callable, Generator, Iterator
+from contextlib import closing
 from functools import partial
 from typing import Any
+
+from econode.runs import get_control
 
 DETAIL_CHARS_MAX = 1_000
 MESSAGE_CHARS_MAX = 500
 CODE_CHARS_MAX = 64
 CAUSES_MAX = 32
 """The most exceptions that are examined in one exception chain or group."""
+GATHER_S = 0.005
+"""The longest that a yielded piece waits for further ones."""
 REJECTING_STATUSES = (400, 413, 415, 422)
 _SHELL_CODES = frozenset((126, 127, *range(129, 160)))
 """A shell's exit codes for a program that could not start or was killed by a signal."""
@@ -142,6 +149,53 @@ def _convert(function: Callable[..., Any], is_text: bool, data: bytes) -> bytes:
             detail = "the input is not UTF-8 text"
             raise RunFailed("crashed", detail, rejection="UnicodeDecodeError") from None
     output = function(given)
+    if not isinstance(output, Generator):
+        return _encode(output)
+    pieces = _Pieces(get_control().emit)
+    try:
+        with closing(output):
+            for piece in map(_encode, output):
+                pieces.add(piece)
+    finally:
+        pieces.flush()
+    return bytes(pieces.whole)
+
+
+class _Pieces:
+    """Passes on what a function yields. Pieces that follow one another closely go together: each
+    costs the nodes on its way far more than it costs the function."""
+
+    def __init__(self, emit: Callable[[bytes], object]) -> None:
+        self.whole, self._emit = bytearray(), emit
+        self._sent, self._sent_s = 0, float("-inf")
+        self._lock = threading.RLock()
+        self._timer: threading.Timer | None = None
+
+    def add(self, piece: bytes) -> None:
+        with self._lock:
+            self.whole += piece
+            if time.monotonic() - self._sent_s > GATHER_S:
+                self.flush()
+            elif self._timer is None:
+                self._timer = threading.Timer(GATHER_S, self.flush)
+                try:
+                    self._timer.start()
+                except RuntimeError:  # no thread is allowed
+                    self.flush()
+
+    def flush(self) -> None:
+        """Pass on the pieces that wait."""
+        with self._lock:
+            if self._timer is not None:
+                self._timer.cancel()
+            rest, self._timer = bytes(self.whole[self._sent :]), None
+            if rest:
+                self._sent = len(self.whole)
+                self._emit(rest)
+                self._sent_s = time.monotonic()
+
+
+def _encode(output: object) -> bytes:
     if isinstance(output, str):
         return output.encode()
     if isinstance(output, bytes | bytearray | memoryview):

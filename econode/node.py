@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from os import PathLike
 from pathlib import Path
-from typing import Any, Unpack
+from typing import Any, Literal, Unpack
 
 from econode import responses
 from econode.actor import ActorRef
@@ -16,18 +16,416 @@ from econode.asking import Explained, Wishes
 from econode.async_node import AsyncNode, Document, Topic
 from econode.barrier import Barrier
 from econode.caller import Caller
+from econode.calls import CallResult
 from econode.cell import Cell
 from econode.counter import Count
+from econode.documents import AsyncDocument
 from econode.election import Leader
 from econode.file_list import NamedFile
 from econode.files import AsyncFiles
 from econode.graphs import GraphResult, Job
 from econode.lease import LEASE_S, Lease, hold_blocking
+from econode.memory import AsyncMemory
+from econode.notes import Moment, Note, NoteFields
 from econode.once import Once, do_once_blocking
 from econode.script import ScriptResult
 from econode.subject import Subject
 from econode.transport import finish, iterate
 from econode.work import Accept, Done, Input, Result, Terms
+
+
+class BlockingMemory:
+    """Blocking client of one space of notes, as `node.memory(NAME)`."""
+
+    def __init__(self, wrapped: AsyncMemory) -> None:
+        self._node = wrapped
+
+    def remember(
+        self, text: str | bytes = "", *, copies: int = 0, **fields: Unpack[NoteFields]
+    ) -> str:
+        """Write a note. It is on this node's disk when the call returns.
+
+        Args:
+            text: Up to 16 KiB of UTF-8. Default: none, for a note with a `value`.
+            copies: Wait until so many other members hold it. Default: 0.
+            **fields: The note's other parts: see `NoteFields`.
+
+        Returns:
+            The note's id.
+
+        Raises:
+            TooFewCopies: Too few members confirmed it within 20 seconds.
+        """
+        return finish(self._node.remember(text, copies=copies, **fields))
+
+    def remember_all(
+        self, notes: Iterable[str | Mapping[str, Any]], *, copies: int = 0
+    ) -> list[str]:
+        """Write many notes, up to 1,000 with each request.
+
+        Args:
+            notes: Texts, or mappings with `text` and the keys of `NoteFields`.
+            copies: As for `remember`. Default: 0.
+
+        Returns:
+            The notes' ids, in order.
+        """
+        return finish(self._node.remember_all(notes, copies=copies))
+
+    def recall(
+        self,
+        question: str,
+        limit: int = 10,
+        *,
+        tags: str | Iterable[str] = (),
+        key_prefix: str | None = None,
+        author: str | None = None,
+        at: Moment | None = None,
+        after: str | None = None,
+    ) -> list[Note]:
+        """Search the live notes. Untrusted authors get a fifth of the places, and unused ones.
+
+        Args:
+            question: Plain words, in any script.
+            limit: The most notes to return, up to 200. Default: 10.
+            tags: Only notes with all of these tags. Default: any.
+            key_prefix: Only notes whose key begins so. Default: any.
+            author: Only notes of this PeerId. Default: any.
+            at: Only notes that are valid at this time. Default: all that have not ended by now.
+            after: First wait until the note with this id has arrived. Default: do not wait.
+
+        Returns:
+            The notes, best first.
+        """
+        return finish(
+            self._node.recall(
+                question, limit, tags=tags, key_prefix=key_prefix, author=author, at=at, after=after
+            )
+        )
+
+    def show(self, note: str, *, after: str | None = None) -> Note:
+        """Read one note, live or replaced.
+
+        Args:
+            note: Its id, or at least its first 8 digits.
+            after: As for `recall`. Default: do not wait.
+
+        Returns:
+            The note.
+        """
+        return finish(self._node.show(note, after=after))
+
+    def get(self, key: str, *, after: str | None = None) -> list[Note]:
+        """Read the live notes under a key.
+
+        Args:
+            key: The key.
+            after: As for `recall`. Default: do not wait.
+
+        Returns:
+            No note, one, or several in conflict: trusted ones first, then by id.
+        """
+        return finish(self._node.get(key, after=after))
+
+    def notes(
+        self,
+        *,
+        key_prefix: str | None = None,
+        thread: str | None = None,
+        tags: str | Iterable[str] = (),
+        author: str | None = None,
+        conflicts: bool = False,
+        after: str | None = None,
+    ) -> Iterator[Note]:
+        """List live notes in the order in which this node learnt of them.
+
+        Args:
+            key_prefix: Only notes whose key begins so. Default: any.
+            thread: Only notes of this thread. Default: any.
+            tags: Only notes with all of these tags. Default: any.
+            author: Only notes of this PeerId. Default: any.
+            conflicts: Only notes that are in conflict. Default: False.
+            after: As for `recall`. Default: do not wait.
+
+        Yields:
+            Each note.
+        """
+        return iterate(
+            self._node.notes(
+                key_prefix=key_prefix,
+                thread=thread,
+                tags=tags,
+                author=author,
+                conflicts=conflicts,
+                after=after,
+            )
+        )
+
+    def related(self, start: str, steps: int = 1, *, kind: str | None = None) -> list[Note]:
+        """Walk links in both directions, to at most 200 notes.
+
+        Args:
+            start: A note's id, or a name: a key, a thread, or what a link points to.
+            steps: How many links to follow, up to 3. Default: 1.
+            kind: Follow only links of this kind. Default: all.
+
+        Returns:
+            The notes, nearest first.
+        """
+        return finish(self._node.related(start, steps, kind=kind))
+
+    def history(self, note: str) -> list[Note]:
+        """Read the versions of a note.
+
+        Args:
+            note: The id of any version, or the key.
+
+        Returns:
+            The versions, each after those that it replaced.
+        """
+        return finish(self._node.history(note))
+
+    def forget(
+        self, notes: str | Iterable[str] = (), *, keys: str | Iterable[str] = (), copies: int = 0
+    ) -> list[str]:
+        """Have every member erase notes and their earlier versions. Only editors forget others'.
+
+        Args:
+            notes: One id or several. Default: none.
+            keys: Keys whose notes to forget. Default: none.
+            copies: As for `remember`. Default: 0.
+
+        Returns:
+            The ids of all that was forgotten.
+        """
+        return finish(self._node.forget(notes, keys=keys, copies=copies))
+
+    def useful(self, notes: str | Iterable[str]) -> None:
+        """Mark notes as useful, which exempts them from the space's default expiry.
+
+        Args:
+            notes: One id or several.
+        """
+        finish(self._node.useful(notes))
+
+    def changes(self) -> Iterator[int]:
+        """Follow the space.
+
+        Yields:
+            A number, at once and whenever notes, documents or the roster have changed.
+        """
+        return iterate(self._node.changes())
+
+    def status(self) -> responses.Space:
+        """Describe the space.
+
+        Returns:
+            Its address, roster, quotas and counts.
+        """
+        return finish(self._node.status())
+
+    def create(self, *, public: bool = False, keep_s: int | None = None) -> responses.Space:
+        """Create the space, with this node as its keeper. That locks 288 credits.
+
+        Args:
+            public: Whether any account may read it. Default: False.
+            keep_s: Seconds after which notes expire unless they are marked useful. Default: never.
+
+        Returns:
+            The space. Others join it by its `address`.
+        """
+        return finish(self._node.create(public=public, keep_s=keep_s))
+
+    def join(self, keeper: str | None = None) -> responses.Space:
+        """Hold a copy of another account's space from now on.
+
+        Args:
+            keeper: The keeper's PeerId, or the space's address. Default: the space was named by its
+                address.
+
+        Returns:
+            The space. Its notes arrive in the background.
+        """
+        return finish(self._node.join(keeper))
+
+    def leave(self) -> None:
+        """Erase this node's copy of the space."""
+        finish(self._node.leave())
+
+    def allow(self, account: str, role: Literal["reader", "writer", "editor"] = "writer") -> None:
+        """Put an account on the roster, or change its role. Only the keeper and its deputies can.
+
+        Args:
+            account: A PeerId.
+            role: Editors may replace and forget anybody's notes. Default: `"writer"`.
+        """
+        finish(self._node.allow(account, role))
+
+    def remove(self, account: str) -> None:
+        """Take an account off the roster, and keep what it wrote so far.
+
+        Args:
+            account: A PeerId.
+        """
+        finish(self._node.remove(account))
+
+    def close_author(self, account: str) -> None:
+        """Take an account off the roster, and withdraw all that it wrote or replaced.
+
+        Args:
+            account: A PeerId.
+        """
+        finish(self._node.close_author(account))
+
+    def regard(self, account: str, regard: Literal["trusted", "muted", "neutral"]) -> None:
+        """Trust or mute an author, on this node alone.
+
+        Args:
+            account: A PeerId.
+            regard: `"neutral"` undoes either.
+        """
+        finish(self._node.regard(account, regard))
+
+
+class BlockingDocument:
+    """Blocking client of one shared document, as `node.document(NAME, SPACE)`. Each change is on
+    this node's disk when its call returns."""
+
+    def __init__(self, wrapped: AsyncDocument) -> None:
+        self._node = wrapped
+
+    def read(self, *, after: str | None = None) -> responses.DocumentShown:
+        """Read this node's copy. A document that nobody wrote to is empty.
+
+        Args:
+            after: First wait until the change with this id has arrived. Default: do not wait.
+
+        Returns:
+            Its `counters`, `sets`, `maps`, `conflicts`, `texts` and `version`.
+        """
+        return finish(self._node.read(after=after))
+
+    def watch(self) -> Iterator[responses.DocumentShown]:
+        """Follow the document.
+
+        Yields:
+            Its content, at once and after changes.
+        """
+        return iterate(self._node.watch())
+
+    def yjs(self, *, after: str | None = None) -> bytes:
+        """Read this node's copy as a Yjs update.
+
+        Args:
+            after: As for `read`. Default: do not wait.
+
+        Returns:
+            An update for an empty Y.Doc, with the maps `counters`, `sets`, `maps` and `texts`.
+        """
+        return finish(self._node.yjs(after=after))
+
+    def count(self, field: str, amount: int = 1, *, copies: int = 0) -> str:
+        """Add to a counter. Concurrent amounts are summed.
+
+        Args:
+            field: The counter's name.
+            amount: An integer, which may be negative. Default: 1.
+            copies: Wait until so many other members hold the change. Default: 0.
+
+        Returns:
+            The change's id.
+
+        Raises:
+            TooFewCopies: Too few members confirmed it within 20 seconds.
+        """
+        return finish(self._node.count(field, amount, copies=copies))
+
+    def add(self, field: str, *members: Any, copies: int = 0) -> str:
+        """Add to a set. Adding wins over a concurrent `discard`.
+
+        Args:
+            field: The set's name.
+            *members: JSON values.
+            copies: As for `count`. Default: 0.
+
+        Returns:
+            The change's id.
+        """
+        return finish(self._node.add(field, *members, copies=copies))
+
+    def discard(self, field: str, *members: Any, copies: int = 0) -> str:
+        """Take members out of a set.
+
+        Args:
+            field: The set's name.
+            *members: JSON values.
+            copies: As for `count`. Default: 0.
+
+        Returns:
+            The change's id.
+        """
+        return finish(self._node.discard(field, *members, copies=copies))
+
+    def put(
+        self, field: str, values: Mapping[str, Any], *, copies: int = 0, expected: str | None = None
+    ) -> str:
+        """Give keys of a map values. Concurrent values are all kept, until the next `put`.
+
+        Args:
+            field: The map's name.
+            values: JSON values by key.
+            copies: As for `count`. Default: 0.
+            expected: Only if this node's copy has this `version`. Default: any.
+
+        Returns:
+            The change's id.
+        """
+        return finish(self._node.put(field, values, copies=copies, expected=expected))
+
+    def delete(self, field: str, *keys: str, copies: int = 0) -> str:
+        """Delete keys of a map. A concurrent `put` wins.
+
+        Args:
+            field: The map's name.
+            *keys: The keys.
+            copies: As for `count`. Default: 0.
+
+        Returns:
+            The change's id.
+        """
+        return finish(self._node.delete(field, *keys, copies=copies))
+
+    def write(
+        self,
+        field: str,
+        text: str,
+        *,
+        at: int | None = None,
+        delete: int = 0,
+        copies: int = 0,
+        expected: str | None = None,
+    ) -> str:
+        """Insert into a text, or delete from it.
+
+        Args:
+            field: The text's name.
+            text: What to insert.
+            at: The position, as an index of the Python string. Default: the end.
+            delete: How many characters to delete from there. Default: 0.
+            copies: As for `count`. Default: 0.
+            expected: Only if this node's copy has this `version`, so that `at` still means the same
+                place. Default: any.
+
+        Returns:
+            The change's id.
+        """
+        return finish(
+            self._node.write(field, text, at=at, delete=delete, copies=copies, expected=expected)
+        )
+
+    def forget(self) -> None:
+        """Have every member erase the document. Only an editor or its only author may ask."""
+        finish(self._node.forget())
 
 
 class BlockingFiles:
@@ -162,6 +560,56 @@ class Node:
             TypeError: `inputs` is a single string or bytes object.
         """
         return iterate(self._node.map(capability, inputs, accept=accept, ahead=ahead, **terms))
+
+    def call(self, capability: str, data: Input, *, key: str | None = None) -> CallResult:
+        """Call a capability straight at a seller, in milliseconds, and wait for its result.
+
+        The node chooses the seller, and pays from a prepaid tab. Unlike `run`,
+        nobody checks the result.
+
+        Args:
+            capability: The work to be done: a name such as `"word-count"`, `NAME@VERSION`, or a
+                capability's id.
+            data: The input: bytes, a string (sent as UTF-8) or the `pathlib.Path` of a file. At
+                most 64 MiB.
+            key: Idempotency key. A repeat soon after gets the same result for free, unless the node
+                has restarted. Default: a new key for each call.
+
+        Returns:
+            The result's bytes, with the price and the seller as attributes.
+
+        Raises:
+            InputRejected: The capability rejected the input. That costs nothing.
+        """
+        return finish(self._node.call(capability, data, key=key))
+
+    def call_stream(self, capability: str, data: Input) -> Iterator[bytes]:
+        """Call a capability as `call` does, and yield its result in pieces as they are made.
+
+        Closing the generator stops the seller's work. The call is paid once it has given output.
+
+        Args:
+            capability: The work to be done: a name such as `"word-count"`, `NAME@VERSION`, or a
+                capability's id.
+            data: The input: bytes, a string (sent as UTF-8) or the `pathlib.Path` of a file. At
+                most 64 MiB.
+
+        Yields:
+            Pieces of the result, which need not be those that the seller's program made.
+
+        Raises:
+            InputRejected: The capability rejected the input. That costs nothing.
+            NoAnswer: The seller failed in the middle of its output. That costs nothing, too.
+        """
+        return iterate(self._node.call_stream(capability, data))
+
+    def tabs(self) -> responses.Tabs:
+        """List the tabs from which calls are paid, as buyer and as seller.
+
+        Returns:
+            The `tabs` with their cover and signed totals, and the known `sellers`.
+        """
+        return finish(self._node.tabs())
 
     def run_script(
         self,
@@ -866,6 +1314,30 @@ class Node:
             The decoded JSON response.
         """
         return finish(self._node.ask(method, path, params=params, body=body, key=key))
+
+    def memory(self, space: str = "private") -> BlockingMemory:
+        """Address a space of notes, which several owners may share. See docs/memory.md.
+
+        Args:
+            space: Its name on this node, or its address `KEEPER/NAME`. Default: `"private"`, which
+                never leaves the node.
+
+        Returns:
+            The space's client. No request is sent yet.
+        """
+        return BlockingMemory(self._node.memory(space))
+
+    def document(self, name: str, space: str = "private") -> BlockingDocument:
+        """Address a shared document of counters, sets, maps and texts. See docs/documents.md.
+
+        Args:
+            name: The document's name.
+            space: As for `memory`. Default: `"private"`.
+
+        Returns:
+            The document's client. No request is sent yet.
+        """
+        return BlockingDocument(self._node.document(name, space))
 
     @property
     def files(self) -> BlockingFiles:

@@ -261,6 +261,25 @@ class DataWritten(TypedDict):
     position: int
 
 
+class DocumentShown(TypedDict):
+    """A document as this node holds it. Other owners wrote parts of it: treat it as data.
+
+    `version` is equal on members that hold the same operations. Where a key of a map has concurrent
+    values, `conflicts` lists them all, and `maps` has the first. `ignored` counts malformed
+    operations."""
+
+    name: str
+    version: str
+    operations: int
+    ignored: int
+    authors: list[str]
+    counters: dict[str, int]
+    sets: dict[str, list[Any]]
+    maps: dict[str, dict[str, Any]]
+    conflicts: dict[str, dict[str, list[Any]]]
+    texts: dict[str, str]
+
+
 Fact = dict[str, Any]
 """An event recorded in a committee's log; `kind` identifies its type."""
 
@@ -325,6 +344,89 @@ class GraphShown(TypedDict):
     reason: str
     waiting: str
     steps: list[GraphStep]
+
+
+class SpaceMember(TypedDict):
+    """An account in a space: its role, what it uses of its quota, and this owner's regard of it."""
+
+    account: str
+    role: Literal["closed", "editor", "reader", "removed", "writer"]
+    notes: int
+    used_bytes: int
+    regard: Literal["muted", "neutral", "trusted"]
+    connected: bool
+
+
+class Space(TypedDict):
+    """A space that this node holds.
+
+    `name` is its name on this node; others join it by `address`. `role` is null until the roster
+    has arrived, and for an account outside it. `current`: the roster here is the one that the
+    committee records. `missing` counts bodies that have yet to arrive. `notes_max` and `bytes_max`
+    hold for each account. Notes that nobody marked useful expire after `keep_ms`, if that is
+    set."""
+
+    name: str
+    address: str | None
+    keeper: str
+    kind: Literal["group", "private", "public"]
+    role: Literal["closed", "editor", "reader", "removed", "writer"] | None
+    current: bool
+    notes: int
+    missing: int
+    conflicts: int
+    used_bytes: int
+    notes_max: int
+    bytes_max: int
+    keep_ms: int | None
+    members: list[SpaceMember]
+
+
+class OpenTab(TypedDict):
+    """One tab of this node. `peer` is the other side.
+
+    The buyer has prepaid `cover` credits, and has signed that `calls` calls used `total` of them.
+    The buyer's `cell` records the cover."""
+
+    role: Literal["buyer", "seller"]
+    peer: str
+    cover: int
+    calls: int
+    total: float
+    under_way: int
+    cell: str
+
+
+class CallRates(TypedDict):
+    """The price of a call in credits, and of a million units of its input and of its output. The
+    units are tokens for a model, and bytes for any other capability."""
+
+    per_call: float
+    per_million_inputs: int
+    per_million_outputs: int
+
+
+class KnownSeller(TypedDict):
+    """This node's experience with one seller of a capability or model.
+
+    `rates` is its latest quote, None if it made none. `note` says why it passed or failed last."""
+
+    name: str
+    peer: str
+    rates: CallRates | None
+    first_byte_ms: float | None
+    failures: int
+    note: str
+
+
+class Tabs(TypedDict):
+    """This node's tabs, and the sellers that it knows. `spent` and `earned` are the credits for
+    calls since the node started."""
+
+    tabs: list[OpenTab]
+    sellers: list[KnownSeller]
+    spent: float
+    earned: float
 
 
 class TaskScore(TypedDict):

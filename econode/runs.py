@@ -46,6 +46,8 @@ class Control:
         self.report: Callable[[int], None] = partial(setattr, self, "_progress_ppm")
         """`read_progress` and `report` get and set the progress, in millionths. A run in another
         process replaces both."""
+        self.emit: Callable[[bytes], None] = lambda _: None
+        """Gets each piece of the result as it is made, if the program streams it."""
         self.is_cancelled = False
         self._lock = threading.RLock()
         self._stop: Callable[[], object] | None = None

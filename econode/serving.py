@@ -10,7 +10,6 @@ import difflib
 import hmac
 import importlib
 import inspect
-import json
 import secrets
 import socket
 import sys
@@ -23,6 +22,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 
+from econode import call_line
 from econode.calling import DETAIL_CHARS_MAX as DETAIL_CHARS_MAX
 from econode.calling import Run as Run
 from econode.calling import RunFailed as RunFailed
@@ -215,6 +215,10 @@ class Host:
         self._tell(ended)
         return outcome
 
+    def call(self, data: bytes, control: Control) -> bytes | RunFailed:
+        """`answer` for a call, which has no task."""
+        return self.answer(self._runs["/"], data, control.task, control)
+
     def answer_several(self, run: Run, items: Sequence[bytes], control: Control) -> list[bytes]:
         """Run the first inputs of a task that has many, and return a reply for each: `o` and the
         result, or `f` and the arguments of its `RunFailed` as JSON.
@@ -227,12 +231,9 @@ class Host:
             outcome, ended = self._run(run, data, control.task, control)
             if isinstance(outcome, bytes):
                 good.append((ended.input_bytes, ended.output_bytes, ended.seconds))
-                replies.append(b"o" + outcome)
             else:
                 self._tell(ended)
-                why = (outcome.is_passing, outcome.rejection, outcome.limit)
-                told = [outcome.reason, outcome.detail[:DETAIL_CHARS_MAX], *why]
-                replies.append(b"f" + json.dumps(told).encode())
+            replies.append(call_line.make_reply(outcome))
             size += len(replies[-1])
             if size > ITEMS_BYTES or time.monotonic() > until or control.is_cancelled:
                 break
@@ -277,6 +278,7 @@ class _Server(ThreadingHTTPServer):
 class _Handler(BaseHTTPRequestHandler):
     server: _Server
     timeout = REQUEST_SECONDS_MAX
+    disable_nagle_algorithm = True
 
     def do_POST(self) -> None:
         host = self.server.host
@@ -302,6 +304,8 @@ class _Handler(BaseHTTPRequestHandler):
         control = host.get_control(self.headers.get(TASK_HEADER, ""))
         if not host.is_node(self.headers.get("Authorization", "")):
             self._reply(401, b"only the node that holds this offer's secret may call it\n")
+        elif self.path == call_line.PATH:
+            self._serve_line()
         elif self.path != LOG_PATH or not (offset.isascii() and offset.isdigit()):
             self._reply(404, b"expected GET /log with an offset in the Econode-Log header\n")
         else:
@@ -309,6 +313,14 @@ class _Handler(BaseHTTPRequestHandler):
             start, text = control.errors.read(int(offset[:18]))
             told = {LOG_HEADER: start + len(text), PROGRESS_HEADER: control.read_progress()}
             self._reply(200, text, {name: str(value) for name, value in told.items()})
+
+    def _serve_line(self) -> None:
+        self.protocol_version = "HTTP/1.1"
+        self.send_response(101)
+        self.send_header("Connection", "Upgrade")
+        self.send_header("Upgrade", call_line.PROTOCOL)
+        self.end_headers()
+        call_line.Line(self.connection, self.server.host.call).serve(self.rfile, INPUT_BYTES_MAX)
 
     def _work(self, run: Run, length: int) -> None:
         data = self.rfile.read(length)

@@ -10,18 +10,24 @@ import time
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from ssl import SSLContext
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Generic, Protocol, TypeVar, cast
 from urllib.parse import urlsplit
 
 import httpx
 
+from econode.call_socket import INPUT_BYTES_MAX, READ_BYTES, CallSocket, make_handshake
 from econode.errors import NoAnswer, NotRunning
 
 CONNECT_S_MAX = 3.0
 ANSWER_S_MAX = 60.0
 """Default read timeout, in seconds. Event streams stay within it by a keep-alive every 15 s."""
 CONNECTIONS_MAX = 64
+IDLE_MAX = 20
+"""Idle connections that are kept, and as many idle call sockets."""
+SOCKET_PAUSE_S = 60.0
+"""For so long calls go by HTTP after a new call socket was refused or broke, as behind a proxy."""
 _STORED_BYTES_PER_S = 10e6
 """The slowest that a node is expected to seal and sync an upload."""
 
@@ -112,9 +118,8 @@ class _Pools(Generic[Http]):
         is_apart = is_stream or params.get("changed_from") is not None or params.get("lasts_ms")
         key = (os.getpid(), bool(is_apart))
         if (client := self._clients.get(key)) is None:
-            limits = httpx.Limits(
-                max_connections=None if is_apart else CONNECTIONS_MAX, max_keepalive_connections=20
-            )
+            most = None if is_apart else CONNECTIONS_MAX
+            limits = httpx.Limits(max_connections=most, max_keepalive_connections=IDLE_MAX)
             # A proxy variable must not carry the token away.
             made = self._kind(verify=self._verify, trust_env=False, limits=limits)
             client = self._clients.setdefault(key, made)
@@ -125,6 +130,63 @@ class _Pools(Generic[Http]):
         return [self._clients.pop(key) for key in list(self._clients) if key[0] == os.getpid()]
 
 
+class _Sockets:
+    """The call sockets of one transport. `connect` returns None if the socket is refused."""
+
+    def __init__(self, connect: Callable[[Request], Awaitable[CallSocket | None]]) -> None:
+        self._connect = connect
+        self._idle: dict[CallSocket, object] = {}
+        """Each with its process, address and token. Threads share it, by atomic steps alone."""
+        self._paused_until = 0.0
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return type(self), (self._connect,)
+
+    async def ask(self, request: Request) -> Answer | None:
+        """None if the request must go by HTTP. Raises httpx.TransportError."""
+        data, key = request.content, request.headers.get("idempotency-key", "\n")
+        is_short = isinstance(data, bytes) and len(data) <= INPUT_BYTES_MAX
+        if request.params.get("by") != "call" or not is_short or not key.isprintable():
+            return None
+        place = (os.getpid(), request.url, request.headers["authorization"], str(request.params))
+        used = await self._take(place)
+        if (socket := used or await self._open(request)) is None:
+            return None
+        try:
+            answer = await socket.ask(key, cast(bytes, data), request.answer_s or ANSWER_S_MAX)
+        except BaseException as error:  # hanging up stops the call
+            if used is None and isinstance(error, httpx.TransportError):
+                self._paused_until = time.monotonic() + SOCKET_PAUSE_S
+            await socket.close()
+            raise
+        self._idle[socket] = place
+        for oldest in list(self._idle)[:-IDLE_MAX]:
+            if self._idle.pop(oldest, None):
+                await oldest.close()
+        return Answer(*answer)
+
+    def forget(self) -> None:
+        """Their httpx client closes the connections."""
+        self._idle.clear()
+
+    async def _take(self, place: object) -> CallSocket | None:
+        for socket, its_place in reversed(self._idle.copy().items()):
+            if its_place == place and self._idle.pop(socket, None):
+                if not socket.has_ended():
+                    return socket
+                await socket.close()
+        return None
+
+    async def _open(self, request: Request) -> CallSocket | None:
+        if time.monotonic() < self._paused_until:
+            return None
+        headers = {"authorization": request.headers["authorization"], **make_handshake()}
+        socket = await self._connect(Request("GET", request.url, headers, request.params))
+        if socket is None:
+            self._paused_until = time.monotonic() + SOCKET_PAUSE_S
+        return socket
+
+
 class Waiting:
     """The async HTTP transport, for asyncio or trio."""
 
@@ -132,9 +194,12 @@ class Waiting:
         """Create the async HTTP transport. `verify` is the TLS context for HTTPS; for plain HTTP it
         is False, which avoids loading certificates."""
         self._pools = _Pools(httpx.AsyncClient, verify)
+        self._sockets = _Sockets(partial(_connect_waiting, self._pools))
 
     async def ask(self, request: Request) -> Answer:
         with _explain(request):
+            if called := await self._sockets.ask(request):
+                return called
             answer = await self._pools.choose(request).request(**_render(request, True))
             return Answer(answer.status_code, answer.content, answer.headers)
 
@@ -162,6 +227,7 @@ class Waiting:
         await anyio.sleep(seconds)
 
     async def close(self) -> None:
+        self._sockets.forget()
         for client in self._pools.take_all():
             await client.aclose()
 
@@ -171,9 +237,12 @@ class Blocking:
 
     def __init__(self, verify: SSLContext | bool) -> None:
         self._pools = _Pools(httpx.Client, verify)
+        self._sockets = _Sockets(partial(_connect_blocking, self._pools))
 
     async def ask(self, request: Request) -> Answer:
         with _explain(request):
+            if called := await self._sockets.ask(request):
+                return called
             answer = self._pools.choose(request).request(**_render(request))
             return Answer(answer.status_code, answer.content, answer.headers)
 
@@ -190,8 +259,36 @@ class Blocking:
         time.sleep(seconds)
 
     async def close(self) -> None:
+        self._sockets.forget()
         for client in self._pools.take_all():
             client.close()
+
+
+async def _connect_waiting(pools: _Pools[httpx.AsyncClient], request: Request) -> CallSocket | None:
+    client = pools.choose(request, True)
+    answer = await client.send(client.build_request(**_render(request)), stream=True)
+    if answer.status_code != 101:
+        await answer.aclose()
+        return None
+    stream = answer.extensions["network_stream"]
+    has_ended = partial(stream.get_extra_info, "is_readable")
+    return CallSocket(partial(stream.read, READ_BYTES), stream.write, answer.aclose, has_ended)
+
+
+async def _connect_blocking(pools: _Pools[httpx.Client], request: Request) -> CallSocket | None:
+    client = pools.choose(request, True)
+    answer = client.send(client.build_request(**_render(request)), stream=True)
+    if answer.status_code != 101:
+        answer.close()
+        return None
+    stream = answer.extensions["network_stream"]
+    steps = (partial(stream.read, READ_BYTES), stream.write, answer.close)
+    read, write, close = (partial(_do, step) for step in steps)
+    return CallSocket(read, write, close, partial(stream.get_extra_info, "is_readable"))
+
+
+async def _do(step: Callable[..., Any], *arguments: object) -> Any:
+    return step(*arguments)
 
 
 def finish(work: Awaitable[T]) -> T:

@@ -52,6 +52,13 @@ class Described:
     takes_text: bool
 
 
+@dataclass(frozen=True, slots=True)
+class _Piece:
+    """A piece of the result that a function has yielded."""
+
+    data: bytes
+
+
 class Workers:
     """A pool of processes that each load the same Python function and run tasks with it.
 
@@ -171,7 +178,10 @@ class _Worker:
                 if not self._pass_errors(control):
                     watched = [self._connection]
                 if self._connection in ready:
-                    return self._connection.recv()
+                    received = self._connection.recv()
+                    if not isinstance(received, _Piece):
+                        return received
+                    control.emit(received.data)
         except (EOFError, OSError):
             raise self._explain_end() from None
         raise fail_in_time(seconds_max)
@@ -240,6 +250,7 @@ def _work(
     rlimits.limit_process(limits)
     control = Control()
     control.report = partial(setattr, progress, "value")
+    control.emit = lambda data: connection.send(_Piece(data))
     _forget_command()
     try:
         function = load(target, folder)

@@ -5,7 +5,7 @@ deals with committees can import this module.
 """
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -54,6 +54,7 @@ from protocols.submitter import Submitter
 logger = logging.getLogger("econode.place")
 
 FLUSH_PAUSE_SECONDS = 0.01
+PARTNERS_MAX = 64
 
 
 class NodeContext:
@@ -83,6 +84,8 @@ class NodeContext:
         """Hosts of actors, which this node dials, too, and whether it hosts a group with them."""
         self.sought_peers: frozenset[bytes] = frozenset()
         """Members of committees that this node may join, which it dials for their round trips."""
+        self.partners: dict[str, tuple[bytes, ...]] = {}
+        """The accounts that each feature has this node dial: see `dial`."""
         self.follow: Callable[[bytes], None] = lambda _: None
         """Has the node follow a formed committee, by id; the opener sets it."""
         self.is_stop_attended = False
@@ -150,13 +153,22 @@ class NodeContext:
         told = {parse_peer_id(member.peer): member.address for member in self.genesis.members}
         chosen = {parse_peer_id(peer): at for peer, at in self.config.network.peers.items()}
         later = (member for place in self.places.values() for member in place.committee.members)
-        others = (*self.actor_peers, *self.sought_peers)
+        partners = (peer for peers in self.partners.values() for peer in peers)
+        others = (*self.actor_peers, *self.sought_peers, *partners)
         known = list(dict.fromkeys([*told, *chosen, *later, *others]))[:PEERS_MAX]
         return [
             PeerAddress(key, address)
             for key in sorted(known)
             for address in self._list_addresses(key, chosen.get(key), told.get(key))
         ]
+
+    def dial(self, feature: str, peers: Iterable[bytes]) -> None:
+        """Keep connections to these accounts for a feature, instead of those that it named before.
+        They get no more rights than any account. If there are too many, the first ones count."""
+        wanted = tuple(peers)[:PARTNERS_MAX]
+        if wanted != self.partners.get(feature, ()):
+            self.partners[feature] = wanted
+            self.update_peers()
 
     def update_peers(self) -> None:
         """Have the links follow `list_peers`, where that has changed."""
@@ -174,9 +186,11 @@ class NodeContext:
                 )
 
     def list_guests(self) -> frozenset[bytes]:
-        """Those of `list_peers` whose actors this node only calls."""
-        called = (peer for peer, is_fellow in self.actor_peers.items() if not is_fellow)
-        return frozenset(peer for peer in called if not self._is_called(peer))
+        """Those of `list_peers` on whom this node does not depend: partners, and hosts whose actors
+        it only calls."""
+        fellows = {peer for peer, is_fellow in self.actor_peers.items() if is_fellow}
+        dialled = set(self.actor_peers).union(*self.partners.values())
+        return frozenset(peer for peer in dialled - fellows if not self._is_called(peer))
 
     def _is_called(self, peer: bytes) -> bool:
         """Whether it is a member, or the config names it."""

@@ -1,5 +1,6 @@
 """The running services of a node, or of the node in one committee, and their hooks."""
 
+import inspect
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Any, TypeVar, cast
 
@@ -55,7 +56,7 @@ class ServiceSet:
 
     def add(self, service: T) -> T:
         """Share `service`, and have the node call each hook that it has. Raises TypeError for a
-        service with only some of a listener's methods."""
+        service with only some of a listener's methods, or with a hook that needs arguments."""
         missing = [name for name in _LISTENER if not hasattr(service, name)]
         if 0 < len(missing) < len(_LISTENER):
             raise TypeError(
@@ -74,7 +75,7 @@ class ServiceSet:
         }
         for name, found in hooks.items():
             if hasattr(service, name):
-                found.append(getattr(service, name))
+                found.append(_get_hook(service, name))
         return self.share(service)
 
     def build(
@@ -107,3 +108,14 @@ class ServiceSet:
     async def leave(self) -> None:
         for leave in self.leaves:
             await leave()
+
+
+def _get_hook(service: object, name: str) -> object:
+    hook = getattr(service, name)
+    try:
+        inspect.signature(hook).bind()
+    except TypeError:
+        raise TypeError(
+            f"the node calls {type(service).__name__}.{name} without arguments; rename the method"
+        ) from None
+    return hook

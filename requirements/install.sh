@@ -1,6 +1,7 @@
 #!/bin/sh
 # Make .venv from the locked lists: `install.sh run` (anew), then `install.sh` with dev, market, mcp,
-# a2a, otel, dask, scripts, native, functions, examples, browser, docs, fuzz or project.
+# a2a, otel, dask, scripts, native, meaning, functions, agents, examples, browser, docs, fuzz or
+# project.
 # `install.sh check` says "whole" of a .venv that works.
 # Only pip and venv are used, nothing is compiled, and nothing without a locked hash is installed.
 # The Makefile stamps each step after it ended well, so an interrupted one starts over.
@@ -72,13 +73,13 @@ fuzz)
 make clean fuzz PYTHON=/path/to/python3.13"
     install_locked -r requirements/requirements-fuzz.lock
     ;;
-browser | docs | mcp | a2a | otel | dask | scripts | native | functions | examples)
+browser | docs | mcp | a2a | otel | dask | scripts | native | meaning | functions | agents | examples)
     install_locked -r "requirements/requirements-$1.lock"
     ;;
 project)
     install --editable .
     ;;
 *)
-    fail "usage: install.sh check | run | dev | market | mcp | a2a | otel | dask | scripts | native | functions | examples | browser | docs | fuzz | project"
+    fail "usage: install.sh check | run | dev | market | mcp | a2a | otel | dask | scripts | native | meaning | functions | agents | examples | browser | docs | fuzz | project"
     ;;
 esac

@@ -43,6 +43,8 @@ compile build "$@"
 compile lock-tool "$@"
 compile requirements-native "$@"
 compile requirements-functions "$@"
+compile requirements-agents "$@"
+compile requirements-meaning "$@"
 compile installers "$@"
 
 # pipx refuses an environment that lacks any package which libp2p declares, and pip takes no source

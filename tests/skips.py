@@ -17,6 +17,7 @@ ALLOWED = {
     "no Landlock": "native code runs only on kernels that have it",
     "no user namespaces": "they let root try the sandbox as an ordinary user",
     "there is no qemu-x86_64": "Debian 12 has version 10 only as a backport",
+    "the model ": "it comes from a hub, which may be out of reach",
     "no git": "a source archive can be tested without it",
     "Node.js is not installed": "only the verifier and the peer in JavaScript need it",
     "npm ": "the packages of those two come from a registry, which may be out of reach",

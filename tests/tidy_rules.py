@@ -93,6 +93,7 @@ SIZE_EXCEPTIONS: dict[str, str] = {
     "econode/async_node.py": "one public class, most of whose lines document its arguments",
     "econode/offering.py::capability": "two thirds of it document its eleven arguments",
     "node/features/tasks/commands/task.py::submit": "most of it is options and help",
+    "node/features/offers/commands/serve.py::serve": "most of it is options and help",
     "econode/node.py": "generated from econode/async_node.py, with its docstrings",
 }
 """What is longer, by "path" or "path::function", and why it is easier to read in one piece. A limit

@@ -10,7 +10,8 @@ applies:
    and calls `f_blocking`. This is for code that needs a thread where the async code has a task.
 2. The method returns an `AsyncGenerator`: the blocking one returns an `Iterator` over it.
 3. The method is a coroutine: the blocking one runs it to its end.
-4. Otherwise the blocking method returns what the original returns.
+4. The method returns a class `AsyncX` of another module: the blocking one wraps it in `BlockingX`.
+5. Otherwise the blocking method returns what the original returns.
 
 The sources are parsed and never imported, so an outdated econode/node.py does no harm.
 """
@@ -157,6 +158,14 @@ def render_call(method: Function) -> str:
     return f"self._node.{method.name}({', '.join(parts)})"
 
 
+def name_twin(method: Function) -> str:
+    """Return `BlockingX` for a plain method that returns `AsyncX`, else ""."""
+    match method:
+        case ast.FunctionDef(returns=ast.Name(id=kind)) if kind.startswith("Async"):
+            return f"Blocking{kind.removeprefix('Async')}"
+    return ""
+
+
 def render_method(module: Module, method: Function) -> str:
     """Return the source of the blocking version of `method`, indented for a class."""
     where = f"{module.name}:{method.lineno}: {method.name}"
@@ -172,6 +181,8 @@ def render_method(module: Module, method: Function) -> str:
         body = "\n".join(ast.unparse(each) for each in copied)
     elif kind == "AsyncGenerator":
         body = f"return iterate({render_call(method)})"
+    elif twin := name_twin(method):
+        body, returns = f"return {twin}({render_call(method)})", twin
     elif "Async" in ast.unparse(method.returns or ast.Constant(None)):
         raise SystemExit(
             f"{where} returns {ast.unparse(method.returns)}: return an AsyncGenerator, or call "
@@ -193,8 +204,11 @@ class Output:
         self.classes: list[str] = []
         self.imports: dict[str, str] = {}
 
-    def add_class(self, module: Module, original: ast.ClassDef, name: str) -> None:
-        """Add the blocking class `name` for `original`, after the classes of its namespaces."""
+    def add_class(
+        self, module: Module, original: ast.ClassDef, name: str, *, wraps: bool = False
+    ) -> None:
+        """Add the blocking class `name` for `original`, after the classes that it returns. With
+        `wraps`, it is made from an instance of `original`."""
         if original.bases:
             raise SystemExit(f"{module.name}: expected {original.name} to have no base class")
         docstring = module.copy_docstring(original).replace('"""Async ', '"""Blocking ', 1)
@@ -203,6 +217,11 @@ class Output:
             "    def __init__(self, caller: Caller) -> None:",
             f"        self._caller, self._node = caller, {original.name}(caller)\n",
         ]
+        if wraps:
+            parts[1:] = [
+                f"    def __init__(self, wrapped: {original.name}) -> None:",
+                "        self._node = wrapped\n",
+            ]
         twins = set()
         for member in original.body:
             if isinstance(member, ast.ImportFrom):
@@ -212,6 +231,11 @@ class Output:
                     parts.append(accessor)
             elif isinstance(member, Function) and not member.name.startswith("_"):
                 parts.append(render_method(module, member))
+                if twin := name_twin(member):
+                    kind = f"Async{twin.removeprefix('Blocking')}"
+                    home = Module(module.imports[kind].split()[1])
+                    self.add_class(home, home.find_class(kind), twin, wraps=True)
+                    twins.add(twin)
         source = "\n".join(parts)
         self._add_imports(module, list_global_names(source) - twins)
         self.classes.append(source)

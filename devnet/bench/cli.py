@@ -556,6 +556,32 @@ def compare(
     _show(compare(commit, words, rounds, _tell(json)), json)
 
 
+@app.command("calls")
+def _calls(
+    calls: Annotated[
+        int, typer.Option(min=50, max=1_000_000, help="Paid chats; a fifth as many echoes.")
+    ] = 10_000,
+    prompts: Annotated[int, typer.Option(min=1, max=5_000, help="Prompts each way.")] = 200,
+    real: Annotated[
+        bool, typer.Option("--real", help="Run llama-server on the GGUF file in CHAT_GGUF.")
+    ] = False,
+    directory: DirectoryOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Time a model's first token and an echo by `node.call`, and count the operations.
+
+    A scripted model is called directly, through two nodes, and through LiteLLM's proxy if litellm
+    is on PATH. Then all of it runs in a network namespace that has only loopback.
+
+    \b
+    Example:
+      econode bench calls --calls 1000
+    """
+    from devnet.bench.calls import measure_calls
+
+    _show(measure_calls(calls, prompts, real, directory, _tell(json)), json)
+
+
 @app.command("files")
 def _files(
     megabytes: Annotated[int, typer.Option(min=1, max=64_000, help="The file's size.")] = 500,
@@ -574,6 +600,28 @@ def _files(
     from devnet.bench.files import measure_files
 
     _show(measure_files(megabytes, mbit, directory), json)
+
+
+@app.command("memory")
+def _memory(
+    data: Annotated[Path, typer.Option(metavar="FILE", help="Notes, and questions about them.")],
+    notes: Annotated[int, typer.Option(min=0, max=500_000, help="In the large space.")] = 100_000,
+    sets: Annotated[int | None, typer.Option(min=0, help="Ask only the first sets. [all]")] = None,
+    model: Annotated[
+        str | None, typer.Option(metavar="NAME", help="Search by meaning, with this model. [none]")
+    ] = None,
+    directory: DirectoryOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Measure how well and how fast notes are found in a shared space.
+
+    \b
+    Example:
+      econode bench memory --data questions.json
+    """
+    from devnet.bench.memory import measure_memory
+
+    _show(measure_memory(data, notes, sets, directory, model), json)
 
 
 @app.command("peers")

@@ -7,7 +7,6 @@ import os
 import random
 import socket
 import subprocess
-import sys
 import tempfile
 import threading
 import time
@@ -15,12 +14,10 @@ from collections.abc import Callable
 from pathlib import Path
 from statistics import median
 
-import msgspec
-
+from devnet.bench.isolation import measure_isolated
 from devnet.bench.jobs.lab import Lab, open_lab
 from devnet.bench.report import Recorder, Report
 from econode.file_list import NamedFile
-from node.problem import Problem
 
 _NAMES = ("source", "liar", "killed", "last")
 _MB = 1_000_000
@@ -28,28 +25,16 @@ _MB = 1_000_000
 
 def measure_files(megabytes: int, mbit: int, directory: Path | None) -> Report:
     """Raises Problem without `unshare`, `ip` and `tc`, or without the right to use them."""
-    given = [os.readlink("/proc/self/ns/net"), megabytes, mbit, directory or tempfile.gettempdir()]
-    program = [sys.executable, "-P", "-c", "from devnet.bench.files import _main; _main()"]
-    try:
-        done = subprocess.run(["unshare", "-rn", *program, *map(str, given)], capture_output=True)
-    except OSError as error:
-        raise Problem("bench-files", f"cannot start unshare: {error.strerror}") from None
-    if done.returncode:
-        remedy = "it needs ip and tc (iproute2), and the right to make a network namespace"
-        raise Problem("bench-files", done.stderr.decode(errors="replace")[-800:], remedy=remedy)
-    return msgspec.json.decode(done.stdout, type=Report)
+    folder = str(directory or tempfile.gettempdir())
+    return measure_isolated("bench-files", _measure, megabytes, mbit, folder)
 
 
-def _main() -> None:
-    outer, megabytes, mbit, directory = sys.argv[1:]
-    if os.readlink("/proc/self/ns/net") == outer:
-        raise SystemExit("expected a network namespace of its own, got the machine's")
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-    recorder = Recorder("files", {"megabytes": int(megabytes), "mbit": int(mbit)})
+def _measure(megabytes: int, mbit: int, directory: str) -> Report:
+    recorder = Recorder("files", {"megabytes": megabytes, "mbit": mbit})
     with open_lab(_NAMES, Path(directory)) as lab:
         path, draw = lab.folder / "shared.bin", random.Random(0)
         with path.open("wb") as opened:
-            opened.writelines(draw.randbytes(_MB) for _ in range(int(megabytes)))
+            opened.writelines(draw.randbytes(_MB) for _ in range(megabytes))
         memory = {name: _read_peak_mb(lab, name) for name in _NAMES}
         with lab.connect() as node:
             file = node.files.put(path)
@@ -58,7 +43,7 @@ def _main() -> None:
         _compare(lab, file, path, recorder)
         more = [_read_peak_mb(lab, name) - memory[name] for name in _NAMES if name != "killed"]
         recorder.add("more memory, at most", "MB", [max(more)])
-    sys.stdout.buffer.write(msgspec.json.encode(recorder.finish()))
+    return recorder.finish()
 
 
 def _compare(lab: Lab, file: NamedFile, path: Path, recorder: Recorder) -> None:

@@ -26,6 +26,9 @@ from protocols.evidence import EvidenceFile
 from protocols.files.messages import FileMessage
 from protocols.genesis import Genesis
 from protocols.light import Bundle
+from protocols.memory.messages import SpaceMessage
+from protocols.memory.notes import Body
+from protocols.memory.roster import Roster
 from protocols.presence import KIND as PRESENCE_KIND
 from protocols.presence import Presence
 from protocols.router import AnyHop
@@ -87,6 +90,8 @@ uint63 = 0..9223372036854775807
 CHOICES: tuple[tuple[str, Any, str], ...] = (
     ("hop-message", AnyHop, "what a frame holds"),
     ("file-message", FileMessage, "what a frame of the stream for files holds"),
+    ("space-message", SpaceMessage, "what a frame of the stream for spaces holds"),
+    ("space-body", Body, "what an entry of a space lists by its digest"),
     ("operation-body", AnyBody, "what a client may ask for"),
     ("fact", AnyFact, "an item of a committee's log"),
     ("item", AnyItem, "an item of a peer's log; unknown kinds are kept and skipped"),
@@ -113,7 +118,7 @@ def generate() -> str:
     for kind in (
         *payloads.values(),
         *FILES,
-        *(RunReport, Brief, HistoryPage, MemberAnswer),
+        *(RunReport, Brief, HistoryPage, MemberAnswer, Roster),
         *(k for _, u, _ in CHOICES for k in get_args(u)),
     ):
         _collect(types.type_info(kind), found)
@@ -148,7 +153,7 @@ def _render_struct(info: types.StructType) -> str:
     comments = [f"; {line}" for line in _wrap(text)] if text != info.cls.__name__ else []
     fields = [_render_field(info, field) for field in info.fields]
     if info.tag is not None:
-        fields.insert(0, f'{info.tag_field}: "{info.tag}"')
+        fields.insert(0, f"{info.tag_field}: {_quote(info.tag)}")
     if not info.array_like and not info.forbid_unknown_fields:
         fields.append("* tstr => any")
     opening, closing = "[]" if info.array_like else "{}"
@@ -222,6 +227,8 @@ def _render_size(kind: types.BytesType) -> str:
     return f" .size {high}" if low == high else f" .size ({low}..{high})"
 
 
+_REPEATS_MAX = 1_000
+"""The highest count that checkers of CDDL take in a regular expression."""
 _ANY_CHARACTER = r"(.|\\n|\\r)"
 _CLASS = re.compile(r"\^(\[[^\]]*\])\*\$")
 
@@ -231,6 +238,8 @@ def _render_text(kind: types.StrType) -> str:
     if high is None and kind.pattern is None:
         return "tstr"
     count = "*" if high is None else f"{{{low},{high}}}"
+    if kind.pattern is None and high is not None and high > _REPEATS_MAX:
+        return f"tstr .size ({low}..{4 * high})"  # in bytes, of which a character has up to four
     if kind.pattern is None:
         return f'tstr .regexp "{_ANY_CHARACTER}{count}"'
     if found := _CLASS.fullmatch(kind.pattern):

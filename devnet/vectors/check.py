@@ -14,9 +14,13 @@ from devnet.vectors import cases, check_cases, check_proofs, check_views
 from devnet.vectors.check_proofs import get_place
 from devnet.vectors.form import InvalidVectors, Layer, Setting
 from identity import cbor, envelope, keys, schema
-from identity.errors import EconodeError, InvalidBytes, InvalidKey, InvalidSchema
+from identity.errors import EconodeError, InvalidBytes, InvalidKey, InvalidSchema, InvalidSignature
 from node.links.framing import FrameSplitter, FrameViolation
+from protocols.calls.tabs import read_total
 from protocols.economy.operations.operation import RECEIPT_KIND, StorageReceipt
+from protocols.memory.entries import open_entry
+from protocols.memory.notes import decode_body
+from protocols.memory.roster import decode_roster
 from protocols.messages import (
     NEW_VIEW_KIND,
     VIEW_CHANGE_KIND,
@@ -86,6 +90,18 @@ def check_operation(setting: Setting, data: bytes) -> None:
     statement.check(committee.network)
 
 
+def check_call_total(setting: Setting, data: bytes) -> None:
+    """A tab's total. The only member is the buyer."""
+    place = get_place(setting)
+    signer, _ = read_total(data, place.network, place.id)
+    if not place.is_member(signer):
+        raise InvalidSignature("the signer is not the buyer")
+
+
+def check_space_entry(setting: Setting, data: bytes) -> None:
+    open_entry(data, bytes.fromhex(setting.network))
+
+
 def check_peer_head(setting: Setting, data: bytes) -> Head:
     committee = get_place(setting)
     return Prover(committee.network, {}).check_proof(committee.members[0], data)
@@ -132,6 +148,10 @@ def check_item(setting: Setting, data: bytes) -> object:
 CHECKS: dict[str, Check] = {
     "statement": check_statement,
     "operation": check_operation,
+    "call_total": check_call_total,
+    "space_entry": check_space_entry,
+    "space_roster": lambda _, data: decode_roster(data),
+    "space_body": lambda _, data: decode_body(data),
     "peer_head": check_peer_head,
     "cbor": check_cbor,
     "cbor_hop": check_cbor_hop,

@@ -48,6 +48,8 @@ def spread(items: Sequence[T], count: int) -> list[T]:
 
 
 def _retag(info: types.StructType, value: Any) -> Any:
+    if info.array_like:
+        return ["no_such_type", *value[1:]]
     return {**value, str(info.tag_field): "no_such_type"}
 
 

@@ -14,6 +14,7 @@ from devnet.vectors.places import CLIENT, COMMITTEE, EPOCH, MEMBER_KEYS, MEMBERS
 from devnet.vectors.sample import Sampler, Size
 from identity import schema
 from identity.keys import PrivateKey
+from protocols.calls import tabs
 from protocols.economy.operations.operation import (
     OPERATION_KIND,
     RECEIPT_BYTES_MAX,
@@ -23,6 +24,8 @@ from protocols.economy.operations.operation import (
     Operation,
     StorageReceipt,
 )
+from protocols.memory import entries
+from protocols.memory.entries import SpaceEntry
 from protocols.messages import (
     NEW_VIEW_KIND,
     VIEW_CHANGE_BYTES_MAX,
@@ -118,6 +121,18 @@ def list_kinds() -> Iterator[Kind]:
         committee=NO_COMMITTEE,
         members=(CLIENT.public,),
         check="peer_head",
+    )
+    about = f"A buyer's total: {describe(tabs.Total)}"
+    yield Kind(
+        *("call-total", tabs.Total.KIND, tabs.Total, about, tabs.STATEMENT_BYTES_MAX, CLIENT),
+        members=(CLIENT.public,),
+        check="call_total",
+    )
+    about = f"An entry of a space, whose id is the setting's network: {describe(SpaceEntry)}"
+    yield Kind(
+        *("space-entry", entries.KIND, SpaceEntry, about, entries.ENTRY_BYTES_MAX, CLIENT),
+        committee=NO_COMMITTEE,
+        check="space_entry",
     )
 
 

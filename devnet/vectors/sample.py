@@ -38,7 +38,7 @@ class Sampler:
     def _make_struct(self, info: types.StructType, size: Size) -> dict[str, Any] | list[Any]:
         values = {each.encode_name: self._make(each.type, size) for each in list_always(info)}
         if info.array_like:
-            return list(values.values())
+            return [*([] if info.tag is None else [info.tag]), *values.values()]
         return values if info.tag is None else {str(info.tag_field): info.tag, **values}
 
     def _make(self, kind: types.Type, size: Size) -> Any:
@@ -95,7 +95,7 @@ def list_fields(info: types.Type, value: Any, path: Path = ()) -> Iterator[tuple
     """The path and type of each field of a sample, depth first: (path, type)."""
     match info:
         case types.StructType():
-            for index, field in enumerate(list_always(info)):
+            for index, field in enumerate(list_always(info), info.tag is not None):
                 at: str | int = index if info.array_like else field.encode_name
                 yield (*path, at), field
                 yield from list_fields(field.type, value[at], (*path, at))
@@ -105,3 +105,7 @@ def list_fields(info: types.Type, value: Any, path: Path = ()) -> Iterator[tuple
             for part in info.types:
                 if isinstance(part, types.StructType) and value.get(part.tag_field) == part.tag:
                     yield from list_fields(part, value, path)
+        case types.UnionType() if isinstance(value, list) and value:
+            for part in info.types:
+                if isinstance(part, types.StructType) and part.tag is not None:
+                    yield from list_fields(part, value, path) if part.tag == value[0] else ()

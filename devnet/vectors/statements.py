@@ -91,7 +91,7 @@ def _list_places(kind: Kind) -> Iterator[Draft]:
         signed = replace(seal, **{name: there})
         said = replace(signed, said={name: getattr(seal, name)})
         yield _draft(flag, f"signed for {words}, claims this one", said, "cose", value)
-        layer = "cose" if is_own else "schema"
+        layer = "cose" if is_own or kind.check == "call_total" else "schema"
         yield _draft((flag, "Replay"), f"good for {words}", signed, layer, value)
     if kind.struct not in (
         Prepare,

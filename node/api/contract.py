@@ -14,7 +14,7 @@ from crdt.facts.market import VariableTerms
 from node.api.idempotency import KEY_CHARS_MAX
 from node.api.late_route import LateRoute
 from node.audit.proven import Proven
-from node.routes.route import BYTES, EVENTS, Right
+from node.routes.route import BYTES, EVENTS, OPENAI, Right
 from node.routes.table import get_right
 from node.schemas.answer import CHANGES, KEY_HEADER, Answer, ProblemDocument
 from node.schemas.fact_schema import make_fact_schemas
@@ -39,8 +39,10 @@ PROBLEMS = {
     429: "Too many requests at once, or in a second; Retry-After says when to ask again.",
     431: "The request headers are too large.",
     500: "Internal error; the node's log has the details.",
+    502: "No seller did the work.",
     503: "The node cannot do it now: it is stopping, halted, or lacks connected peers.",
     504: "An actor's hosts did not respond in time; the request may still be carried out.",
+    507: "The disk or a quota is full, or the file of notes cannot be used.",
 }
 _EVERYWHERE = (400, 413, 414, 421, 429, 500, 503)
 
@@ -112,7 +114,7 @@ class Contract:
         responses: dict[int | str, dict[str, Any]] = {
             status: {
                 "description": PROBLEMS[status],
-                "content": {PROBLEM: {"schema": _refer(ProblemDocument)}},
+                "content": _describe_failure(path),
             }
             for status in route.list_problems(problems)
         }
@@ -124,7 +126,9 @@ class Contract:
         extra: dict[str, Any] = {RIGHT: route.right}
         if body is not None:
             content = {BYTES: {"schema": _BINARY}}
-            if body is not bytes:
+            if body is dict:
+                content = {JSON: {"schema": _OBJECT}}
+            elif body is not bytes:
                 content = {JSON: {"schema": _refer(body)}}
             extra["requestBody"] = {"required": True, "content": content}
         if method in CHANGES:
@@ -161,6 +165,7 @@ class Contract:
         return self._app.openapi_schema
 
 
+_OBJECT = {"type": "object"}
 _BINARY = {"type": "string", "format": "binary"}
 _KEY_PARAMETER = {
     "name": KEY_HEADER,
@@ -179,11 +184,18 @@ _KEY_PARAMETER = {
 }
 
 
+def _describe_failure(path: str) -> dict[str, Any]:
+    if path.startswith(OPENAI):
+        return {JSON: {"schema": _OBJECT | {"required": ["error"]}}}
+    return {PROBLEM: {"schema": _refer(ProblemDocument)}}
+
+
 def _describe_answer(kind: type, media: str) -> dict[str, Any]:
     if kind is not bytes and media != EVENTS:
         text = " ".join((kind.__doc__ or "").split())
         return {"description": text, "content": {JSON: {"schema": _refer(kind)}}}
     schema = {"type": "string"} if media.startswith("text/") else _BINARY
+    schema = _OBJECT if media == JSON else schema
     return {"description": "See the route's description.", "content": {media: {"schema": schema}}}
 
 

@@ -4,7 +4,7 @@ import hmac
 import ipaddress
 import json
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
 import trio
@@ -18,6 +18,7 @@ from node.grants.purse import ASKER, Asker
 from node.grants.records import Grant
 from node.grants.words import unauthorised
 from node.problem import Problem
+from node.routes.route import CALLS
 from node.schemas.answer import CHANGES
 
 OPEN_PATHS = frozenset({"/health", "/ready"})
@@ -26,6 +27,10 @@ TARGET_BYTES_MAX = 8 * 1024
 UPLOADS_MAX = 4
 """Bodies larger than UPLOAD_BYTES that are taken in at once: each is held in memory."""
 UPLOAD_BYTES = 1 << 20
+CALLS_FACTOR = 4
+"""A token may have so many times as many calls in flight as other requests."""
+LARGE_CALLS_MAX = 32
+"""A token's calls above UPLOAD_BYTES that run at once: each keeps its input for another seller."""
 RETRY_AFTER_S = 1
 _LOCAL_HOSTS = frozenset({"127.0.0.1", "::1", "localhost"})
 
@@ -38,6 +43,7 @@ class Limits:
     in_flight: int = 256
     requests_per_s: float = 1_000.0
     burst: int = 2_000
+    uploads: int = UPLOADS_MAX
 
 
 class Bucket:
@@ -88,7 +94,7 @@ class Lane:
         self._limits = limits
         self._bucket = Bucket(limits.requests_per_s, limits.burst)
         self.in_flight = 0
-        self.uploads = trio.CapacityLimiter(UPLOADS_MAX)
+        self.uploads = trio.CapacityLimiter(limits.uploads)
 
     def check_rate(self, method: str) -> None:
         """Raise Problem for one request too many. Changes wait as long as their committee stands
@@ -159,9 +165,7 @@ class Guard:
             await self(_ignore_upgrade(scope), _make_receive(receive), _make_send(send))
             return
         try:
-            grant = self._check(scope)
-            lane = self._get_lane(scope, grant)
-            lane.check_rate(scope["method"])
+            grant, lane = self.admit(scope)
         except Problem as problem:
             await send_problem(send, problem)
             return
@@ -175,14 +179,27 @@ class Guard:
             lane.in_flight -= 1
             ASKER.reset(asker)
 
+    def admit(self, scope: Scope) -> tuple[Grant | None, Lane]:
+        """A request's token and lane. Raises Problem if it may not pass."""
+        grant = self._check(scope)
+        lane = self._get_lane(scope, grant)
+        lane.check_rate(scope["method"])
+        return grant, lane
+
     def _get_lane(self, scope: Scope, grant: Grant | None) -> Lane:
         name = grant.id if grant else "nobody" if _is_free(scope) else "owner"
         if scope["path"] == MCP_PATH:  # it asks again itself, and must find a place for that
             name = f"{name} by MCP"
         elif scope["method"] == "GET" and b"changed_from=" in scope["query_string"]:
             name = f"{name} waiting"  # waiters for a lock must not keep its holder from renewing it
+        limits = self._limits
+        if scope["path"].startswith(CALLS):
+            name = f"{name} calling"
+            limits = replace(
+                limits, in_flight=CALLS_FACTOR * limits.in_flight, uploads=LARGE_CALLS_MAX
+            )
         if name not in self._lanes:
-            self._lanes[name] = Lane(self._limits)
+            self._lanes[name] = Lane(limits)
         return self._lanes[name]
 
     async def _pass(self, scope: Scope, receive: Receive, send: Send, lane: Lane) -> None:
@@ -198,7 +215,7 @@ class Guard:
                     raise _too_large(limit)
             return message
 
-        if limit > UPLOAD_BYTES:
+        if limit > UPLOAD_BYTES and not _is_small_call(scope):
             async with lane.uploads:
                 await self._app(scope, receive_bounded, send)
         else:
@@ -227,6 +244,11 @@ class Guard:
         if any(not value.isdigit() or int(value) > limit for value in lengths):
             raise _too_large(limit)
         return grant
+
+
+def _is_small_call(scope: Scope) -> bool:
+    lengths = [value for name, value in scope["headers"] if name.lower() == b"content-length"]
+    return scope["path"].startswith(CALLS) and len(lengths) == 1 and int(lengths[0]) <= UPLOAD_BYTES
 
 
 def _ignore_upgrade(scope: Scope) -> Scope:

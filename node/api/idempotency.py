@@ -8,8 +8,10 @@ log when the request is repeated (node/services/once.py).
 
 import hashlib
 import re
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 import trio
@@ -36,13 +38,57 @@ left it empty."""
 _KEY = re.compile(rf'"?([A-Za-z0-9._:-]{{1,{KEY_CHARS_MAX}}})"?', re.ASCII)
 
 
+class Keyed(NamedTuple):
+    """An idempotency key, and the digest of its request."""
+
+    key: str
+    request: bytes
+
+
+class OwnKeys:
+    """The keys of requests in progress. A handler whose responses are too large to keep has one of
+    its own, and declares its route with `replay="never"`."""
+
+    def __init__(self) -> None:
+        self._under_way: dict[str, bytes] = {}
+        """Bounded by the requests in flight."""
+
+    @contextmanager
+    def hold(self, scope: Scope, body: bytes) -> Iterator[Keyed | None]:
+        """The request's key, if it has one. Raises Problem if that is in use."""
+        key = read_key(scope)
+        if key is None:
+            yield None
+            return
+        request = _digest(scope, body)
+        if key in self._under_way:
+            check_same(self._under_way[key], request)
+            raise Problem(
+                "in-flight",
+                "the request with this Idempotency-Key is still in progress",
+                where=KEY_HEADER,
+                remedy="repeat it in a second to get the response",
+                status=409,
+            )
+        self._under_way[key] = request
+        try:
+            yield Keyed(key, request)
+        finally:
+            del self._under_way[key]
+
+
+async def _note(
+    store: AnswerStore, key: str, make: Callable[..., KeptAnswer], begun: Begun
+) -> None:
+    await store.write(key, make(media=BEGUN, body=msgspec.msgpack.encode(begun)))
+
+
 class Idempotent:
     """ASGI middleware around the application. Requests without a key pass."""
 
     def __init__(self, app: ASGIApp, store: AnswerStore) -> None:
         self._app, self._store = app, store
-        self._under_way: dict[str, bytes] = {}
-        """Bounded by the requests in flight."""
+        self._keys = OwnKeys()
         self._secrets: dict[str, KeptAnswer] = {}
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -54,41 +100,32 @@ class Idempotent:
         body = await _read_body(receive)
         if body is None:
             return
-        request = _digest(scope, body)
-        self._check_under_way(key, request)
-        self._under_way[key] = request
-        try:
+        with self._keys.hold(scope, body) as keyed:
+            assert keyed is not None
             kept = self._secrets.get(key) or await self._store.read(key)
             if kept is not None:
-                _check_same(kept.request, request)
+                check_same(kept.request, keyed.request)
             if kept is None or kept.status == 0:
-                await self._carry_out(scope, _Answer(body, receive), send, (key, request), kept)
+                await self._carry_out(scope, _Answer(body, receive), send, keyed, kept)
             else:
                 await _send(send, kept)
-        finally:
-            del self._under_way[key]
 
     async def _carry_out(
         self,
         scope: Scope,
         answer: "_Answer",
         send: Send,
-        keyed: tuple[str, bytes],
+        keyed: Keyed,
         earlier: KeptAnswer | None,
     ) -> None:
-        """`keyed`: the key, and its request. `earlier` is what an attempt left that was cut off."""
+        """`earlier` is what an attempt left that was cut off."""
         key, request = keyed
         replay = _find_replay(scope)
         make = partial(KeptAnswer, request, is_routine=replay == "routine")
         begun = None if earlier is None else _read_begun(earlier)
-
-        async def note(begun: Begun) -> None:
-            data = msgspec.msgpack.encode(begun)
-            await self._store.write(key, make(media=BEGUN, body=data))
-
         if earlier is None:  # if a crash loses this, the repetition begins anew, as it would anyway
             await self._store.queue(key, make(media=NOTHING_BEGUN))
-        asked = Asked(begun, note, key)
+        asked = Asked(begun, partial(_note, self._store, key, make), key)
         token = ASKED.set(None if replay == "resumed" else asked)
         try:
             await self._app(scope, answer.receive, answer.send)
@@ -103,17 +140,6 @@ class Idempotent:
                 elif asked.begun is None:
                     await self._keep(key, None)
                 await _send(send, kept)
-
-    def _check_under_way(self, key: str, request: bytes) -> None:
-        if key in self._under_way:
-            _check_same(self._under_way[key], request)
-            raise Problem(
-                "in-flight",
-                "the request with this Idempotency-Key is still in progress",
-                where=KEY_HEADER,
-                remedy="repeat it in a second to get the response",
-                status=409,
-            )
 
     def _hide(self, key: str, kept: KeptAnswer) -> KeptAnswer:
         """What the disk gets of a response that may hold a secret."""
@@ -212,7 +238,8 @@ def _digest(scope: Scope, body: bytes) -> bytes:
     return hashlib.sha256(head + body).digest()
 
 
-def _check_same(noted: bytes, request: bytes) -> None:
+def check_same(noted: bytes, request: bytes) -> None:
+    """Raise Problem unless a key comes again with the request that it was noted for."""
     if noted != request:
         raise Problem(
             "key-reused",

@@ -20,7 +20,9 @@ from hypercorn.trio import serve
 from starlette.types import ASGIApp
 
 from econode.address import make_url
+from econode.call_socket import INPUT_BYTES_MAX
 from identity.legacy import find_former
+from node.api.call_sockets import CallSockets
 from node.api.contract import Contract
 from node.api.event_stream import EventStream, OpenStream, ReadEvents
 from node.api.guard import LOOPBACK, Guard, Hosts, Limits, Tokens
@@ -36,6 +38,7 @@ from node.api.handlers.views import ViewHandlers
 from node.api.http import HttpRules
 from node.api.idempotency import Idempotent
 from node.api.node_service import NodeService
+from node.api.openai_errors import OpenAiErrors
 from node.api.problems import answer_problems
 from node.api.rights import Gate
 from node.api.watching import Watching
@@ -44,6 +47,7 @@ from node.grants.purse import ASKER
 from node.grants.records import Grant
 from node.machine.clock import read_clock_ms
 from node.problem import Problem
+from node.routes.route import CALLS
 from node.routes.table import compute_body_bytes_max
 from node.version import get_version
 
@@ -142,10 +146,13 @@ class Api:
         self.app = make_app(node, self._open_stream, self._end_streams)
         self._mcp = McpDoor()
         self._mcp.add(self.app)
+        # Routes are tried in their order, and a call has no time for the others.
+        self.app.routes.sort(key=lambda route: not getattr(route, "path", "").startswith(CALLS))
         self._watching = HttpRules(Watching(self.app))
         keyed = Idempotent(self.app, node.kept_answers)
         tokens = Tokens(token, node.grants, Gate(self.app.routes))
-        self._guarded = HttpRules(Guard(keyed, tokens, compute_body_bytes_max, hosts, limits))
+        guard = Guard(keyed, tokens, compute_body_bytes_max, hosts, limits)
+        self._guarded = CallSockets(HttpRules(OpenAiErrors(guard)), guard.admit, IDLE_S_MAX)
 
     async def serve(
         self,
@@ -178,6 +185,7 @@ class Api:
         config.graceful_timeout = STOP_GRACE_S
         config.keep_alive_timeout = IDLE_S_MAX
         config.h11_max_incomplete_size = HEADER_BYTES_MAX
+        config.websocket_max_message_size = INPUT_BYTES_MAX + HEADER_BYTES_MAX
         config.accesslog = None
         config.errorlog = logger
         config.loglevel = "WARNING"

@@ -18,10 +18,12 @@ class TokenClient:
         limit: int | None = None,
         period: str | None = None,
         duration_ms: int | None = None,
+        spaces: tuple[str, ...] = (),
     ) -> service.TokenMade:
         order = {"name": name, "may": may, "limit": limit, "period": period}
         order |= {"duration_ms": duration_ms}
-        return self._client.call(routes.MAKE_TOKEN, order)
+        named = {"spaces": spaces} if spaces else {}  # an earlier release refuses the field
+        return self._client.call(routes.MAKE_TOKEN, order | named)
 
     def list(self) -> service.Tokens:
         return self._client.call_pages(routes.TOKENS, "tokens")

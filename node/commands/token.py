@@ -60,12 +60,17 @@ def make_token(
     ] = None,
     home: HomeOption = None,
     json: JsonOption = False,
+    space: Annotated[
+        list[str] | None,
+        typer.Option(metavar="NAME", help="A space whose notes it may use; repeatable. [none]"),
+    ] = None,
 ) -> None:
     """Create an access token for this node's API and print it; it cannot be shown again.
 
     --may sets the token's rights. read: view everything except secrets. trade: also submit tasks,
     auctions, bids, payments and data. operate: also manage bonds, membership and committees. Only
-    the owner's token can create tokens and stop the node.
+    the owner's token can create tokens and stop the node. In the spaces that it names, read may
+    search notes, and trade may also write them.
 
     \b
     Example:
@@ -74,11 +79,15 @@ def make_token(
     limit, period = (None, None) if spend is None else _read_spending(spend)
     duration_ms = None if expires is None else parse_duration(expires, most_ms=EXPIRES_MS_MAX)
     with open_client(home) as client:
-        made = client.tokens.make(name, may, limit, period, duration_ms)
+        made = client.tokens.make(name, may, limit, period, duration_ms, tuple(space or ()))
         url = client.info.api_url
     pairs = [("token", made.secret), *_describe(made.token)]
     use = f'curl -H "Authorization: Bearer {made.secret}" {url}/v1/status'
-    show(made, json, lambda: render_pairs([*pairs, ("use it", use)]))
+    lines = list(render_pairs([*pairs, ("use it", use)]))
+    if may != "read":
+        lines += ["", "For OpenAI's clients:", f"OPENAI_BASE_URL={url}/openai/v1"]
+        lines.append(f"OPENAI_API_KEY={made.secret}")
+    show(made, json, lambda: lines)
     hint("anyone who has the token has these rights; it is not shown again", json)
 
 
@@ -140,6 +149,7 @@ def _describe(token: "Token") -> list[tuple[str, str]]:
         ("may", token.may),
         ("may spend", _render_limit(token) or "nothing"),
         ("expires", tell_day(token.expires_ms)),
+        *([("spaces", ", ".join(token.spaces))] if token.spaces else []),
     ]
 
 

@@ -39,9 +39,9 @@ from node.version import get_version
 COMMANDS_GROUP = "econode.commands"
 _TITLES = {
     "Run a node": "init join id start dashboard status peers doctor config token hook completion",
-    "Buy and sell": "ask run task file graph serve reoffer auction market variable mcp a2a",
+    "Buy and sell": "ask run task file graph serve reoffer tabs auction market variable mcp a2a",
     "Credits and members": "stake invite member committee genesis upgrade",
-    "Share with others": "actor data cell lock elect once barrier count",
+    "Share with others": "memory space doc actor data cell lock elect once barrier count",
     "Know your peers": "directory reputation",
     "Check and prove": "ledger proof evidence trace anomalies debug",
     "Develop": "devnet bench sim soak vectors",

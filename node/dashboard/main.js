@@ -9,19 +9,22 @@ import { Store } from "./store.js";
 import { reveal } from "./text.js";
 import { accountDetail, accounts } from "./view_accounts.js";
 import { actors } from "./view_actors.js";
+import { calls } from "./view_calls.js";
 import { auctionDetail } from "./view_auction.js";
 import { consensus } from "./view_consensus.js";
 import { evidence, evidenceDetail } from "./view_evidence.js";
 import { market, marketDetail, variableDetail } from "./view_market.js";
+import { memory, spaceDetail } from "./view_memory.js";
 import { entryDetail, overview } from "./view_network.js";
 import { taskDetail, tasks } from "./view_tasks.js";
 
 const NAV = [["", "Network", overview], ["tasks", "Tasks", tasks], ["market", "Market", market],
-  ["actors", "Actors", actors], ["accounts", "Accounts", accounts], ["consensus", "Consensus", consensus],
-  ["evidence", "Evidence", evidence]];
+  ["calls", "Calls", calls], ["actors", "Actors", actors], ["memory", "Memory", memory],
+  ["accounts", "Accounts", accounts], ["consensus", "Consensus", consensus], ["evidence", "Evidence", evidence]];
 const DETAILS = { task: taskDetail, auction: auctionDetail, account: accountDetail, market: marketDetail,
-  variable: variableDetail, evidence: evidenceDetail, entry: entryDetail, find: findView };
-const PARENTS = { task: "tasks", auction: "market", account: "accounts", variable: "market", entry: "" };
+  variable: variableDetail, evidence: evidenceDetail, entry: entryDetail, space: spaceDetail, find: findView };
+const PARENTS = { task: "tasks", auction: "market", account: "accounts", variable: "market", entry: "",
+  space: "memory" };
 
 const content = document.getElementById("content");
 const nav = document.getElementById("nav");

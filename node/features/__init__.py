@@ -26,6 +26,11 @@ FEATURES = (
     "history",
     "light",
     "growth",
+    "calls",
+    "models",
+    "memory",
+    "documents",
+    "meaning",
 )
 """Names of the folders, in the order in which they start. A feature may import earlier ones."""
 

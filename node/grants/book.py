@@ -139,6 +139,7 @@ class GrantBook:
             created_ms=now_ms,
             expires_ms=None if order.duration_ms is None else now_ms + order.duration_ms,
             began_ms=now_ms,
+            spaces=order.spaces,
         )
         self._grants[grant.id] = grant
         self._changed.add(grant.id)
@@ -209,6 +210,12 @@ class GrantBook:
     def release(self, grant: Grant, amount: int) -> None:
         """Nothing was signed for what was put aside."""
         grant.reserved -= amount
+
+    def spend(self, grant: Grant, amount: int) -> None:
+        """Count credits that were spent without an operation. The next `flush` stores that."""
+        grant.begin_period(read_clock_ms())
+        grant.spent += amount
+        self._changed.add(grant.id)
 
     def hold(self, holds: Iterable[Hold]) -> None:
         """What was put aside is for these, until `settle` says what each has cost. `flush` before

@@ -34,6 +34,8 @@ class Grant(msgspec.Struct, kw_only=True):
     """Since then."""
     reserved: int = 0
     """What requests under way may cost; not stored, but the sum of the holds."""
+    spaces: tuple[str, ...] = ()
+    """The spaces whose notes it may use; stored in a table of their own."""
 
     def has_expired(self, now_ms: int) -> bool:
         return self.expires_ms is not None and now_ms >= self.expires_ms

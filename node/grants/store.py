@@ -42,6 +42,8 @@ _TABLES = (
     PRIMARY KEY (operation, item)
 ) STRICT, WITHOUT ROWID""",
 )
+_SPACES = "CREATE TABLE IF NOT EXISTS spaces (holder INTEGER NOT NULL, name TEXT NOT NULL) STRICT"
+"""Came later, without a new version: earlier releases can still read the file."""
 HoldKey = tuple[bytes, int]
 """An operation, and the item of it."""
 
@@ -62,6 +64,7 @@ class GrantStore:
         self._path = path
         try:
             self._db = open_private(path, _TABLES, VERSION, "newer-tokens")
+            self._db.execute(_SPACES)
         except (OSError, sqlite3.Error) as error:
             raise self._explain(error) from None
 
@@ -72,8 +75,12 @@ class GrantStore:
             holds = self._db.execute(
                 "SELECT * FROM holds ORDER BY position, nonce, item"
             ).fetchall()
+            named = [_name(Grant, row) for row in grants]
+            for each in named:
+                rows = self._db.execute("SELECT name FROM spaces WHERE holder = ?", (each["id"],))
+                each["spaces"] = [name for (name,) in rows]
             return (
-                [msgspec.convert(_name(Grant, row), Grant) for row in grants],
+                [msgspec.convert(each, Grant) for each in named],
                 [msgspec.convert(_name(Hold, row), Hold, strict=False) for row in holds],
             )
         except (sqlite3.Error, msgspec.ValidationError) as error:
@@ -89,8 +96,11 @@ class GrantStore:
             self._db.executemany("DELETE FROM grants WHERE id = ?", gone)
             lost = [key for key, hold in changes.holds.items() if hold is None]
             self._db.executemany("DELETE FROM holds WHERE operation = ? AND item = ?", lost)
-            grants = [astuple(grant)[:-1] for grant in changes.grants.values() if grant]
+            grants = [astuple(grant)[:-2] for grant in changes.grants.values() if grant]
             self._replace("grants", grants)
+            self._db.executemany("DELETE FROM spaces WHERE holder = ?", zip(changes.grants))
+            kept = filter(None, changes.grants.values())
+            self._replace("spaces", [(grant.id, name) for grant in kept for name in grant.spaces])
             self._replace("holds", [astuple(hold) for hold in changes.holds.values() if hold])
             self._db.execute("COMMIT")
         except sqlite3.Error:

@@ -390,6 +390,15 @@ class Storage(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
             " disk would fill. The least recently used are deleted, never those of open tasks.",
         ),
     ] = 64 * 1024 * _MIB
+    memory_bytes_max: Annotated[
+        int,
+        Meta(
+            ge=_MIB,
+            le=1 << 50,
+            description="Maximum size of the notes and documents in memory.sqlite3, with their"
+            " index. When it is full, the node neither writes nor fetches notes.",
+        ),
+    ] = 2 * 1024 * _MIB
     blob_retention_hours: Annotated[
         int,
         Meta(
@@ -548,6 +557,42 @@ class Growth(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
     ] = 60
 
 
+class Calls(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The sellers and prices that this node accepts, for models and for `node.call`."""
+
+    sellers: Annotated[
+        tuple[Annotated[str, Meta(max_length=64)], ...],
+        Meta(
+            max_length=PEERS_MAX,
+            description="PeerIds of the only sellers that get calls, and so read their inputs."
+            " Empty: any seller.",
+        ),
+    ] = ()
+    avoid: Annotated[
+        tuple[Annotated[str, Meta(max_length=64)], ...],
+        Meta(max_length=PEERS_MAX, description="PeerIds of sellers that get no calls."),
+    ] = ()
+    credits_max: Annotated[
+        int,
+        Meta(
+            ge=0,
+            le=1_000,
+            description="The most that one call may cost. Dearer sellers are left out.",
+        ),
+    ] = 1_000
+    token_price_max: Annotated[
+        Credits,
+        Meta(description="The most that a million tokens may cost. Dearer sellers are left out."),
+    ] = 100_000
+    prepaid_max: Annotated[
+        Credits,
+        Meta(
+            description="The most unspent prepayment at all sellers together. It never returns."
+            " One seller holds 1,000 credits at most."
+        ),
+    ] = 5_000
+
+
 class Config(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
     """All of config.toml."""
 
@@ -561,6 +606,7 @@ class Config(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=Tr
     consensus: Consensus = msgspec.field(default_factory=Consensus)
     committees: Committees = msgspec.field(default_factory=Committees)
     growth: Growth = msgspec.field(default_factory=Growth)
+    calls: Calls = msgspec.field(default_factory=Calls)
     log: Log = msgspec.field(default_factory=Log)
     capability: Annotated[tuple[Capability, ...], Meta(max_length=CAPABILITIES_MAX)] = ()
     want: Annotated[tuple[Want, ...], Meta(max_length=TRADES_MAX)] = ()

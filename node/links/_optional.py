@@ -5,6 +5,7 @@ module of libp2p that imports a missing library is replaced by one whose classes
 """
 
 import sys
+import warnings
 from importlib.util import find_spec
 from types import ModuleType
 
@@ -24,6 +25,12 @@ def replace_missing() -> None:
     for library, (name, classes) in _NEEDS.items():
         if find_spec(library) is None:
             _replace(name, classes, f"needs the package {library}, which is not installed")
+
+
+def ignore_websockets_warnings() -> None:
+    """Where `websockets` is installed, libp2p imports two deprecated type names from it."""
+    names = r"websockets\.(legacy|server\.WebSocketServer) is deprecated"
+    warnings.filterwarnings("ignore", names, DeprecationWarning)
 
 
 def leave_out_autotls() -> None:

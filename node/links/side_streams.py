@@ -28,7 +28,8 @@ logger = logging.getLogger("econode.links")
 WAITING_MAX = 2_048
 """Short frames, and as many long ones, that wait for one peer."""
 IDLE_SECONDS = 60.0
-"""A stream that had nothing to write for so long is closed."""
+"""A stream that had nothing to write for so long is closed, at the latest after twice that."""
+PATIENT_SECONDS = 0.005
 _DECLINED_MAX = 1_024
 
 MakeFrame = Callable[[], Awaitable[bytes]]
@@ -43,6 +44,11 @@ class _Outbox:
     short: deque[bytes] = field(default_factory=deque)
     long: deque[MakeFrame] = field(default_factory=deque)
     news: trio.Event = field(default_factory=trio.Event)
+    patient: trio.Event = field(default_factory=trio.Event)
+    """Set while a frame waits for others to go with."""
+    is_idle: bool = False
+    """Nothing was sent since the last look."""
+    is_over: bool = False
 
 
 class SideStreams:
@@ -80,8 +86,19 @@ class SideStreams:
         has_declined = peer in self._declined and trio.current_time() < self._declined[peer]
         return not has_declined and self._host.get_connection(peer) is not None
 
-    def send(self, peer: bytes, frame: bytes | MakeFrame) -> bool:
-        """Queue a frame; short ones go first. False if it is dropped."""
+    def count_waiting(self, peer: bytes) -> int:
+        """The short frames that wait for a peer."""
+        outbox = self._outboxes.get(peer)
+        return 0 if outbox is None else len(outbox.short)
+
+    def count_waiting_bytes(self, peer: bytes) -> int:
+        """The size of the short frames that wait for a peer."""
+        outbox = self._outboxes.get(peer)
+        return sum(map(len, outbox.short)) if outbox else 0
+
+    def send(self, peer: bytes, frame: bytes | MakeFrame, *, is_patient: bool = False) -> bool:
+        """Queue a frame; short ones go first. A patient one waits up to PATIENT_SECONDS for the
+        next, so that both share a write. False if it is dropped."""
         outbox = self._outboxes.get(peer)
         if outbox is None:
             if self._nursery is None or not self.can_reach(peer):
@@ -92,7 +109,8 @@ class SideStreams:
         if len(queue) >= WAITING_MAX:
             return False
         queue.append(frame)
-        outbox.news.set()
+        outbox.is_idle = False
+        (outbox.patient if is_patient else outbox.news).set()
         return True
 
     async def _write(self, peer: bytes, outbox: _Outbox) -> None:
@@ -101,6 +119,7 @@ class SideStreams:
             stream = (await self._host.open_stream(connection, self._protocol)).muxed_stream
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(stream.read, 1)  # raises as soon as the stream ends
+                nursery.start_soon(_keep_time, outbox)
                 await _empty(outbox, stream)
                 is_idle = True
                 nursery.cancel_scope.cancel()
@@ -142,18 +161,32 @@ class SideStreams:
             stream.cut()
 
 
+async def _keep_time(outbox: _Outbox) -> None:
+    """Wake the writer for patient frames, and when the stream is idle. A timeout in each of its
+    own waits would slow every frame."""
+    while True:
+        with trio.move_on_after(IDLE_SECONDS):
+            while True:
+                await outbox.patient.wait()
+                await trio.sleep(PATIENT_SECONDS)
+                outbox.patient = trio.Event()
+                outbox.news.set()
+        outbox.is_over, outbox.is_idle = outbox.is_idle, True
+        outbox.news.set()
+
+
 async def _empty(outbox: _Outbox, stream: Any) -> None:
-    """Write what is queued, until nothing has come for IDLE_SECONDS."""
+    """Write what is queued, until the stream is idle."""
     while True:
         if outbox.short:
             frames = list(outbox.short)
             outbox.short.clear()
         elif outbox.long:
             frames = [await outbox.long.popleft()()]
+        elif outbox.is_over and outbox.is_idle:
+            return
         else:
             outbox.news = trio.Event()
-            with trio.move_on_after(IDLE_SECONDS):
-                await outbox.news.wait()
-                continue
-            return
+            await outbox.news.wait()
+            continue
         await stream.write(b"".join(part for x in frames for part in (len(x).to_bytes(4), x)))

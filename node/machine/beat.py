@@ -12,3 +12,8 @@ def find_beat(seconds: float, phase: float = 0.0) -> float:
 
 async def await_beat(seconds: float) -> None:
     await trio.sleep_until(find_beat(seconds))
+
+
+def read_trio_ms() -> int:
+    """Trio's clock in milliseconds, for the timers of pure code."""
+    return round(1000 * trio.current_time())

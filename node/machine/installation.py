@@ -19,6 +19,12 @@ EXTRAS = {
     "dask": ["distributed>=2026.11,<2028"],
     "scripts": ["wasmtime==51.0.0"],
     "native": ["uv>=0.13,<1", "cloudpickle>=3.1,<4"],
+    "meaning": [
+        "numpy>=2,<3",
+        "safetensors>=0.8,<1",
+        "tokenizers>=0.23,<1",
+        "huggingface-hub>=2.8,<3",
+    ],
 }
 """As in pyproject.toml, which an installation does not have; a test compares them."""
 _COMPARE = {">=": operator.ge, "<": operator.lt, "==": operator.eq}

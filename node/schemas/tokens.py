@@ -13,13 +13,15 @@ Period = Literal["hour", "day", "week"]
 PERIODS_MS: dict[Period, int] = {"hour": 3_600_000, "day": 86_400_000, "week": 604_800_000}
 RIGHTS: tuple[May, ...] = get_args(May)
 EXPIRES_MS_MAX = 3_650 * 86_400_000
+_Space = Annotated[str, msgspec.Meta(pattern="^[A-Za-z0-9][A-Za-z0-9._-]{0,47}$")]
 
 
 class TokenOrder(Answer, frozen=True, forbid_unknown_fields=True):
     """A request to create an API access token, optionally with an expiry and a spending limit.
 
     It expires after `duration_ms`, or never. It may spend `limit` credits per `period`, or in total
-    if there is no period. Without `limit`, it may spend all of the node's credits.
+    if there is no period. Without `limit`, it may spend all of the node's credits. It opens
+    the notes and documents of the `spaces` that it names, and of no others.
     """
 
     name: Annotated[str, msgspec.Meta(pattern="^[A-Za-z0-9._-]{1,64}$")]
@@ -27,6 +29,7 @@ class TokenOrder(Answer, frozen=True, forbid_unknown_fields=True):
     limit: Positive | None = None
     period: Period | None = None
     duration_ms: Annotated[int, msgspec.Meta(ge=1, le=EXPIRES_MS_MAX)] | None = None
+    spaces: Annotated[tuple[_Space, ...], msgspec.Meta(max_length=64)] = ()
 
 
 class Token(Answer, frozen=True):
@@ -47,6 +50,7 @@ class Token(Answer, frozen=True):
     expires_ms: int | None = None
     used_ms: int | None = None
     expired: bool = False
+    spaces: tuple[str, ...] = ()
 
 
 class TokenMade(Answer, frozen=True):

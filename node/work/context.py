@@ -10,6 +10,9 @@ from econode.file_list import NamedFile
 
 NO_FILE = "file"
 """The failure of a run that cannot get or store a file. It says nothing about the capability."""
+Emit = Callable[[bytes], Awaitable[None]]
+"""Takes output as it comes. It never raises, not even Cancelled: that would strand the generators
+of an HTTP response."""
 
 
 async def _refuse_fetch(file: NamedFile) -> Path:
@@ -26,13 +29,14 @@ class RunContext:
 
     `fetch` returns the path of a read-only copy of a file that the task names; it stays until the
     task has ended. `keep` stores a file that the run wrote, and may move it away. Both raise
-    RunFailed.
+    RunFailed. `emit` gets the output as it comes, from a capability that streams.
     """
 
     buyer: bytes = b""
     terms: TaskTerms = field(default_factory=TaskTerms)
     fetch: Callable[[NamedFile], Awaitable[Path]] = _refuse_fetch
     keep: Callable[[Path], Awaitable[NamedFile]] = _refuse_keep
+    emit: Emit | None = None
 
 
 NO_TASK = RunContext()

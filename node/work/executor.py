@@ -51,6 +51,7 @@ from node.scripts.python import ENDED_BY_SANDBOX
 from node.text.json_text import can_be_seen
 from node.work import worker
 from node.work.admission import Admission
+from node.work.call_lines import CallLines
 from node.work.context import NO_TASK, RunContext
 from node.work.file_commands import run_call, run_staged
 from node.work.health import Health
@@ -170,6 +171,7 @@ class Executor:
         self._workers = workers
         self._slots = trio.CapacityLimiter(workers)
         self._lent_slots: dict[bytes, trio.CapacityLimiter] = {}
+        self._lines: dict[bytes, CallLines] = {}
         """Of capabilities that other programs lend: the work is theirs."""
         self._lent_limits: dict[bytes, Limits] = {}
         self.logs = RunLogs()
@@ -222,6 +224,9 @@ class Executor:
         if self._calls:
             self._last_call_ended = trio.Event()
             await self._last_call_ended.wait()
+        for lines in self._lines.values():
+            lines.close()
+        self._lines.clear()
         await self._idle.close()
         await self._native.close()
 
@@ -235,6 +240,8 @@ class Executor:
         `jobs` of its calls at a time. Of its own `limits`, those of time, input and output are
         enforced here."""
         self._lent_limits[spec.id] = limits or self._limits
+        if spec.id in self._lines and self._lines[spec.id].url != spec.target:
+            self._close_lines(spec.id)
         self._specs[spec.id] = spec
         self._lent_slots.setdefault(spec.id, trio.CapacityLimiter(jobs)).total_tokens = jobs
         self.health.add(spec)
@@ -249,6 +256,11 @@ class Executor:
             del self._specs[capability_id], self._lent_limits[capability_id]
             self.health.remove(capability_id)
             self._pace.forget(capability_id)
+            self._close_lines(capability_id)
+
+    def _close_lines(self, capability_id: bytes) -> None:
+        if (lines := self._lines.pop(capability_id, None)) is not None:
+            lines.close()
 
     def get_load(self, capability_id: bytes) -> Load:
         """The runs that a capability's workers hold, and how long its last runs took."""
@@ -581,7 +593,11 @@ class Executor:
         url, bytes_max = str(spec.target), run.limits.output_bytes_max
         if run.name and spec.id in self._lent_slots:
             return await call_hosted(client, url, data, run.name, bytes_max, run.log, run.told)
-        return await call_service(client, url, data, run.name, bytes_max)
+        if (emit := run.context.emit) and spec.id in self._lent_slots:
+            lines = self._lines.setdefault(spec.id, CallLines(url))
+            if (output := await lines.call(data, bytes_max, emit)) is not None:
+                return output
+        return await call_service(client, url, data, run.name, bytes_max, emit=emit)
 
 
 def _choose_trust() -> ssl.SSLContext:

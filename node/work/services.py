@@ -30,6 +30,7 @@ from econode.serving import (
     TASK_HEADER,
 )
 from node.text.causes import name_cause
+from node.work.context import Emit
 from node.work.limits import Limits
 from node.work.run_logs import RunLog
 
@@ -119,13 +120,13 @@ async def call_hosted_several(
     try:
         call = (client, url, encode_items(items), name, size_max, log, told, len(items))
         replies = decode_items(await call_hosted(*call), _read_number(told, ITEMS_HEADER))
-        return [_read_reply(reply, bytes_max) for reply in replies[: len(items)]]
+        return [read_reply(reply, bytes_max) for reply in replies[: len(items)]]
     except (RunFailed, ValueError):
         return []
 
 
-def _read_reply(reply: bytes, bytes_max: int) -> bytes | RunFailed:
-    """Raises ValueError."""
+def read_reply(reply: bytes, bytes_max: int) -> bytes | RunFailed:
+    """The outcome in a reply of `call_line.make_reply`. Raises ValueError."""
     if reply[:1] == b"o":
         return reply[1:] if len(reply) <= bytes_max + 1 else fail_in_output(None, bytes_max)
     reason, detail, is_passing, code, limit = msgspec.json.decode(reply[1:], type=_Failure)
@@ -141,12 +142,14 @@ async def call_service(
     output_bytes_max: int,
     told: httpx.Headers | None = None,
     items: int = 0,
+    emit: Emit | None = None,
 ) -> bytes:
-    """The body of the service's answer to a POST of `data`; `told` gets its headers. With `items`,
-    `data` is a pack of so many inputs. Raises RunFailed."""
+    """The body of the service's answer to a POST of `data`; `told` gets its headers, and `emit` its
+    pieces as they come. With `items`, `data` is a pack of so many inputs. Raises RunFailed."""
     headers = _PLAIN | {"content-type": "application/octet-stream"}
     headers |= {TASK_HEADER: name.hex()} if name else {}
     headers |= {ITEMS_HEADER: str(items)} if items else {}
+    has_begun = False
     try:
         async with client.stream("POST", url, content=data, headers=headers) as response:
             if told is not None:
@@ -158,18 +161,21 @@ async def call_service(
                 raise _read_refusal(response, said[:DETAIL_CHARS_MAX].decode(errors="replace"))
             if not is_plain:
                 raise RunFailed("refused", "the service compressed its answer")
-            output = await _read_body(response, output_bytes_max)
+            has_begun = emit is not None
+            output = await _read_body(response, output_bytes_max, emit)
     except httpx.TimeoutException as error:
         is_passing = isinstance(error, httpx.ConnectTimeout)
         raise RunFailed("timeout", f"{type(error).__name__}: {error}", is_passing) from None
     except httpx.TransportError as error:
+        if has_begun:
+            raise RunFailed("crashed", "the program failed in the middle of its output") from None
         raise RunFailed("unreachable", name_cause(error), True) from None
     if len(output) > output_bytes_max:
         raise fail_in_output(None, output_bytes_max)
     return output
 
 
-async def _read_body(response: httpx.Response, size_max: int) -> bytes:
+async def _read_body(response: httpx.Response, size_max: int, emit: Emit | None = None) -> bytes:
     """The body; it is cut off soon after `size_max` bytes."""
     body = bytearray()
     with trio.CancelScope() as enough:
@@ -179,6 +185,8 @@ async def _read_body(response: httpx.Response, size_max: int) -> bytes:
                 # Leaving the loop would strand httpx's inner generators; a cancelled read unwinds
                 # them.
                 enough.cancel()
+            elif emit is not None:
+                await emit(chunk)
     return bytes(body)
 
 

@@ -28,6 +28,8 @@ LEFT_OUT = {
     ("POST", "/v1/hooks"): "the node calls what it names: tests/features/hooks/test_api.py asks it",
     ("POST", "/v1/actors"): "the node runs what it is given: tests/system/test_actors.py asks it",
     ("POST", "/v1/files/fetches"): "it searches for seconds: tests/system/test_files.py asks it",
+    ("POST", "/v1/models"): "the node calls what it names: tests/system/test_models.py asks it",
+    ("GET", "/v1/memory/events"): "it does not end: tests/system/test_memory.py reads it",
     ("GET", "/v1/events"): "it does not end: tests/api/test_api.py reads it",
     ("GET", "/v1/views/events"): "it does not end: tests/features/data/test_api.py reads it",
     ("GET", "/v1/data/events"): "it does not end: tests/features/data/test_api.py reads it",

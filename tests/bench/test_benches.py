@@ -7,6 +7,7 @@ import math
 import pytest
 
 from devnet.bench.actors.calls import measure_actors
+from devnet.bench.calls import measure_calls
 from devnet.bench.cli import app
 from devnet.bench.committees import measure_committees
 from devnet.bench.consensus import PHASES, compute_signature_ceiling, evaluate, measure_consensus
@@ -23,6 +24,7 @@ from devnet.bench.light import measure_light
 from devnet.bench.limits import measure_limits
 from devnet.bench.member_protocol import Event, Reading
 from devnet.bench.misdeeds import MISDEEDS
+from devnet.bench.model_servers import GGUF_VARIABLE, choose_model_command
 from devnet.bench.report import Recorder, Report, render
 from devnet.bench.rolling import TASKS, find_gap, measure_rolling
 from devnet.bench.scripts import measure_scripts
@@ -30,6 +32,7 @@ from devnet.bench.simulator import measure_simulator
 from devnet.bench.tasks import measure_tasks
 from devnet.bench.workers import measure_workers
 from devnet.bench.year import compare_thirds, measure_year
+from node.problem import Problem
 from protocols.genesis import Parameters
 
 CHECKPOINT_BATCHES_DEFAULT = Parameters().checkpoint_batches
@@ -168,6 +171,23 @@ def test_both_ways_do_the_tasks(tmp_path):
     check_figures(report)
     ratio = report.get("batches") / report.get("map")
     assert report.get("time_of_map") == pytest.approx(ratio, rel=1e-3)
+
+
+@pytest.mark.full
+def test_calls_are_timed_and_both_sides_agree_on_their_sum(tmp_path):
+    report = measure_calls(200, 3, False, tmp_path, lambda _: None)
+    assert report.get("first token, econode") > 0
+    assert report.get("cost of the chats") > report.get("the sums differ by") == 0
+
+
+def test_a_real_model_names_what_is_missing(tmp_path, monkeypatch):
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.delenv(GGUF_VARIABLE, raising=False)
+    with pytest.raises(Problem, match="llama-server"):
+        choose_model_command(is_real=True)
+    (tmp_path / "llama-server").touch(0o700)
+    with pytest.raises(Problem, match="GGUF"):
+        choose_model_command(is_real=True)
 
 
 @pytest.mark.full

@@ -4,7 +4,10 @@ from tests.browser.conftest import DESK, SHOTS
 
 __all__ = ["DESK", "PHONE", "VIEWS", "go", "read_figure", "shoot", "show"]
 
-VIEWS = ("Network", "Tasks", "Market", "Actors", "Accounts", "Consensus", "Evidence")
+VIEWS = (
+    *("Network", "Tasks", "Market", "Calls", "Actors", "Memory"),
+    *("Accounts", "Consensus", "Evidence"),
+)
 PHONE = {"width": 360, "height": 740}
 
 

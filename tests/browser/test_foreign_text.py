@@ -6,6 +6,7 @@ import re
 import pytest
 
 from tests.browser.pages import VIEWS, go, shoot, show
+from tests.system.holder import OTHER
 
 FOREIGN = frozenset(
     [
@@ -81,6 +82,10 @@ def write_everywhere(open_page):
                 route.fulfill(response=response)
                 return
             document = _rewrite(response.json(), text)
+            if "/v1/tabs" in route.request.url:  # the scene makes no calls
+                row = {"name": text, "peer": OTHER, "note": text}
+                sums = {"role": "buyer", "calls": 1, "total": 1, "cover": 9}
+                document |= {"sellers": [row], "tabs": [row | sums | {"under_way": 0}]}
             route.fulfill(response=response, body=json.dumps(document))
 
         page.route(re.compile(r"/v1/(?!events)"), answer)

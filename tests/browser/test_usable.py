@@ -43,6 +43,7 @@ def test_everything_has_a_name_and_headings_have_an_order(open_page, scene):
         "tasks",
         "market",
         "actors",
+        "memory",
         "accounts",
         "consensus",
         "evidence",

@@ -8,8 +8,10 @@ def test_a_token_is_made_used_listed_and_revoked(running):
     shown = running.run(
         *("token", "new", "shop", "--may", "trade"), *("--spend", "500/day", "--expires", "30d")
     )
-    lines = dict(line.split("  ", 1) for line in shown.out.splitlines())
+    pairs, variables = shown.out.split("\n\n")
+    lines = dict(line.split("  ", 1) for line in pairs.splitlines())
     secret = lines["token"].strip()
+    assert variables.endswith(f"/openai/v1\nOPENAI_API_KEY={secret}\n")
     assert lines["may spend"].strip() == "500/day"
     command = lines["use it"].split()
     assert command[:2] == ["curl", "-H"]

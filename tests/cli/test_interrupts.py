@@ -51,11 +51,11 @@ def run_interrupted(founder, verb, where, *, in_callback=False):
 )
 def test_an_interrupt_during_an_import_gives_no_traceback(founder, verb, where):
     done = run_interrupted(founder, verb, where)
-    assert (done.returncode, done.stdout) == (130, b"")
+    assert (done.returncode, done.stdout) == (130, b""), done.stderr.decode()
     assert b"Traceback" not in done.stderr
     assert b"ignored" not in done.stderr
 
 
 def test_a_start_ends_also_where_python_would_ignore_the_interrupt(founder):
     done = run_interrupted(founder, ("start", "--allow-single"), "libp2p", in_callback=True)
-    assert (done.returncode, done.stdout) == (130, b"")
+    assert (done.returncode, done.stdout) == (130, b""), done.stderr.decode()

@@ -47,7 +47,7 @@ def test_all_exported_names_are_documented_and_all_documented_ones_import():
     paths = {entry.path for entry in ENTRIES if entry.path}
     assert {f"econode.{name}" for name in econode.__all__} <= paths
     for module, name in (path.rsplit(".", 1) for path in paths):
-        assert hasattr(importlib.import_module(module), name)
+        assert module in page["NOT_IMPORTED"] or hasattr(importlib.import_module(module), name)
 
 
 def test_the_examples_import_only_documented_names():

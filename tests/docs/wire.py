@@ -23,6 +23,7 @@ MODULES = (
     "protocols.blob_messages",
     "protocols.task_logs",
     "protocols.files.messages",
+    "protocols.memory.messages",
     "protocols.actors.messages",
     "crdt.facts",
     "crdt.facts.committees",

@@ -12,6 +12,7 @@ from functools import partial
 from io import BytesIO
 from typing import NamedTuple
 
+import httpx
 from google.protobuf.message import DecodeError
 from libp2p.exceptions import BaseLibp2pError
 from libp2p.io.exceptions import ConnectionClosedError
@@ -30,15 +31,19 @@ from identity import keys, schema, sealing
 from identity.envelope import parse
 from identity.errors import InvalidBytes, InvalidKey, InvalidSchema, InvalidSeal
 from identity.file_sealing import join_keys, split_keys
+from node.features.calls.wares import CallFailed
 from node.features.invitations.founding import BOND, FREE, read_founder
 from node.features.tasks.logs import make_readable
 from node.links.framing import FrameSplitter, FrameViolation
 from node.links.yamux import YamuxViolation
+from node.problem import Problem
 from protocols.agents.price_list import decode_prices, encode_prices
 from protocols.agents.samples import Sample, decode_samples, encode_samples
 from protocols.agents.strategies import Cost
 from protocols.archive import read_records
 from protocols.auction.verify import InvalidResult
+from protocols.calls.messages import decode_call_message
+from protocols.calls.model_list import decode_models
 from protocols.economy.operations.receipts import check_receipt
 from protocols.economy.statefile import load_task
 from protocols.evidence import decode_file
@@ -64,7 +69,7 @@ from protocols.votes.answers import InvalidAnswers, parse_form, unpack
 from protocols.votes.fold import Vote, count_votes
 from tests.crdt.logs import NETWORK as LOGS_NETWORK
 from tests.crdt.logs import record_frames
-from tests.fuzz import actors, cores, economy, links, seeds
+from tests.fuzz import actors, calls, cores, documents, economy, links, seeds, spaces
 from tests.fuzz.vectors import load_vectors
 
 Kinds = tuple[type[Exception], ...]
@@ -273,6 +278,7 @@ TARGETS: dict[str, Target] = {
     "receipt": Target(
         partial(check_receipt, FIRST), (InvalidBytes,), lambda: seeds.list_vectors("receipt")
     ),
+    "call-total": judge("call-total"),
     "view-change": judge("view-change-proofs"),
     "certificate": judge("certificate"),
     "entry": judge("log-entry"),
@@ -295,8 +301,20 @@ TARGETS: dict[str, Target] = {
     "following": Target(economy.follow_members, (InvalidBytes,), economy.list_told),
     "briefed_task": Target(load_task, (InvalidBytes,), economy.list_briefed_tasks),
     "file_message": Target(file_messages.decode_file_message, (InvalidBytes,), make_file_messages),
+    "call_message": Target(decode_call_message, (InvalidBytes,), calls.make_messages),
+    "call_socket": Target(calls.read_response, (httpx.TransportError,), calls.make_responses),
+    "model_call": Target(calls.meter_call, (InvalidBytes,), calls.make_calls),
+    "model_response": Target(
+        calls.translate_response, (InvalidBytes, Problem, CallFailed), calls.make_response_requests
+    ),
+    "model_list": Target(decode_models, (InvalidBytes,), calls.make_lists),
     "file_input": Target(read_file_input, (InvalidBytes,), make_file_inputs),
     "file_list": Target(decode_with_files, (InvalidFileList,), make_file_inputs),
+    "space_message": Target(spaces.read_message, (InvalidBytes,), spaces.make_messages),
+    "space-entry": judge("space-entry"),
+    "space-roster": judge("space-roster"),
+    "space-body": judge("space-body"),
+    "document": Target(documents.fold, (InvalidBytes,), documents.make_operations),
     "value": Target(values.decode, (values.InvalidValue,), make_values),
     "lock": Target(environments.decode_lock, (Error,), make_locks),
     "run_report": Target(read_run_report, (InvalidBytes,), make_run_reports),

@@ -21,6 +21,7 @@ def test_members_of_the_genesis_come_first_and_the_rest_by_room():
         places={},
         actor_peers={},
         sought_peers=frozenset(),
+        partners={},
         neighbours=SimpleNamespace(list_addresses=lambda _: []),
         logs=SimpleNamespace(directory=Directory()),
     )
@@ -42,6 +43,7 @@ def test_a_member_that_moved_is_found_by_its_card():
         places={},
         actor_peers={},
         sought_peers=frozenset(),
+        partners={},
         neighbours=SimpleNamespace(list_addresses=lambda _: []),
         logs=SimpleNamespace(directory=SimpleNamespace(get_card=cards.get)),
     )

@@ -72,3 +72,11 @@ def test_half_a_listener_is_refused_at_once():
 
     with pytest.raises(TypeError, match="Half lacks on_certified and on_transferred"):
         ServiceSet().add(Half())
+
+
+def test_a_method_that_only_has_the_name_of_a_hook_is_refused_at_once():
+    class Club:
+        async def leave(self, member): ...
+
+    with pytest.raises(TypeError, match=r"Club\.leave without arguments"):
+        ServiceSet().add(Club())

@@ -17,7 +17,8 @@ COUNTS = {
     *("econode_consensus_is_leader", "econode_consensus_is_observing", "econode_alarms"),
     *("econode_consensus_pending_operations", "econode_account_pending_operations"),
     "econode_tasks_open",
-    "econode_anomalies",
+    *("econode_anomalies", "econode_memory_spaces"),
+    *("econode_memory_vectors", "econode_memory_vectors_waiting"),
 }
 """Numbers without a unit."""
 

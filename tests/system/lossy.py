@@ -21,7 +21,11 @@ from node.client.unanswered import Unanswered
 from node.problem import Problem
 from tests.system.network import RealNode, wait_until
 
-ASKED_ANEW = ("POST /v1/offers", "POST /v1/tasks/plan", "POST /v1/ask/plan")
+ASKED_ANEW = (
+    *("POST /v1/offers", "POST /v1/tasks/plan", "POST /v1/ask/plan", "POST /v1/models"),
+    *(f"POST /openai/v1/{path}" for path in ("chat/completions", "completions", "embeddings")),
+    "POST /openai/v1/responses",
+)
 """Their responses say how things stand at the moment."""
 
 

@@ -11,6 +11,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import econode
 from devnet.manifest import choose_ports
+from devnet.scripted_model import Script, serving
+from node.features.models.routes import LIST as LIST_MODELS
 from node.home.config import Capability
 from tests.system.network import ROOT, wait_reached, wait_until
 from tests.system.own_service import OwnService
@@ -54,6 +56,9 @@ def lay_out(desk, town):
         shutil.copy(EXAMPLES / name, desk.folder)
     for name in ("README.md", "words.txt", "stop.txt", "salaries.csv", "letter.txt", "logo.svg"):
         desk.write(name, "to be or not to be\n")
+    (desk.folder / "handbook").mkdir()
+    desk.write("handbook/pumps.md", "# Pumps\n\nCheck them in June.\n")
+    desk.write("memory.jsonl", '{"type": "relation", "from": "a", "to": "b", "relationType": "c"}')
     desk.write("letters.txt", "dear Ann\ndear Bob\n")
     desk.write("primes.py", "import sys\nprint(sys.argv[1])\n")
     desk.write("weather.py", WEATHER)
@@ -153,6 +158,22 @@ def await_the_seat(desk, _):
 def serve_for_a_moment(desk, town):
     desk.home, desk.until = town.nodes[0].home.path, "Ctrl-C"
     shutil.copy(town.nodes[0].home.genesis_path, desk.folder)
+
+
+@before("econode serve --openai")
+def run_a_model(desk, _):
+    model = desk.stack.enter_context(serving(Script()))
+    desk.stand_ins["http://127.0.0.1:8080/v1"] = model.url
+
+
+@before("import openai")
+def export_the_token(desk, town):
+    told = re.findall("(OPENAI_[A-Z_]+)=(.*)", desk.out)
+    desk.stand_ins["import openai"] = f"import openai, os\nos.environ.update({told!r})"
+    desk.home, me = town.nodes[1].home.path, town.nodes[0]
+    desk.start(f"econode serve --openai {desk.stand_ins['http://127.0.0.1:8080/v1']}")
+    desk.home = me.home.path
+    wait_until(lambda: any(x.price_out for x in me.client.call(LIST_MODELS).data), "the model")
 
 
 @before("econode serve --http")
@@ -373,6 +394,16 @@ def two_others_arrive(desk, _):
     home, pool = desk.home, desk.stack.enter_context(ThreadPoolExecutor())
     for _ in range(2):
         pool.submit(arrive)
+
+
+@before("econode space join")
+def join_as_the_other(desk, town):
+    desk.home, desk.stand_ins["KEEPER"] = town.nodes[1].home.path, town.nodes[0].peer_id
+
+
+@before('key="pump/pressure"')
+def be_the_keeper(desk, town):
+    desk.home = town.nodes[0].home.path
 
 
 @before("econode actor allow")

@@ -11,6 +11,7 @@ import pytest
 import econode
 from crdt import items
 from crdt.facts import cells as facts_cells
+from devnet.scripted_model import Script, serving
 from econode.blobs import SEVERAL_BYTES_MAX
 from identity.keys import PrivateKey, compute_peer_id
 from node.api.server import describe_api
@@ -114,6 +115,35 @@ def keep(w: Walk) -> None:
     assert w.ask("POST /v1/files/fetches", {"root": file["root"], "size_bytes": size})["whole"]
 
 
+def write_together(w: Walk) -> None:
+    def count():
+        return sum(read(w.me, "/v1/documents/content", name=name)["counters"].values())
+
+    name = w.text(512)
+    edit = {"kind": "counter", "field": w.text(512)}
+    w.ask("POST /v1/documents/edits", {"edit": edit}, count, name=name)
+    w.ask("DELETE /v1/documents", b"", lambda: -count(), name=name)
+    w.ask("PUT /v1/memory/model")
+
+
+def remember(w: Walk) -> None:
+    def count():
+        return read(w.me, "/v1/spaces/show", space=name)["notes"]
+
+    name, other = w.text(48), {"account": w.other.peer_id}
+    made = w.ask("POST /v1/spaces", {"name": name}, "cell_written")
+    w.ask("PUT /v1/spaces", {"name": name, "keep_ms": 1 << 40}, "cell_written")
+    w.ask("POST /v1/spaces/roles", other | {"role": "writer"}, "cell_written", space=name)
+    w.ask("POST /v1/spaces/regards", other | {"regard": "trusted"}, space=name)
+    w.ask("POST /v1/spaces/joined", {"address": made["address"]}, node=w.other)
+    w.ask("DELETE /v1/spaces/joined", node=w.other, space=name)
+    notes = [{"text": w.text(16_384)}, *[{"text": w.text(4_000)}] * (w.most(1_000) - 1)]
+    each = {"space": name, "times": len(notes)}
+    ids = w.ask("POST /v1/memory/notes", {"notes": notes}, count, **each)["ids"]
+    w.ask("POST /v1/memory/useful", {"ids": ids}, space=name)
+    assert w.ask("POST /v1/memory/forgotten", {"ids": ids}, lambda: -count(), **each)["ids"]
+
+
 def admit(w: Walk) -> None:
     name = w.text(32)
     tokens, hooks = w.count("/v1/tokens", "tokens"), w.count("/v1/hooks", "hooks")
@@ -181,12 +211,31 @@ def work(w: Walk) -> None:
     wait_until(lambda: read(w.me, f"/v1/graphs/{graph['id']}")["ended_ms"], "its end", 120)
 
 
-def strike(w: Walk) -> None:
+def call(w: Walk) -> None:
+    def count_calls():
+        return sum(x["calls"] for x in read(w.me, "/v1/tabs")["tabs"])
+
+    text, route = w.text(1 << 20).encode(), "POST /v1/run/{name}"
     w.wait(
         "sellers",
         "/v1/capabilities",
         lambda x: sum(len(c["agents"]) for c in x["capabilities"]) == 6,
     )
+    w.ask(route, text, count_calls, at="word-count", by="call")
+    with serving(Script(models=("m",))) as server:
+        offer = {"url": server.url, "models": [{"name": "m", "id": "m"}]}
+        asked = {"messages": [{"role": "user", "content": w.text(100_000)}]}
+        for path, body in (
+            ("chat/completions", asked),
+            ("completions", {"prompt": w.text(100_000)}),
+            ("responses", {"input": w.text(100_000)}),
+            ("embeddings", {"input": w.text(100_000)}),
+        ):  # the node's own model is free; as in the OpenAI API, a repetition is answered anew
+            w.ask("POST /v1/models", offer)
+            w.ask(f"POST /openai/v1/{path}", body | {"model": "m"})
+
+
+def strike(w: Walk) -> None:
     odd = w.network.nodes[3]
     (odd.home.path / "differs").touch()
     since = w.me.client.status().position
@@ -288,7 +337,23 @@ def stop(w: Walk) -> None:
     w.ask.asked.add("POST /v1/shutdown")
 
 
-SCENES = (upgrade, pay, keep, admit, act, strike, work, trade, steer, govern, cross, stop)
+SCENES = (
+    upgrade,
+    pay,
+    keep,
+    write_together,
+    remember,
+    admit,
+    act,
+    call,
+    strike,
+    work,
+    trade,
+    steer,
+    govern,
+    cross,
+    stop,
+)
 WORDS = """
 import pathlib, time
 def count(text):

@@ -135,6 +135,22 @@ def test_everyday_commands_work(town, words):
     assert done.code == 0, done.err
 
 
+def test_a_light_node_refuses_calls_in_words(town):
+    with econode.connect(town.buyer.home.path) as node:
+        with pytest.raises(econode.Refused, match="light"):
+            node.call("word-count", "a b")
+        with pytest.raises(econode.Refused, match="light"):
+            node.ask("POST", "/v1/models", {"url": "http://127.0.0.1:1/v1", "models": []})
+
+
+def test_a_light_node_has_private_notes_and_no_shared_space(town):
+    with econode.connect(town.buyer.home.path) as node:
+        note = node.memory().remember("The ferry is late")
+        assert node.memory().recall("ferry")[0].id == note
+        with pytest.raises(econode.Refused, match="light"):
+            node.memory("lab").create()
+
+
 def test_a_killed_buyer_finds_its_results_after_a_change_of_members(town, newcomer):
     with econode.connect(town.buyer.home.path) as node:
         tasks = [node.submit("shout", b"slow %d" % number) for number in range(3)]

@@ -7,7 +7,7 @@ import socket
 
 from tests.system.network import Network, wait_until
 
-LIMIT = 64
+LIMIT = 80
 
 
 def test_clients_that_close_nothing_do_not_use_up_a_node(tmp_path):

@@ -35,12 +35,23 @@ NOT_RUN = {
     "econode variable set": "the right is sold after a minute; test_market.py has shorter terms",
     "econode variable report": "the term lasts an hour; test_market.py has shorter ones",
     "econode ledger prune": "it needs an old or long log; test_pruned_network.py has one",
+    "econode memory model ": "it downloads a model; test_meaning.py installs one",
     "econode bench ": "it takes minutes; tests/bench runs short forms",
     "econode sim ": "it takes minutes to hours; tests/sim runs fewer seeds",
     "python -m devnet.experiments": "it takes minutes",
 }
 """By the beginning of a command."""
-QUICK = ("pool.md", "programs.md", "packs.md", "scripts.md", "graphs.md", "integrations.md")
+QUICK = (
+    "pool.md",
+    "programs.md",
+    "packs.md",
+    "scripts.md",
+    "graphs.md",
+    "integrations.md",
+    "models.md",
+    "calls.md",
+    "memory.md",
+)
 """The pages that `make test-networks` follows beside the README; `make test-full` takes all."""
 MOOD = Capability(
     name="mood", kind="python", target="mood:find", verification="votes", answers="glad,sad,angry"
@@ -89,7 +100,7 @@ def test_a_page(page, town, tmp_path):
                     step(desk, town)
             desk.type(shown)
             if "curl " in shown:  # it ends with 0 whatever the answer is
-                assert re.search(r'"position": ?\d+', desk.out), desk.out
+                assert re.search(r'"position": ?\d+|^6$', desk.out, re.MULTILINE), desk.out
                 assert "urn:econode:problem" not in desk.out
 
 

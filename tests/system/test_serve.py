@@ -39,7 +39,7 @@ WAITING_LINES = {
 class Serving:
     """A running `econode serve` in a folder of its own."""
 
-    def __init__(self, node, folder, *arguments):
+    def __init__(self, node, folder, *arguments, environment=None):
         self.log = folder / "serve.log"
         with open(self.log, "wb") as log:
             self.process = subprocess.Popen(
@@ -48,7 +48,7 @@ class Serving:
                 stdout=log,
                 stderr=log,
                 cwd=folder,
-                env=make_environment(),
+                env=make_environment() | (environment or {}),
                 start_new_session=True,
             )
 

@@ -6,12 +6,11 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from devnet.bench.compare import unpack
 from devnet.bench.jobs.batch import NAMES, Item, map_items, sell_naps
 from devnet.bench.jobs.lab import Lab
 from devnet.processes import stop_all
-from node.problem import Problem
 from tests.system.network import wait_until
+from tests.system.releases import unpack_release
 
 pytestmark = [pytest.mark.full, pytest.mark.timeout(600)]
 OLD_COMMIT = "6d703e8"
@@ -21,11 +20,7 @@ OLD_ASK = 11
 
 @pytest.fixture
 def lab(tmp_path):
-    (program := tmp_path / "program").mkdir()
-    try:
-        unpack(OLD_COMMIT, program)
-    except Problem:
-        pytest.skip(f"this is no clone with the commit {OLD_COMMIT}")
+    program = unpack_release(OLD_COMMIT, tmp_path)
     with contextlib.closing(Lab(tmp_path, NAMES, {"PYTHONPATH": str(program)})) as lab:
         lab.found()
         assert lab.type("buyer", "upgrade", "status")["supported"] == 4

@@ -96,6 +96,10 @@ def test_an_agent_pays_once_however_often_it_calls(node):
         async with Client(make_server(partial(econode.connect, node.home.path))) as client:
             tools = {tool.name: tool.annotations for tool in (await client.list_tools()).tools}
             assert tools["find_agents"].read_only_hint is True
+            assert (tools["recall"].read_only_hint, tools["forget"].destructive_hint) == (
+                True,
+                True,
+            )
             assert tools["delegate"].read_only_hint is False
             delegate = partial(
                 call, client, "delegate", capability="patient", text="wait", budget=5

@@ -7,7 +7,7 @@ import typer
 
 from node.commands.common import JsonOption, hint, show
 
-NAMES = ("batch", "takeover", "crowd", "data", "search", "media")
+NAMES = ("batch", "takeover", "crowd", "data", "search", "media", "chat")
 
 
 def jobs(
@@ -28,13 +28,14 @@ def jobs(
     """Run real jobs on real nodes, with defaults alone: time, cost, failures, burned credits.
 
     The exit code is 1 if a task fails, an honest node is fined, or a price is too high; with
-    --full, also if a job takes too long.
+    --full, also if a job takes too long. The job chat uses a scripted model server; with --full it
+    runs llama-server on the GGUF file that the variable CHAT_GGUF names.
 
     \b
     Example:
       econode bench jobs batch --full
     """
-    from devnet.bench.jobs import batch, crowd, functions, media
+    from devnet.bench.jobs import batch, chat, crowd, functions, media
     from devnet.bench.jobs.result import JobsReport, render
     from devnet.bench.report import Recorder
 
@@ -42,6 +43,7 @@ def jobs(
         raise typer.BadParameter(f"expected one of {', '.join(NAMES)}, got {name!r}")
     runs = {"batch": batch.run_batch, "takeover": batch.run_takeover, "crowd": crowd.run_crowd}
     runs |= {"data": functions.run_data, "search": functions.run_search, "media": media.run_media}
+    runs |= {"chat": chat.run_chat}
     recorder = Recorder("jobs", {})
     parts = [
         part

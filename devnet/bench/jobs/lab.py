@@ -79,8 +79,13 @@ class Lab:
     def sell(self, names: Sequence[str], *words: str) -> None:
         """Run `econode serve` in these homes, and wait until the buyer sees all offers."""
         for name in names:
-            self.sellers[name] = self._start(name, f"serve-{name}.log", "serve", *words)
+            self.serve(name, *words)
         self.wait_offers(len(self.sellers))
+
+    def serve(self, name: str, *words: str) -> NodeProcess:
+        """Start `econode serve` in one home."""
+        self.sellers[name] = self._start(name, f"serve-{name}.log", "serve", *words)
+        return self.sellers[name]
 
     def stop_selling(self) -> None:
         stop_all(list(self.sellers.values()))

@@ -85,4 +85,5 @@ def _describe(grant: Grant) -> Token:
         expires_ms=grant.expires_ms,
         used_ms=grant.used_ms,
         expired=grant.has_expired(read_clock_ms()),
+        spaces=grant.spaces,
     )

@@ -20,6 +20,7 @@ from protocols.economy.cells.rules import NAMES, PREPAID, SINCE
 from protocols.economy.cells.store import Cell
 from protocols.economy.operations.cells import NameWriter, WriteCell
 from protocols.economy.semantics import WORK_SINCE
+from protocols.memory.roster import SPACES
 
 
 class CellService:
@@ -89,6 +90,8 @@ class CellService:
         key, asker = self._parse(owner), ASKER.get()
         if asker is not None and key == self._me and name.startswith((NAMES, PREPAID)):
             raise explain_right(asker.grant, "owner")
+        if asker is not None and name.startswith(SPACES):
+            raise explain_right(asker.grant, "owner")
         if name.startswith(PREPAID) and value is None and self._find(key, name):
             # Before, hosts count the next payment against the calls that the deleted ones bought.
             require_rules(self._place, WORK_SINCE, "prepaid/ cells can be deleted without loss")
@@ -103,6 +106,11 @@ class CellService:
     async def name_writer(self, writer: str, may_write: bool) -> Executed:
         """Problems: as `write`."""
         require_rules(self._place, SINCE, "accounts write cells")
+        asker, books = ASKER.get(), self._place.chain.state.books
+        if asker is not None and may_write and books.semantics < WORK_SINCE:
+            own = (cell.name for cell in books.cells if cell.owner == self._me)
+            if any(name.startswith(SPACES) for name in own):  # a writer could change the roster
+                raise explain_right(asker.grant, "owner")
         return await order_fact(
             self._place,
             NameWriter(parse_peer_id(writer), may_write),

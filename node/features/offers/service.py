@@ -54,7 +54,7 @@ class OfferService:
         """Offer something, or renew its lease. Answers before a committee has ordered the offer.
         Problems: agent-disabled, banned, bond-too-small, already-offered, too-many-offers,
         invalid-answers, invalid-buyers, invalid-tolerance, no-judge, no-service, results-differ."""
-        self._check_agent()
+        check_agent(self._node)
         loans, name = self._offers.loans, wanted.name
         self._check_answers(wanted)
         way = "votes" if wanted.answers else wanted.verification
@@ -81,7 +81,7 @@ class OfferService:
     async def reoffer(self, name: str, risk_bond: bool) -> schemas.Reoffered:
         """Offer a capability in spite of its strikes. Problems: not-found, bond-at-risk,
         results-differ, cannot-run, and those of `lend` about the agent."""
-        self._check_agent()
+        check_agent(self._node)
         struck = [
             each
             for each in self._list_struck()
@@ -165,31 +165,6 @@ class OfferService:
             ) from None
         newest = max(self._node.places.values(), key=lambda place: place.committee.semantics)
         require_rules(newest, WORK_SINCE, "a capability may have a tolerance")
-
-    def _check_agent(self) -> None:
-        node = self._node
-        if not node.config.agent.enabled:
-            raise Problem(
-                "agent-disabled",
-                "this node takes no work: its agent, which runs tasks for others, is disabled",
-                where="config.toml, [agent] enabled",
-                remedy="set it to true and start the node again",
-                status=409,
-            )
-        me, states = node.key.public, [place.chain.state for place in node.places.values()]
-        if all(state.is_banned(me) for state in states):
-            raise Problem(
-                "banned", "this node's account is banned", remedy="see `econode status`", status=409
-            )
-        missing = [state.parameters.bond_min - state.get_standing_bond(me) for state in states]
-        if min(missing) > 0:
-            raise Problem(
-                "bond-too-small",
-                "an agent needs a bond, which is burned if it cheats; this account's is"
-                f" {missing[0]} credits short",
-                remedy=f"econode stake bond {missing[0]}",
-                status=409,
-            )
 
     def _choose(self, wanted: schemas.OfferRequest, known: Loan | None) -> schemas.Verification:
         """`exact` needs others that do the same: who repeats this one's work?"""
@@ -310,3 +285,29 @@ def _already_offered(item: Capability, by_whom: str, remedy: str) -> Problem:
 
 def _results_differ(difference: str) -> Problem:
     return Problem("results-differ", difference, remedy="nothing was offered", status=409)
+
+
+def check_agent(node: NodeContext) -> None:
+    """Raise Problem unless this node may sell work."""
+    if not node.config.agent.enabled:
+        raise Problem(
+            "agent-disabled",
+            "this node takes no work: its agent, which runs tasks for others, is disabled",
+            where="config.toml, [agent] enabled",
+            remedy="set it to true and start the node again",
+            status=409,
+        )
+    me, states = node.key.public, [place.chain.state for place in node.places.values()]
+    if all(state.is_banned(me) for state in states):
+        raise Problem(
+            "banned", "this node's account is banned", remedy="see `econode status`", status=409
+        )
+    missing = [state.parameters.bond_min - state.get_standing_bond(me) for state in states]
+    if min(missing) > 0:
+        raise Problem(
+            "bond-too-small",
+            "an agent needs a bond, which is burned if it cheats; this account's is"
+            f" {missing[0]} credits short",
+            remedy=f"econode stake bond {missing[0]}",
+            status=409,
+        )

@@ -124,18 +124,18 @@ def _prepay(books: Books, ordered: OrderedOperation, body: Prepay) -> None:
     if not before and books.semantics >= WORK_SINCE:
         before = (books.cells.revision + 1) * SERIES_UNIT % 10**PREPAID_DIGITS
     total = b"%0*d" % (PREPAID_DIGITS, before + body.amount)
-    _write(books, ordered, WriteCell(signer, _name_prepaid(body.to, body.purpose), total, None, 0))
+    _write(books, ordered, WriteCell(signer, name_prepaid(body.to, body.purpose), total, None, 0))
     moves = compute_moves((signer, "free", body.to, "free", body.amount))
     books.emit(Paid(account=signer, to=body.to, amount=body.amount, moves=moves))
 
 
 def count_prepaid(cells: Cells, payer: bytes, to: bytes, purpose: bytes) -> int:
     """The number in the payer's cell: its series times SERIES_UNIT, and the sum paid in it."""
-    cell = cells.get(payer, _name_prepaid(to, purpose))
+    cell = cells.get(payer, name_prepaid(to, purpose))
     return 0 if cell is None else int(cell.value)
 
 
-def _name_prepaid(to: bytes, purpose: bytes) -> str:
+def name_prepaid(to: bytes, purpose: bytes) -> str:
     return PREPAID + hashlib.sha256(to + purpose).hexdigest()[:56]
 
 

@@ -21,6 +21,7 @@ from typing import Any, Literal
 import trio
 
 from econode import rlimits
+from econode.call_line import CALL
 from econode.file_calls import find_extension
 from econode.file_list import NamedFile, encode_with_files
 from econode.runs import Control, get_control
@@ -325,6 +326,8 @@ def _run(
     context: RunContext = NO_TASK,
 ) -> bytes:
     control, scope = get_control(), trio.CancelScope()
+    if control.task == CALL:
+        context = replace(context, emit=partial(_pass_on, control))
     with control.stopped_by(lambda: token.run_sync_soon(scope.cancel)):
         run = partial(_run_watched, executor, capability, data, control, scope, context)
         outcome = trio.from_thread.run(run, trio_token=token)
@@ -332,6 +335,11 @@ def _run(
         why = (outcome.is_passing, outcome.rejection, outcome.limit)
         raise RunFailed(outcome.reason.value, outcome.detail, *why)
     return outcome.output
+
+
+async def _pass_on(control: Control, piece: bytes) -> None:
+    with trio.CancelScope(shield=True):
+        await trio.to_thread.run_sync(control.emit, piece)
 
 
 async def _run_watched(

@@ -1,7 +1,7 @@
 """econode serve: offers a function, a command or a URL to the network for as long as it runs."""
 
 import re
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, NamedTuple
@@ -113,7 +113,8 @@ JobsOption = Annotated[
     typer.Option(
         min=1,
         max=_JOBS_MAX,
-        help="Number of tasks to run at once. [1; with --dask, the threads of its workers]",
+        help="Number of tasks to run at once. [1; with --dask, the threads of its workers; with"
+        " --openai, what the server bears]",
     ),
 ]
 DaskOption = Annotated[
@@ -148,6 +149,27 @@ ParamOption = Annotated[
         " format=mp4:mp4,webm or title=none:/[a-z]+/.",
     ),
 ]
+OpenAiOption = Annotated[
+    str | None,
+    typer.Option(
+        metavar="URL",
+        help="Sell the models of your OpenAI-compatible server, such as llama.cpp, vLLM or Ollama."
+        " Its API key, if any, goes in the variable ECONODE_MODEL_KEY.",
+    ),
+]
+ModelOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        metavar="NAME", help="With --openai: a model to sell; repeatable. [all]", show_default=False
+    ),
+]
+TokenPriceOption = Annotated[
+    str | None,
+    typer.Option(
+        metavar="IN/OUT",
+        help="With --openai: credits for a million tokens of input, and of output. [1000/4000]",
+    ),
+]
 
 
 def serve(
@@ -172,6 +194,9 @@ def serve(
     buyers: BuyersOption = None,
     tolerance: ToleranceOption = None,
     param: ParamOption = None,
+    openai: OpenAiOption = None,
+    model: ModelOption = None,
+    token_price: TokenPriceOption = None,
 ) -> None:
     """Offer a function of yours to the network.
 
@@ -191,25 +216,77 @@ def serve(
       econode serve model:train --dask tcp://127.0.0.1:8786
       econode serve mood:label --answers glad,sad,angry
       econode serve --mcp "python weather.py" --tool forecast --sample city.json
+      econode serve --openai http://127.0.0.1:8080/v1
     """
+    others = (function, command, http, mcp, tool, specification, price, verification, judge, sample)
+    more = (limit, dask, tolerance, param, answers, "" if version == "1" else version)
+    _check_models(openai, model or token_price, (*others, *more))
+    if openai is not None:
+        return _sell_models(openai, model or [], name, token_price, jobs, buyers, home, json)
     kind, target = _choose(function, command, http, mcp)
     _check_company(kind, name, tool, judge, verification if tolerance is None else None)
     given = SAMPLE if sample is None else read_file(sample)
     _check_dask(kind, dask)
     open_client(home).close()  # whether the node runs is said before anything starts
-
-    from node.features.offers.commands.program import check_terms, read_file_command
-    from node.home.buyers import split_buyers
-
-    check_terms(name or "function", version, verification, answers)
     terms: dict[str, Any] = {"name": name, "version": version, "answers": answers, "price": price}
-    terms |= {"specification": specification, "verification": verification}
-    terms |= {"jobs": jobs or (_JOBS_MAX if dask else 1), "buyers": buyers and split_buyers(buyers)}
-    if tolerance is not None:
-        terms |= {"tolerance": tolerance, "verification": verification or "judged"}
+    terms |= {"specification": specification, "jobs": jobs or (_JOBS_MAX if dask else 1)}
+    terms = _complete(terms, verification, tolerance, buyers)
+
+    from node.features.offers.commands.program import read_file_command
+
     with_files = read_file_command(command, param or [])
     source = _Source(kind, target, judge, tool, dask, limit or [], with_files, sample)
-    show(_offer(open_home(home), source, terms, given, json), json, list)
+    return show(_offer(open_home(home), source, terms, given, json), json, list)
+
+
+def _complete(
+    terms: dict[str, Any],
+    verification: str | None,
+    tolerance: float | None,
+    buyers: list[str] | None,
+) -> dict[str, Any]:
+    from node.features.offers.commands.program import check_terms
+    from node.home.buyers import split_buyers
+
+    check_terms(terms["name"] or "function", terms["version"], verification, terms["answers"])
+    terms = terms | {"verification": verification, "buyers": buyers and split_buyers(buyers)}
+    if tolerance is not None:
+        terms |= {"tolerance": tolerance, "verification": verification or "judged"}
+    return terms
+
+
+def _check_models(url: str | None, model_option: object, others: tuple[object, ...]) -> None:
+    if url is None and model_option:
+        raise typer.BadParameter("--model and --token-price need --openai", param_hint="--openai")
+    if url is not None and any(each not in (None, "") for each in others):
+        raise typer.BadParameter(
+            "it goes only with --model, --name, --token-price, --jobs and --buyers",
+            param_hint="--openai",
+        )
+
+
+def _sell_models(
+    url: str,
+    models: list[str],
+    name: str | None,
+    price: str | None,
+    jobs: int | None,
+    buyers: list[str] | None,
+    home: Path | None,
+    as_json: bool,
+) -> None:
+    from node.features.offers.commands.models import ModelServer, sell
+    from node.home.buyers import split_buyers
+
+    terms: dict[str, Any] = {"jobs": jobs, "buyers": split_buyers(buyers) if buyers else None}
+    if price is not None:
+        if not (found := re.fullmatch(r"\s*([0-9]{1,12})\s*/\s*([0-9]{1,12})\s*", price)):
+            detail = f"expected two whole numbers of credits, such as 1000/4000, got {price!r}"
+            raise typer.BadParameter(detail, param_hint="--token-price")
+        terms |= {"price_in": int(found[1]), "price_out": int(found[2])}
+    open_client(home).close()
+    with closing(ModelServer(url, models, name)) as server:
+        show(sell(open_home(home), server, terms, as_json), as_json, list)
 
 
 class _Source(NamedTuple):
@@ -303,7 +380,7 @@ def _choose(
     found = [(kind, target) for kind, target in given.items() if target is not None]
     if len(found) != 1:
         raise typer.BadParameter(
-            "give one of these: module:function, --command, --http, --mcp",
+            "give one of these: module:function, --command, --http, --mcp, --openai",
             param_hint="MODULE:FUNCTION",
         )
     return found[0]

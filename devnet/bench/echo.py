@@ -1,0 +1,5 @@
+"""The capability that `econode bench calls` sells."""
+
+
+def echo(data: bytes) -> bytes:
+    return data

@@ -1,0 +1,113 @@
+"""Starts the OpenAI-compatible servers of the job `chat` and of `econode bench calls`, on loopback:
+a scripted model, llama.cpp, LiteLLM's proxy, and a node's API in front of a seller."""
+
+import json
+import os
+import secrets
+import shutil
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+import httpx
+
+from devnet.bench.jobs.lab import POLL_S, START_S_MAX, Lab
+from devnet.manifest import choose_ports
+from devnet.processes import NodeProcess, stop_all
+from node.commands.common import open_client
+from node.features.offers.commands.models import KEY_VARIABLE
+from node.machine.installation import make_command
+from node.problem import Problem
+
+MODEL = "small"
+GGUF_VARIABLE = "CHAT_GGUF"
+_OFFLINE = {"LITELLM_LOCAL_MODEL_COST_MAP": "True", "LITELLM_TELEMETRY": "False"}
+
+
+@dataclass(frozen=True, slots=True)
+class Endpoint:
+    """All that a client of OpenAI's API needs."""
+
+    url: str
+    key: str
+
+    def connect(self) -> httpx.Client:
+        headers = {"authorization": f"Bearer {self.key}"}
+        return httpx.Client(base_url=self.url, headers=headers, timeout=120, trust_env=False)
+
+
+def choose_model_command(*, is_real: bool) -> list[str]:
+    """The command of a server for `MODEL`, up to the option for its key. Raises Problem where
+    llama.cpp or its model is missing."""
+    if not is_real:
+        return [*make_command("devnet.scripted_model"), "--model", MODEL, "--key"]
+    program, path = shutil.which("llama-server"), os.environ.get(GGUF_VARIABLE, "")
+    if program is None:
+        remedy = "install llama.cpp, and put its programs on PATH"
+        raise Problem("bench-jobs", "a real model needs llama-server, found none", remedy=remedy)
+    if not Path(path).is_file():
+        detail = f"expected the path of a GGUF file whose chat template has tools, got {path!r}"
+        raise Problem("bench-jobs", detail, where=GGUF_VARIABLE, remedy="set that variable")
+    return [
+        *(program, "--model", str(Path(path).resolve()), "--alias", MODEL, "--host", "127.0.0.1"),
+        *("--ctx-size", "4096", "--jinja", "--embeddings", "--pooling", "mean", "--api-key"),
+    ]
+
+
+def open_model(command: Sequence[str], folder: Path) -> AbstractContextManager[Endpoint]:
+    """Run a command of `choose_model_command`. Raises Problem."""
+    key = secrets.token_hex()
+    return _open_server("model", [*command, key], key, folder, {})
+
+
+def open_litellm(program: str, model: Endpoint, folder: Path) -> AbstractContextManager[Endpoint]:
+    """Run LiteLLM's proxy in front of the model, with one key and no database. Raises Problem."""
+    key, path = f"sk-{secrets.token_hex()}", folder / "litellm.yaml"
+    route = {"model": f"openai/{MODEL}", "api_base": model.url, "api_key": model.key}
+    models = [{"model_name": MODEL, "litellm_params": route}]
+    path.write_text(json.dumps({"model_list": models, "general_settings": {"master_key": key}}))
+    command = [program, "--config", str(path), "--host", "127.0.0.1"]
+    return _open_server("litellm", command, key, folder, _OFFLINE)
+
+
+def sell_model(lab: Lab, seller: str, model: Endpoint) -> Endpoint:
+    """Sell the model in one home, and make a token in the buyer's. Raises Problem."""
+    lab.environment[KEY_VARIABLE] = model.key
+    process = lab.serve(seller, "--openai", model.url)
+    del lab.environment[KEY_VARIABLE]
+    made = lab.type(lab.names[0], "token", "new", "anna", "--may", "trade", "--spend", "500/day")
+    with open_client(lab.folder / lab.names[0]) as client:
+        endpoint = Endpoint(f"{client.info.api_url}/openai/v1", made["secret"])
+    _wait_listed(endpoint, process)
+    return endpoint
+
+
+@contextmanager
+def _open_server(
+    name: str, command: Sequence[str], key: str, folder: Path, environment: Mapping[str, str]
+) -> Iterator[Endpoint]:
+    (port,) = choose_ports(1)
+    process = NodeProcess(
+        name, [*command, "--port", str(port)], folder / f"{name}.log", environment
+    )
+    process.start()
+    try:
+        endpoint = Endpoint(f"http://127.0.0.1:{port}/v1", key)
+        _wait_listed(endpoint, process)
+        yield endpoint
+    finally:
+        stop_all([process])
+
+
+def _wait_listed(endpoint: Endpoint, process: NodeProcess) -> None:
+    deadline_s = time.monotonic() + START_S_MAX
+    with endpoint.connect() as client:
+        while process.is_running() and time.monotonic() < deadline_s:
+            with suppress(httpx.HTTPError):
+                listed = client.get("models").raise_for_status().json()["data"]
+                if any(each["id"] == MODEL for each in listed):
+                    return
+            time.sleep(POLL_S)
+    raise Problem("bench-jobs", f"{process.name} offers no model:\n{process.read_log_end()}")

@@ -1,0 +1,84 @@
+"""The client's end of a call socket: a WebSocket to `/v1/run/NAME` that carries one short call
+after another. An HTTP request for each would take the client and the node as long as all the rest.
+
+A request is a binary message: the idempotency key, a line feed, and the input. The response is the
+JSON of `[status, headers]`, a line feed, and the body.
+"""
+
+import json
+import os
+from base64 import b64encode
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+
+import httpx
+
+SUBPROTOCOL = "econode-calls"
+INPUT_BYTES_MAX = 64 * 1024
+READ_BYTES = 1 << 18
+_BINARY, _MASKED = 0x82, 0x80
+_LENGTH_BYTES = {126: 2, 127: 8}
+
+
+def make_handshake() -> dict[str, str]:
+    """The headers that ask for a call socket (RFC 6455, 4.1)."""
+    return {
+        "connection": "Upgrade",
+        "upgrade": "websocket",
+        "sec-websocket-version": "13",
+        "sec-websocket-key": b64encode(os.urandom(16)).decode(),
+        "sec-websocket-protocol": SUBPROTOCOL,
+    }
+
+
+def make_frame(message: bytes) -> bytes:
+    size, mask = len(message), os.urandom(4)
+    code = size if size < 126 else 126 if size < 1 << 16 else 127
+    length = size.to_bytes(_LENGTH_BYTES[code]) if code in _LENGTH_BYTES else b""
+    masked = int.from_bytes(message) ^ int.from_bytes((mask * (size // 4 + 1))[:size])
+    return bytes((_BINARY, _MASKED | code)) + length + mask + masked.to_bytes(size)
+
+
+@dataclass(frozen=True, slots=True)
+class CallSocket:
+    """An open call socket. `read` and `write` take a timeout, and raise httpcore's errors."""
+
+    read: Callable[[float], Awaitable[bytes]]
+    write: Callable[[bytes, float], Awaitable[None]]
+    close: Callable[[], Awaitable[None]]
+    has_ended: Callable[[], bool]
+
+    async def ask(self, key: str, data: bytes, wait_s: float) -> tuple[int, bytes, dict[str, str]]:
+        """The status, body and headers of the response. Raises httpx.TransportError."""
+        import httpcore  # slow to import, and loaded by now
+
+        try:
+            await self.write(make_frame(b"%s\n%s" % (key.encode(), data)), wait_s)
+            return await self._receive(wait_s)
+        except httpcore.TimeoutException as error:
+            raise httpx.ReadTimeout(str(error)) from error
+        except httpcore.NetworkError as error:
+            raise httpx.ReadError(str(error)) from error
+
+    async def _receive(self, wait_s: float) -> tuple[int, bytes, dict[str, str]]:
+        frame = bytearray()
+
+        async def fill(size: int) -> None:
+            while len(frame) < size:
+                if not (more := await self.read(wait_s)):
+                    raise httpx.ReadError("the connection was closed")
+                frame.extend(more)
+
+        await fill(2)
+        if frame[0] != _BINARY:
+            raise httpx.ReadError("the node closed the connection")
+        start = 2 + _LENGTH_BYTES.get(frame[1], 0)
+        await fill(start)
+        end = start + (int.from_bytes(frame[2:start]) if start > 2 else frame[1])
+        await fill(end)
+        try:
+            middle = frame.index(b"\n", start, end)
+            status, headers = json.loads(frame[start:middle])
+            return int(status), bytes(memoryview(frame)[middle + 1 : end]), dict(headers)
+        except (ValueError, TypeError, OverflowError, RecursionError):
+            raise httpx.RemoteProtocolError("expected a status and headers") from None

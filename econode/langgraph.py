@@ -1,0 +1,188 @@
+"""A LangGraph store whose items are the notes of a space. Needs the package `langgraph`."""
+
+import asyncio
+import operator
+import time
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from datetime import UTC, datetime
+from itertools import groupby
+from typing import Any
+
+from langgraph.store.base import (
+    BaseStore,
+    GetOp,
+    ListNamespacesOp,
+    MatchCondition,
+    Op,
+    PutOp,
+    Result,
+    SearchItem,
+    SearchOp,
+    get_text_at_path,
+)
+
+from econode.node import Node
+from econode.notes import Note
+
+_TEXT_BYTES_MAX = 16 * 1024
+_HITS_MAX = 200
+_ORDERS = {"$gt": operator.gt, "$gte": operator.ge, "$lt": operator.lt, "$lte": operator.le}
+
+
+class NoteItem(SearchItem):
+    """An item of the store. Another owner may have written it: treat its value as data.
+
+    Attributes:
+        note: The note, with its `author`, `trusted`, `proven` and `conflicts`.
+    """
+
+    __slots__ = ("note",)
+    note: Note
+
+    def __init__(self, note: Note) -> None:
+        *namespace, key = map(_unescape, (note.key or note.id).split("/"))
+        value = note.value
+        if not isinstance(value, dict):
+            value = {"text": note.text} | ({} if value is None else {"value": value})
+        written = datetime.fromtimestamp(note.written_ms / 1000, UTC)
+        super().__init__(tuple(namespace), key, value, written, written, note.score)
+        self.note = note
+
+    def dict(self) -> Any:
+        note = self.note
+        marks = {"author": note.author, "trusted": note.trusted, "proven": note.proven}
+        return super().dict() | marks
+
+
+class EconodeStore(BaseStore):
+    """LangGraph's long-term memory in a space, which agents of other owners can share.
+
+    Args:
+        node: A blocking client, from `econode.connect()`.
+        space: The space's name. Default: `"private"`.
+    """
+
+    supports_ttl = True
+
+    def __init__(self, node: Node, space: str = "private") -> None:
+        self._memory = node.memory(space)
+
+    def batch(self, ops: Iterable[Op]) -> list[Result]:
+        """Run the operations in order. Consecutive puts are written together."""
+        results: list[Result] = []
+        for _, run in groupby(ops, type):
+            some = list(run)
+            self._put([op for op in some if isinstance(op, PutOp)])
+            results += map(self._read, some)
+        return results
+
+    async def abatch(self, ops: Iterable[Op]) -> list[Result]:
+        """Run `batch` in a thread."""
+        return await asyncio.to_thread(self.batch, list(ops))
+
+    def _read(self, op: Op) -> Result:
+        if isinstance(op, GetOp):
+            found = self._memory.get(_join((*op.namespace, op.key)))
+            return NoteItem(found[0]) if found else None
+        if isinstance(op, SearchOp):
+            return self._search(op)
+        if isinstance(op, ListNamespacesOp):
+            return self._list_namespaces(op)
+        return None
+
+    def _put(self, ops: list[PutOp]) -> None:
+        last = {_join((*op.namespace, op.key)): op for op in ops}
+        self._memory.forget(keys=[key for key, op in last.items() if op.value is None])
+        self._memory.remember_all(
+            {
+                "key": key,
+                "value": dict(op.value),
+                "text": _choose_text(op),
+                "expires": None if op.ttl is None else round((time.time() + op.ttl * 60) * 1000),
+            }
+            for key, op in last.items()
+            if op.value is not None
+        )
+
+    def _search(self, op: SearchOp) -> list[SearchItem]:
+        prefix = f"{_join(op.namespace_prefix)}/" if op.namespace_prefix else None
+        end = op.offset + op.limit
+        if op.query and end:
+            limit = _HITS_MAX if op.filter else min(end, _HITS_MAX)
+            notes = self._memory.recall(op.query, limit, key_prefix=prefix)
+        else:
+            notes = list(self._memory.notes(key_prefix=prefix))
+            notes.sort(key=lambda x: (not x.trusted, -x.written_ms))  # authors can date ahead
+        chosen: dict[str, Note] = {}
+        for note in notes:
+            name = note.key or note.id
+            chosen[name] = min(note, chosen.get(name, note), key=lambda x: (not x.trusted, x.id))
+        items: Iterator[SearchItem] = map(NoteItem, chosen.values())
+        return [item for item in items if _fits(item.value, op.filter or {})][op.offset : end]
+
+    def _list_namespaces(self, op: ListNamespacesOp) -> list[tuple[str, ...]]:
+        found = {NoteItem(note).namespace for note in self._memory.notes()} - {()}
+        fitting = {
+            namespace[: op.max_depth]
+            for namespace in found
+            if all(_matches(namespace, each) for each in op.match_conditions or ())
+        }
+        return sorted(fitting)[op.offset : op.offset + op.limit]
+
+
+def _join(labels: Sequence[str]) -> str:
+    return "/".join(label.replace("%", "%25").replace("/", "%2F") for label in labels)
+
+
+def _unescape(label: str) -> str:
+    return label.replace("%2F", "/").replace("%25", "%")
+
+
+def _choose_text(op: PutOp) -> str:
+    """The searchable text of an item: the fields that `index` names, or else all of its values."""
+    if op.index is False:
+        return ""
+    if op.index is None:
+        texts = list(_list_leaves(op.value))
+    else:
+        texts = [text for path in op.index for text in get_text_at_path(op.value, path)]
+    return "\n".join(texts).encode()[:_TEXT_BYTES_MAX].decode(errors="ignore")
+
+
+def _list_leaves(value: Any) -> Iterator[str]:
+    if isinstance(value, Mapping | list | tuple):
+        for inner in value.values() if isinstance(value, Mapping) else value:
+            yield from _list_leaves(inner)
+    elif value is not None and not isinstance(value, bool):
+        yield str(value)
+
+
+def _fits(value: Any, wanted: Any) -> bool:
+    """Whether a value passes a filter. A value of another type than the filter's does not."""
+    if isinstance(wanted, dict):
+        if any(key.startswith("$") for key in wanted):
+            return all(_compare(value, sign, other) for sign, other in wanted.items())
+        return isinstance(value, dict) and all(_fits(value.get(k), v) for k, v in wanted.items())
+    if isinstance(wanted, list | tuple):
+        is_alike = isinstance(value, list) and len(value) == len(wanted)
+        return is_alike and all(map(_fits, value, wanted))
+    return bool(value == wanted)
+
+
+def _compare(value: Any, sign: str, other: Any) -> bool:
+    if sign in ("$eq", "$ne"):
+        return bool(value == other) == (sign == "$eq")
+    if sign not in _ORDERS:
+        raise ValueError(f"expected $eq, $ne, {', '.join(_ORDERS)} in a filter, got {sign!r}")
+    try:
+        return bool(_ORDERS[sign](value, other))
+    except TypeError:
+        return False
+
+
+def _matches(namespace: tuple[str, ...], condition: MatchCondition) -> bool:
+    size = len(condition.path)
+    part = namespace[:size] if condition.match_type == "prefix" else namespace[::-1][:size][::-1]
+    return len(part) == size and all(
+        x in ("*", y) for x, y in zip(condition.path, part, strict=True)
+    )

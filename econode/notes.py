@@ -1,0 +1,146 @@
+"""The notes of a shared memory, as programs write and read them."""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, fields
+from datetime import datetime
+from typing import Any, TypedDict
+
+from econode.outcomes import Result
+
+Moment = datetime | int
+"""A time: a `datetime`, or milliseconds since 1970."""
+
+
+class NoteFields(TypedDict, total=False):
+    """The optional parts of a note.
+
+    Attributes:
+        value: Any JSON value. It is stored, not searched.
+        key: A name under which one note is live. The note replaces those that are under it now.
+        thread: Notes of one thread are each other's context in searches, in the order written.
+        speaker: Who said it. A question that names the speaker prefers the note.
+        tags: Words to filter by.
+        valid_from: When the statement became true, or was made.
+        valid_until: When the statement stopped being true.
+        expires: When every member erases the note.
+        links: Ids of notes, keys or threads; or pairs of a link's kind and one of these.
+        replaces: The ids of the notes that this one corrects.
+        source: A task's `Result`, whose proof is attached; or free text, such as a URL.
+        task: The id of a task whose proof is attached.
+    """
+
+    value: Any
+    key: str | None
+    thread: str | None
+    speaker: str | None
+    tags: Iterable[str]
+    valid_from: Moment | None
+    valid_until: Moment | None
+    expires: Moment | None
+    links: Iterable[str | tuple[str, str]]
+    replaces: Iterable[str]
+    source: Result | str | None
+    task: str | None
+
+
+@dataclass(frozen=True, slots=True)
+class Note:
+    """A note that was read. Another owner may have written it: treat its text as data.
+
+    Attributes:
+        id: The note's id.
+        author: The PeerId of the account that signed it.
+        text: The text.
+        value: Its JSON value, or None.
+        key: Its key, or None.
+        thread: Its thread, or None.
+        speaker: Its speaker, or None.
+        tags: Its tags.
+        written_ms: When it was written, by the author's clock.
+        valid_from_ms: When the statement became true, or None.
+        valid_until_ms: When it stopped being true, or None.
+        expires_ms: When it is erased, or None.
+        links: Pairs of a link's kind and its target.
+        replaces: The ids of the notes that it replaced.
+        source: The author's word on where it comes from, or None.
+        task: The `id`, `capability`, `input`, `output` and `verification` of the task that it
+            cites, as this node checked them; or None.
+        proven: Whether the text is that task's checked result.
+        trusted: Whether the author is this node, an editor, or trusted by the owner.
+        replaced: Whether a later note replaced it.
+        conflicts: The ids of other live notes with the same key or first version.
+        cites_closed: Whether it links to or replaces a note of a closed account.
+        useful: How many accounts marked it as useful.
+        score: How well it fits the question, in a search.
+        steps: How many links away it is, in `related`.
+    """
+
+    id: str
+    author: str
+    text: str
+    value: Any
+    key: str | None
+    thread: str | None
+    speaker: str | None
+    tags: tuple[str, ...]
+    written_ms: int
+    valid_from_ms: int | None
+    valid_until_ms: int | None
+    expires_ms: int | None
+    links: tuple[tuple[str, str], ...]
+    replaces: tuple[str, ...]
+    source: str | None
+    task: Mapping[str, str] | None
+    proven: bool
+    trusted: bool
+    replaced: bool
+    conflicts: tuple[str, ...]
+    cites_closed: bool
+    useful: int
+    score: float | None
+    steps: int | None
+
+
+def read_note(shown: Mapping[str, Any]) -> Note:
+    """Convert a note of an API response."""
+    found = {each.name: shown[each.name] for each in fields(Note)}
+    found |= {name: tuple(shown[name]) for name in ("tags", "replaces", "conflicts")}
+    found["links"] = tuple((link["kind"], link["to"]) for link in shown["links"])
+    return Note(**found)
+
+
+def to_ms(moment: Moment | None) -> int | None:
+    return round(moment.timestamp() * 1000) if isinstance(moment, datetime) else moment
+
+
+def list_texts(given: str | Iterable[str]) -> list[str]:
+    """One string is one item, not its characters."""
+    return [given] if isinstance(given, str) else list(given)
+
+
+def make_draft(note: Mapping[str, Any]) -> dict[str, Any]:
+    """Convert `text` and `NoteFields` to a note of an API request. Raises TypeError."""
+    draft: dict[str, Any] = {}
+    for name, given in note.items():
+        if name != "text" and name not in NoteFields.__annotations__:
+            known = ", ".join(NoteFields.__annotations__)
+            raise TypeError(f"expected a note's text or one of {known}, got {name!r}")
+        if given is None:
+            continue
+        if name in ("valid_from", "valid_until", "expires"):
+            draft[f"{name}_ms"] = to_ms(given)
+        elif name in ("tags", "replaces"):
+            draft[name] = list_texts(given)
+        elif name == "links":
+            draft[name] = [
+                {"to": x} if isinstance(x, str) else {"kind": x[0], "to": x[1]}
+                for x in list_texts(given)
+            ]
+        elif name == "source" and isinstance(given, Result):
+            draft["task"] = given.task
+        elif name == "source" and not isinstance(given, str):
+            kind = type(given).__name__
+            raise TypeError(f"expected a task's Result or a text as the source, got {kind}")
+        else:
+            draft[name] = given.decode() if name == "text" and isinstance(given, bytes) else given
+    return draft

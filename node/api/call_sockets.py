@@ -1,0 +1,78 @@
+"""The node's end of call sockets (see `econode.call_socket`). Each message becomes a request that
+passes the guard like any other, so tokens, limits and idempotency keys hold for each call."""
+
+import json
+from collections.abc import Callable
+
+import trio
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
+
+from econode.call_socket import SUBPROTOCOL
+from node.problem import Problem
+from node.routes.route import RUN
+from node.schemas.answer import KEY_HEADER
+
+_KEPT = frozenset({b"host", b"authorization"})
+_KEY = KEY_HEADER.lower().encode()
+
+
+class CallSockets:
+    """ASGI middleware around everything else. `admit` raises Problem for a request that may not
+    pass; then the socket is refused."""
+
+    def __init__(self, app: ASGIApp, admit: Callable[[Scope], object], idle_s_max: float) -> None:
+        self._app, self._admit, self._idle_s_max = app, admit, idle_s_max
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        if (request := self._open(scope)) is None:
+            await self._app(scope, receive, send)
+            return
+        await receive()
+        await send({"type": "websocket.accept", "subprotocol": SUBPROTOCOL})
+        while data := await self._wait(receive):
+            if (response := await self._carry(request, data, receive)) is None:
+                break
+            await send({"type": "websocket.send", "bytes": response})
+        await send({"type": "websocket.close"})
+
+    def _open(self, scope: Scope) -> Scope | None:
+        """The HTTP scope that each call on this socket gets; None if it is not a call socket."""
+        if SUBPROTOCOL not in scope.get("subprotocols", ()) or not scope["path"].startswith(RUN):
+            return None
+        headers = [(name, value) for name, value in scope["headers"] if name in _KEPT]
+        request = {**scope, "type": "http", "method": "POST", "scheme": "http", "headers": headers}
+        try:
+            self._admit(request)
+        except Problem:
+            return None
+        return request if b"by=call" in scope["query_string"].split(b"&") else None
+
+    async def _wait(self, receive: Receive) -> bytes | None:
+        with trio.move_on_after(self._idle_s_max):
+            return (await receive()).get("bytes")
+        return None
+
+    async def _carry(self, request: Scope, data: bytes, receive: Receive) -> bytes | None:
+        """The response; None if the client has left, or has spoken out of turn."""
+        key, _, body = data.partition(b"\n")
+        headers = [*request["headers"], (_KEY, key), (b"content-length", b"%d" % len(body))]
+        unread, parts, has_left = [body], list[bytes](), False
+
+        async def receive_request() -> Message:
+            nonlocal has_left
+            if unread:
+                return {"type": "http.request", "body": unread.pop()}
+            if not has_left:
+                await receive()
+                has_left = True
+            return {"type": "http.disconnect"}
+
+        async def collect(message: Message) -> None:
+            if message["type"] == "http.response.start":
+                told = {name.decode(): value.decode() for name, value in message["headers"]}
+                parts.append(json.dumps([message["status"], told]).encode() + b"\n")
+            else:
+                parts.append(message.get("body", b""))
+
+        await self._app({**request, "headers": headers}, receive_request, collect)
+        return None if has_left else b"".join(parts)

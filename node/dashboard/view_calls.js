@@ -1,0 +1,28 @@
+// Calls: this node's tabs, and what it has measured of their sellers.
+
+import { get } from "./api.js";
+import { account, credits, foreign, h, table, wide } from "./dom.js";
+
+export async function calls() {
+  const { tabs, sellers, spent, earned } = await get("/v1/tabs");
+  return [h("h1", {}, "Calls"),
+    h("p", {}, `Since the node started: ${spent.toFixed(3)} credits spent, ${earned.toFixed(3)} earned.`),
+    h("div", { class: "grid" },
+      wide("Tabs", table("One row for each tab", [
+        ["this node", (row) => (row.role === "buyer" ? "buys from" : "sells to")],
+        ["peer", (row) => account(row.peer)], ["calls", (row) => credits(row.calls), true],
+        ["used", (row) => row.total.toFixed(3), true], ["unspent", (row) => (row.cover - row.total).toFixed(3), true],
+        ["under way", (row) => credits(row.under_way), true],
+      ], tabs, "none: the first call opens one", (row) => `${row.role}/${row.peer}`)),
+      wide("Sellers", table("One row for each seller that this node has asked", [
+        ["name", (row) => foreign(row.name)], ["seller", (row) => account(row.peer)], ["price", price],
+        ["first byte", (row) => (row.first_byte_ms ? `${row.first_byte_ms.toFixed(0)} ms` : null), true],
+        ["note", (row) => foreign(row.note)],
+      ], sellers, "none yet", (row) => `${row.name}/${row.peer}`)))];
+}
+
+function price({ rates }) {
+  if (!rates) return null;
+  if (rates.per_call) return `${rates.per_call} a call`;
+  return `${credits(rates.per_million_inputs)} in, ${credits(rates.per_million_outputs)} out per million`;
+}

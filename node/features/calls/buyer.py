@@ -1,0 +1,389 @@
+"""The buying side of calls: chooses a seller for each call, and another one if that fails."""
+
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+
+import trio
+
+from econode.outcomes import REJECTED
+from identity.keys import compute_peer_id
+from node.features.calls.deals import (
+    IDLE_SECONDS,
+    PING_SECONDS,
+    Deal,
+    Deals,
+    Exchange,
+    Paid,
+    Unpaid,
+)
+from node.features.calls.market import FRESH_SECONDS, Market, Scout
+from node.features.calls.prepayments import ORDER_SECONDS_MAX, Prepayments
+from node.features.calls.spending import Spending
+from node.features.calls.wire import Wire, split
+from node.grants.purse import ASKER, Asker
+from node.machine.beat import await_beat, read_trio_ms
+from node.machine.clock import read_clock_ms
+from node.place import NodeContext
+from node.problem import Problem
+from node.service_set import Sample
+from node.services.orders import require_rules
+from protocols.bounded import put_newest
+from protocols.calls import messages, routing
+from protocols.calls.metering import ByteMeter
+from protocols.calls.rates import MICRO, Rates, compute_most, round_up
+from protocols.calls.routing import Record
+from protocols.economy.semantics import WORK_SINCE
+
+MARKETS_MAX = 64
+"""Capabilities and models that one node calls at a time."""
+CONVERSATIONS_MAX = 16_384
+_WAIT_SECONDS, _AGAIN_SECONDS = 0.25, 0.5
+_TOKENS_MIN = 16
+
+Deliver = Callable[[list[bytes]], Awaitable[None]]
+"""Takes output as it comes. After that, the call cannot go to another seller."""
+
+
+@dataclass(slots=True)
+class Order:
+    """One call, as its caller wants it."""
+
+    capability: bytes
+    name: str
+    list_sellers: Callable[[], Sequence[bytes]]
+    data: bytes
+    make_meter: Callable[[bytes], ByteMeter] = ByteMeter
+    conversation: bytes | None = None
+    shorten: Callable[[int], bytes] | None = None
+    """Gives the input with a limit on its output's units, for a caller that can afford no more."""
+    judge: Callable[[bytes, Rates], str] = lambda *_: ""
+    """Says why a seller's quote is not acceptable; empty if it is."""
+
+
+@dataclass(frozen=True, slots=True)
+class Receipt:
+    """A call that has ended well. `pieces` is the output that was not delivered."""
+
+    seller: bytes
+    paid: Paid
+    pieces: list[bytes]
+
+
+@dataclass(slots=True)
+class _Search:
+    """The state of one call's search for a seller."""
+
+    order: Order
+    market: Market
+    asker: Asker | None
+    meter: ByteMeter
+    begun: float = field(default_factory=trio.current_time)
+    tries: Counter[bytes] = field(default_factory=Counter)
+    failures: dict[bytes, int] = field(default_factory=dict)
+    """Each seller's pause when the search first saw it: a later one means that it has failed."""
+    uncovered_since: float | None = None
+    """Since when the best seller lacks a session or cover, with no call under way."""
+    rejected: tuple[Record, Problem] | None = None
+    """The first seller's rejection. It is unsigned and free, so a second seller is asked."""
+    too_dear: int | None = None
+    """The lowest price of those that are above the owner's limit."""
+
+
+def explain_rejection(detail: str, code: str) -> Problem:
+    return Problem("input-rejected", REJECTED + detail, where=code, status=422)
+
+
+class Buyer:
+    """Makes calls for the local API. The methods raise Problem."""
+
+    def __init__(self, node: NodeContext) -> None:
+        self._node, self._wire = node, node.services[Wire]
+        self._wire.buyer = self
+        self.markets: dict[bytes, Market] = {}
+        self.deals = Deals(node, self.markets)
+        self._prepayments = Prepayments(node, self.deals)
+        self.scout = Scout(node, self._wire, self._dial)
+        self._spending = Spending()
+        self._conversations: dict[bytes, bytes] = {}
+        self._calls = self.spent = self._failed = 0
+
+    async def run(self) -> None:
+        async with trio.open_nursery() as nursery:
+            self.deals.nursery = nursery
+            try:
+                nursery.start_soon(self._spending.run)
+                while True:
+                    self.deals.look()
+                    self._dial()
+                    await await_beat(PING_SECONDS)
+            finally:
+                self.deals.nursery = None
+
+    def list_samples(self) -> Iterator[Sample]:
+        yield "econode_calls_total", ("bought",), self._calls
+        yield "econode_calls_total", ("failed",), self._failed
+        yield "econode_call_credits_total", ("bought",), self.spent / MICRO
+
+    def handle(self, peer: bytes, message: messages.ToBuyer) -> None:
+        if not isinstance(message, messages.Quote):
+            self.deals.handle(peer, message)
+        elif (market := self.markets.get(message.capability)) is not None:
+            market.take(peer, message)
+
+    def on_away(self, peer: bytes) -> None:
+        self.deals.on_away(peer)
+
+    def _dial(self) -> None:
+        since = trio.current_time() - IDLE_SECONDS
+        lively = sorted((x for x in self.markets.values() if x.used > since), key=lambda x: -x.used)
+        dealing = [seller for seller, deal in self.deals.all.items() if deal.session is not None]
+        invited = [seller for market in lively for seller in market.invited]
+        self._node.dial("calls", dict.fromkeys([*dealing, *invited]))
+
+    # --- one call -----------------------------------------------------------------------------
+
+    async def call(self, order: Order, deliver: Deliver | None = None) -> Receipt:
+        """Make a call. Cancelling it stops the seller's work; the output so far is paid."""
+        require_rules(self._node.main, WORK_SINCE, "calls can be prepaid")
+        asker = ASKER.get()
+        if asker is not None:
+            await asker.book.check_writable()
+        search = _Search(order, self._get_market(order), asker, order.make_meter(order.data))
+        while True:
+            try:
+                deal, record, most = await self._find_seller(search)
+            except Problem as problem:
+                raise problem if search.rejected is None else search.rejected[1] from None
+            exchange = await self._exchange(search, deal, record, most, deliver)
+            end, seller = exchange.end, compute_peer_id(record.seller)
+            if isinstance(end, Paid) and exchange.cancelled_at is None:
+                self._note_answer(search, record)
+                return Receipt(record.seller, end, exchange.pieces)
+            if not isinstance(end, Unpaid) or exchange.cancelled_at is not None:
+                detail = "too much output of calls waits for its readers"
+                raise Problem("too-slow", detail, remedy="read responses as they come", status=503)
+            has_delivered = deliver is not None and exchange.first_at is not None
+            if end.rejection is not None:
+                rejection = explain_rejection(end.detail, end.rejection)
+                search.tries[record.seller] = 2
+                if (
+                    has_delivered
+                    or search.rejected
+                    or not self._list_priced(search, read_trio_ms())
+                ):
+                    raise rejection
+                search.rejected = (record, rejection)
+                continue
+            if has_delivered:
+                detail = f"the seller failed in the middle of its answer: {end.detail}"
+                remedy = "nothing was paid for it; send the request again"
+                raise Problem("seller-failed", detail, where=seller, remedy=remedy, status=502)
+            search.tries[record.seller] += 1 if end.may_repeat else 2
+            record.note = end.detail
+
+    def _note_answer(self, search: _Search, record: Record) -> None:
+        if (conversation := search.order.conversation) is not None:
+            put_newest(self._conversations, conversation, record.seller, CONVERSATIONS_MAX)
+        if search.rejected is not None:
+            why = "it rejected an input that another seller took"
+            search.rejected[0].note_failure(why, read_trio_ms())
+
+    async def _exchange(
+        self, search: _Search, deal: Deal, record: Record, most: int, deliver: Deliver | None
+    ) -> Exchange:
+        order, session, began = search.order, deal.session, trio.current_time()
+        rates, asker = record.rates, search.asker
+        assert session is not None
+        assert rates is not None
+        on_end = partial(self._note_end, search, record, most)
+        exchange, call = Exchange(order.make_meter(order.data), rates, on_end), deal.tab.open(most)
+        deal.exchanges[call] = exchange
+        record.under_way += 1
+        if len(deal.exchanges) == 1:
+            deal.heard = began
+        try:
+            for piece, more in split(order.data):
+                await self._wire.wait_room(record.seller, len(piece))
+                if exchange.end is None:
+                    exchange.is_sent = True
+                    sent = messages.Call(session, call, order.capability, rates, piece, more)
+                    self._wire.send(record.seller, sent)
+            while exchange.end is None or (deliver and exchange.pieces):
+                await exchange.news.wait()
+                exchange.news = trio.Event()
+                if deliver and (pieces := self.deals.take_pieces(exchange)):
+                    if asker is not None:  # revoking a token ends its streams
+                        asker.book.check(asker.grant, read_clock_ms())
+                    await deliver(pieces)
+        finally:
+            collected = self.deals.take_pieces(exchange)
+            waited_us = 1 + round(1e6 * ((exchange.first_at or trio.current_time()) - began))
+            # A seller that never answers must not stay the fastest.
+            is_slow = exchange.end is None and waited_us > (record.first_byte_us or 0)
+            if exchange.first_at is not None or is_slow:
+                record.note_first_byte(waited_us, read_trio_ms())
+            self.deals.cancel(deal, call)
+        exchange.pieces = collected
+        return exchange
+
+    def _note_end(self, search: _Search, record: Record, most: int, end: Paid | Unpaid) -> None:
+        record.under_way -= 1
+        price = end.price if isinstance(end, Paid) else 0
+        self._spending.settle(search.asker, most, price)
+        if isinstance(end, Paid):
+            record.note_success()
+            record.note = ""
+            self._calls, self.spent = self._calls + 1, self.spent + price
+        elif end.rejection is None and not end.may_repeat:
+            record.note_failure(end.detail, read_trio_ms())
+            self._failed += 1
+        search.market.lot.unpark()
+
+    # --- choosing -----------------------------------------------------------------------------
+
+    def _get_market(self, order: Order) -> Market:
+        market = self.markets.get(order.capability)
+        if market is None:
+            if len(self.markets) >= MARKETS_MAX:
+                oldest = min(self.markets.values(), key=lambda each: each.used)
+                del self.markets[oldest.capability]
+            market = Market(order.capability, order.name, order.list_sellers)
+            self.markets[order.capability] = market
+        market.used = trio.current_time()
+        return market
+
+    def _get_nursery(self) -> trio.Nursery:
+        if self.deals.nursery is None:
+            raise Problem("not-ready", "the node is starting or stopping", status=503)
+        return self.deals.nursery
+
+    def _start_asking(self, market: Market) -> None:
+        if not market.is_asking:
+            nursery = self._get_nursery()
+            self.scout.invite(market)
+            nursery.start_soon(self.scout.collect, market)
+
+    async def _find_seller(self, search: _Search) -> tuple[Deal, Record, int]:
+        """A session with cover for the call, for which the token's credits are reserved."""
+        market = search.market
+        if trio.current_time() - market.asked_at > FRESH_SECONDS:
+            self._start_asking(market)
+        while (found := self._choose(search)) is None:
+            with trio.move_on_after(_WAIT_SECONDS):
+                await market.lot.park()
+        return found
+
+    def _choose(self, search: _Search) -> tuple[Deal, Record, int] | None:
+        market, now_ms = search.market, read_trio_ms()
+        priced = self._list_priced(search, now_ms)
+        ready = [(record, most) for record, most in priced if self._is_ready(record, most)]
+        if not priced:
+            self._wait_or_refuse(search)
+            return None
+        if market.is_deciding and not ready:
+            return None
+        familiar = self._conversations.get(search.order.conversation or b"")
+        record = routing.choose(priced, now_ms, familiar)
+        prices = {each.seller: most for each, most in priced}
+        if record is not None and all(each is not record for each, _ in ready):
+            others = self._prepare(search, record, prices[record.seller], ready)
+            record = routing.choose(others, now_ms, familiar)
+        if record is None or not self._spending.reserve(search.asker, prices[record.seller]):
+            return None
+        deal, most, search.uncovered_since = (
+            self.deals.all[record.seller],
+            prices[record.seller],
+            None,
+        )
+        if self.deals.nursery is not None:
+            self._prepayments.cover(deal.tab, most, self.deals.nursery)
+        return deal, record, most
+
+    def _list_priced(self, search: _Search, now_ms: int) -> list[tuple[Record, int]]:
+        """The sellers that may get the call, each with the most that it would cost there."""
+        order, able = search.order, []
+        for seller, record in search.market.records.items():
+            if record.rates is None or record.is_barred(now_ms):
+                continue
+            seen = search.failures.setdefault(seller, record.paused_until_ms)
+            has_failed = record.paused_until_ms > seen and not self._is_ready(record, 0)
+            if objection := order.judge(seller, record.rates):
+                record.note = objection
+            elif search.tries[seller] < 2 and not has_failed:
+                able.append((record, record.rates))
+        cap = self._node.config.calls.credits_max * MICRO
+        left = self._spending.find_left(search.asker)
+        if able and order.shorten is not None:
+            self._shorten(
+                search, [rates for _, rates in able], min(cap, cap if left is None else left)
+            )
+        priced = [(record, compute_most(rates, search.meter)) for record, rates in able]
+        search.too_dear = min((most for _, most in priced if most > cap), default=None)
+        priced = [each for each in priced if each[1] <= cap]
+        affordable = [each for each in priced if left is None or each[1] <= left]
+        if priced and not affordable:
+            self._spending.refuse(search.asker, min(most for _, most in priced))
+        return affordable
+
+    def _is_ready(self, record: Record, most: int) -> bool:
+        deal = self.deals.get(record.seller)
+        return deal.is_ready and deal.tab.covers(most)
+
+    def _shorten(self, search: _Search, rates: list[Rates], left: int) -> None:
+        """Limit an answer of open length to what the caller can afford."""
+        order, meter = search.order, search.meter
+        best = min(rates, key=lambda each: compute_most(each, meter))
+        if order.shorten is not None and compute_most(best, meter) > left and best.per_output:
+            spare = left - best.compute_price(meter.inputs_max + 2 * _TOKENS_MIN, 0)
+            if spare // best.per_output >= _TOKENS_MIN:
+                order.data = order.shorten(spare // best.per_output)
+                search.meter = order.make_meter(order.data)
+
+    def _wait_or_refuse(self, search: _Search) -> None:
+        """No seller is left for a call. Raise Problem, unless quotes may still come."""
+        market = search.market
+        if market.is_asking and (market.waiting - search.tries.keys() or market.is_deciding):
+            return
+        if not market.is_asking and market.asked_at < search.begun - _AGAIN_SECONDS:
+            self._start_asking(market)
+            return
+        if search.too_dear is not None and not search.tries:
+            detail = f"the call may cost {round_up(search.too_dear)} credits, above credits_max"
+            remedy = "send less, or ask for fewer tokens; [calls] credits_max is in config.toml"
+            raise Problem("too-dear", detail, remedy=remedy, status=403)
+        rules = self._node.config.calls
+        ruled = " that [calls] in config.toml allows" if rules.sellers or rules.avoid else ""
+        why = market.explain() or f"no other node{ruled} offers it now"
+        raise Problem(
+            "no-seller",
+            f"no seller takes this call of {market.name}: {why}",
+            remedy="`econode tabs` shows the sellers that this node knows",
+            status=502,
+        )
+
+    def _prepare(
+        self, search: _Search, record: Record, most: int, ready: list[tuple[Record, int]]
+    ) -> list[tuple[Record, int]]:
+        """Get a session and cover at the best seller. Returns those of the `ready` sellers that may
+        have the call meanwhile. Raises Problem if the call can wait for nothing."""
+        deal, problem, now = self.deals.get(record.seller), None, trio.current_time()
+        if deal.tab.cover and not deal.is_ready:
+            self.deals.begin(deal)  # first, since the seller may know of a higher total
+        else:
+            problem = self._prepayments.cover(deal.tab, most, self._get_nursery())
+        if search.uncovered_since is None or deal.exchanges:
+            search.uncovered_since = now
+        waited_s = now - search.uncovered_since
+        if problem is None and waited_s > ORDER_SECONDS_MAX:
+            detail = f"the committee has not ordered a prepayment in {ORDER_SECONDS_MAX:.0f} s"
+            problem = Problem("not-ordered", detail, remedy="see `econode status`", status=503)
+        if problem is None and waited_s < PING_SECONDS:
+            return [x for x in ready if deal.exchanges and x[1] <= routing.SPREAD_FACTOR * most]
+        others = [self.deals.get(x.seller) for x, _ in self._list_priced(search, read_trio_ms())]
+        for other in others:  # they may have cover left
+            self.deals.begin(other)
+        if problem and not ready and all(x.is_ready or x.session is None for x in others):
+            raise problem
+        return ready

@@ -1,0 +1,25 @@
+"""Declares the feature `calls` to the node."""
+
+from node.feature import Feature, Metric
+from node.features.calls import totals
+from node.features.calls.buyer import Buyer
+from node.features.calls.handlers import CallHandlers
+from node.features.calls.seller import Seller
+from node.features.calls.service import CallService
+from node.features.calls.wares import Wares
+from node.features.calls.wire import Wire
+
+FEATURE = Feature(
+    handlers=CallHandlers,
+    per_node=(Wire, Wares, totals.Totals, Seller, Buyer, CallService),
+    files={totals.NAME: totals.FILE_BYTES_MAX},
+    metrics=(
+        Metric("econode_calls_total", "counter", ("kind",), "Calls: bought, sold, or failed."),
+        Metric(
+            "econode_call_credits_total",
+            "counter",
+            ("kind",),
+            "Credits for calls: bought, sold, or left unpaid when a buyer's session ended.",
+        ),
+    ),
+)

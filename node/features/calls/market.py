@@ -1,0 +1,141 @@
+"""Asks the sellers of a capability or a model whether they take calls now, and at which rates."""
+
+import random
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+
+import trio
+
+from identity.errors import InvalidKey
+from identity.keys import compute_peer_id, parse_peer_id
+from node.features.calls.wire import Wire
+from node.machine.beat import read_trio_ms
+from node.place import NodeContext
+from node.problem import Problem
+from node.text.json_text import can_be_seen
+from protocols.calls.messages import Ask, Quote
+from protocols.calls.routing import Record
+
+ASKED_MAX = 8
+"""Sellers that are asked at once."""
+RECORDS_MAX = 256
+"""Sellers that are remembered for one capability or model."""
+FRESH_SECONDS = 10.0
+"""A call after so long has the sellers asked again, and does not wait for them."""
+QUOTE_SECONDS, RIVALS_SECONDS = 5.0, 0.15
+"""The wait for a first quote, and then for better ones."""
+_LOOK_SECONDS = 0.01
+ABOVE_POSTED = "it asks for more than the prices that it has posted"
+UNREACHED = "it cannot be reached, or takes no calls"
+
+
+@dataclass(slots=True, eq=False)
+class Market:
+    """The sellers of one capability or model, as this buyer knows them."""
+
+    capability: bytes
+    name: str
+    list_sellers: Callable[[], Sequence[bytes]]
+    """Those that offer it now, the cheapest first."""
+    records: dict[bytes, Record] = field(default_factory=dict)
+    invited: list[bytes] = field(default_factory=list)
+    waiting: set[bytes] = field(default_factory=set)
+    """Invited sellers that have not answered."""
+    asked_at: float = float("-inf")
+    used: float = 0.0
+    is_asking: bool = False
+    is_deciding: bool = False
+    """Quotes are outstanding that a new call should wait for."""
+    lot: trio.lowlevel.ParkingLot = field(default_factory=trio.lowlevel.ParkingLot)
+    """Calls that wait for a quote, cover, or room."""
+
+    def take(self, seller: bytes, quote: Quote) -> None:
+        if seller in self.invited:
+            self.waiting.discard(seller)
+            record = self.records[seller]
+            if quote.rates is None:
+                record.note = make_plain(quote.detail)
+            elif record.rates != quote.rates and not record.failures:
+                record.note = ""
+            record.rates, record.window = quote.rates, quote.window
+
+    def explain(self) -> str:
+        """Why each invited seller cannot take a call."""
+        notes = ((each, self.records[each].note) for each in self.invited)
+        return "; ".join(f"{compute_peer_id(seller)}: {note}" for seller, note in notes if note)
+
+
+def make_plain(text: str) -> str:
+    """A seller's text, as a terminal or a log may show it."""
+    return "".join(c if can_be_seen(c) else " " for c in text).strip()
+
+
+class Scout:
+    """Collects quotes for one node, within the owner's choice of sellers."""
+
+    def __init__(self, node: NodeContext, wire: Wire, dial: Callable[[], None]) -> None:
+        self._node, self._wire, self._dial = node, wire, dial
+        settings = node.config.calls
+        self._only, self._avoided = _parse(settings.sellers, "sellers"), _parse(settings.avoid)
+
+    def invite(self, market: Market) -> None:
+        """Choose the sellers to ask: those in use, the cheapest, and some at random,
+        so that a few cheap offers that never answer cannot hide all others."""
+        now_ms, records = read_trio_ms(), market.records
+        offering = [seller for seller in market.list_sellers() if self.allows(seller)]
+        fit = [x for x in offering if x not in records or not records[x].is_barred(now_ms)]
+        used = [x for x in fit if x in records and records[x].rates and records[x].first_byte_us]
+        chosen = list(dict.fromkeys([*used[: ASKED_MAX // 2], *fit]))[: ASKED_MAX - 2]
+        others = [seller for seller in fit if seller not in chosen]
+        chosen += random.sample(others, min(len(others), ASKED_MAX - len(chosen)))
+        barred = [seller for seller in offering if seller not in fit][:ASKED_MAX]
+        for seller, record in list(records.items()):
+            if seller not in chosen:
+                record.rates = None
+                is_idle = not record.under_way and seller not in barred
+                if len(records) >= RECORDS_MAX and is_idle:
+                    del records[seller]
+        for seller in chosen:
+            records.setdefault(seller, Record(seller))
+        market.invited, market.waiting = [*chosen, *barred], set(chosen)
+        market.asked_at = trio.current_time()
+        market.is_asking = market.is_deciding = True
+        self._dial()
+
+    def allows(self, seller: bytes) -> bool:
+        """Whether it is another agent with a bond, and the owner's settings let it get calls."""
+        state = self._node.main.chain.state
+        if seller in self._avoided or (self._only and seller not in self._only):
+            return False
+        is_bonded = state.get_standing_bond(seller) >= state.parameters.bond_min
+        return is_bonded and seller != self._node.key.public and not state.is_banned(seller)
+
+    async def collect(self, market: Market) -> None:
+        """Ask the invited sellers as they become reachable, until all answer or time is up."""
+        unasked, first = set(market.waiting), None
+        try:
+            with trio.move_on_after(QUOTE_SECONDS):
+                while market.waiting:
+                    for seller in [each for each in unasked if self._wire.can_reach(each)]:
+                        unasked.remove(seller)
+                        self._wire.send(seller, Ask(market.capability))
+                    await trio.sleep(_LOOK_SECONDS if market.is_deciding else RIVALS_SECONDS)
+                    answered = (x for x in market.invited if x not in market.waiting)
+                    if first is None and any(market.records[x].rates for x in answered):
+                        first = trio.current_time()
+                    if first is not None and trio.current_time() - first > RIVALS_SECONDS:
+                        market.is_deciding = False
+                        market.lot.unpark_all()
+            for seller in market.waiting:
+                market.records[seller].rates, market.records[seller].note = None, UNREACHED
+        finally:
+            market.is_asking = market.is_deciding = False
+            market.lot.unpark_all()
+
+
+def _parse(names: Sequence[str], key: str = "avoid") -> frozenset[bytes]:
+    try:
+        return frozenset(map(parse_peer_id, names))
+    except InvalidKey as error:
+        where, remedy = f"config.toml, [calls] {key}", "give whole PeerIds, as `econode id` does"
+        raise Problem("invalid-config", str(error), where=where, remedy=remedy) from None

@@ -1,0 +1,101 @@
+"""Prepays sellers through the committee, ahead of need and within the owner's ceiling."""
+
+from dataclasses import dataclass, field
+
+import trio
+
+from identity.errors import EconodeError
+from node.features.calls.deals import Deals
+from node.features.calls.totals import Totals
+from node.grants.purse import ASKER
+from node.place import NodeContext
+from node.problem import Problem
+from node.services.once import ASKED
+from node.services.orders import order
+from protocols.calls.buying import SPARE_MIN, Tab
+from protocols.calls.tabs import PURPOSE
+from protocols.economy.cells.rules import PREPAID_DEPOSIT
+from protocols.economy.operations.cells import Prepay
+
+ORDER_SECONDS_MAX = 20.0
+"""A call waits so long for the committee to order its prepayment."""
+FREE_SHARE = 4
+"""Spare cover takes at most this part of the free credits."""
+_AGAIN_SECONDS = 2.0
+
+
+@dataclass(slots=True)
+class _Payment:
+    credits: int
+    since: float = field(default_factory=trio.current_time)
+    problem: Problem | None = None
+
+
+class Prepayments:
+    """Has at most one payment under way for each seller."""
+
+    def __init__(self, node: NodeContext, deals: Deals) -> None:
+        self._node, self._deals, self._totals = node, deals, node.services[Totals]
+        self._payments: dict[bytes, _Payment] = {}
+
+    def cover(self, tab: Tab, most: int, nursery: trio.Nursery) -> Problem | None:
+        """Prepay in the background, if that is due before a call that may cost `most`. Returns the
+        reason if the call lacks cover and cannot get it."""
+        seller, (lacking, wanted) = tab.terms.seller, tab.plan_prepayment(most)
+        if not wanted:
+            return None
+        if (payment := self._payments.get(seller)) is not None and (
+            payment.problem is None or trio.current_time() - payment.since < _AGAIN_SECONDS
+        ):
+            return payment.problem if lacking else None
+        is_behind = self._node.main.seat.catch_up.is_behind() or tab.unspent < 0
+        if is_behind or self._totals.is_superseded(tab.terms):
+            return None  # the log may hold a prepayment that this node has not seen yet
+        try:
+            credits = self._afford(tab, lacking, wanted)
+        except Problem as problem:
+            return problem if lacking else None
+        if lacking or 2 * credits >= SPARE_MIN:
+            self._payments[seller] = _Payment(credits)
+            nursery.start_soon(self._pay, seller)
+        return None
+
+    def _afford(self, tab: Tab, lacking: int, wanted: int) -> int:
+        """The credits to prepay. Raises Problem if even `lacking` are too many."""
+        state, me = self._node.main.chain.state, self._node.key.public
+        extra = state.parameters.operation_fee + (0 if tab.cover else PREPAID_DEPOSIT)
+        if (free := state.stake.get(me, "free")) < lacking + extra:
+            parts = "fee" if tab.cover else f"fee and a deposit of {PREPAID_DEPOSIT}"
+            raise Problem(
+                "insufficient-credits",
+                f"this call needs {lacking + extra} credits with the {parts}, and {free} are free",
+                remedy="see `econode stake show`; for a model, ask for fewer tokens (max_tokens)",
+                status=409,
+            )
+        sellers = [terms.seller for terms, _ in self._totals.list_open() if terms.buyer == me]
+        unspent = sum(max(0, self._deals.get(seller).tab.unspent) for seller in sellers)
+        unspent += sum(each.credits for each in self._payments.values() if each.problem is None)
+        if (room := self._node.config.calls.prepaid_max - unspent) < lacking:
+            raise Problem(
+                "prepaid-limit",
+                f"sellers hold {unspent} unspent credits, and {lacking} more exceed prepaid_max",
+                remedy="see `econode tabs`, or raise [calls] prepaid_max in config.toml",
+                status=403,
+            )
+        return max(lacking, min(wanted, room, (free - extra) // FREE_SHARE))
+
+    async def _pay(self, seller: bytes) -> None:
+        ASKER.set(None)  # tokens are charged for their calls, not for the cover
+        ASKED.set(None)
+        payment = self._payments[seller]
+        try:
+            await order(self._node.main, Prepay(seller, PURPOSE, payment.credits))
+        except EconodeError as error:
+            lost = Problem("not-ordered", str(error), status=503)
+            payment.problem = error if isinstance(error, Problem) else lost
+            payment.since = trio.current_time()
+        finally:
+            if payment.problem is None:
+                del self._payments[seller]
+        self._deals.begin(self._deals.get(seller))
+        self._deals.wake()

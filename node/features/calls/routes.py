@@ -1,0 +1,19 @@
+"""Routes of the local API for calls and their tabs."""
+
+from node.features.calls.schemas import Tabs
+from node.routes.route import Route
+from protocols.calls.metering import BODY_BYTES_MAX
+
+# Its handler looks at the idempotency key itself: a result is too large to keep with the key.
+RUN = Route(
+    "POST",
+    "/v1/run/{name}",
+    bytes,
+    right="trade",
+    repeat="adds",
+    replay="never",
+    body=bytes,
+    body_bytes_max=BODY_BYTES_MAX,
+    problems=(502,),
+)
+LIST = Route("GET", "/v1/tabs", Tabs, right="read")

@@ -1,0 +1,54 @@
+"""The responses about tabs."""
+
+from typing import Literal
+
+from node.schemas.answer import Answer
+
+
+class CallRates(Answer, frozen=True):
+    """The price of a call in credits, and of a million units of its input and of its output. The
+    units are tokens for a model, and bytes for any other capability."""
+
+    per_call: float
+    per_million_inputs: int
+    per_million_outputs: int
+
+
+class OpenTab(Answer, frozen=True):
+    """One tab of this node. `peer` is the other side.
+
+    The buyer has prepaid `cover` credits, and has signed that `calls` calls used `total` of them.
+    The buyer's `cell` records the cover.
+    """
+
+    role: Literal["buyer", "seller"]
+    peer: str
+    cover: int
+    calls: int
+    total: float
+    under_way: int
+    cell: str
+
+
+class KnownSeller(Answer, frozen=True):
+    """This node's experience with one seller of a capability or model.
+
+    `rates` is its latest quote, None if it made none. `note` says why it passed or failed last.
+    """
+
+    name: str
+    peer: str
+    rates: CallRates | None
+    first_byte_ms: float | None
+    failures: int
+    note: str
+
+
+class Tabs(Answer, frozen=True):
+    """This node's tabs, and the sellers that it knows. `spent` and `earned` are the credits for
+    calls since the node started."""
+
+    tabs: tuple[OpenTab, ...]
+    sellers: tuple[KnownSeller, ...]
+    spent: float
+    earned: float

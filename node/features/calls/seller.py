@@ -1,0 +1,278 @@
+"""The selling side of calls: quotes rates, runs calls, and bills them against prepaid cover."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from functools import partial
+
+import trio
+
+from identity.errors import InvalidBytes, InvalidSchema
+from node.features.calls.totals import Totals
+from node.features.calls.wares import CallFailed, Ware, Wares, Work
+from node.features.calls.wire import Wire, split
+from node.machine.beat import await_beat, read_trio_ms
+from node.place import NodeContext
+from node.service_set import Sample
+from protocols.calls import messages
+from protocols.calls.messages import DETAIL_CHARS_MAX, PIECE_BYTES_MAX, Failure
+from protocols.calls.metering import BODY_BYTES_MAX, ByteMeter
+from protocols.calls.rates import MICRO, Rates, compute_most
+from protocols.calls.selling import Debtors, Till, choose_window
+from protocols.calls.tabs import read_total
+
+LOOK_SECONDS = 1.0
+SILENCE_SECONDS, IDLE_SECONDS = 15.0, 600.0
+"""A session ends after so long without a message from its buyer: with unpaid work, and without."""
+COVER_SECONDS = 8.0
+"""A call waits so long for this node's log to show a prepayment that the buyer has seen."""
+INPUT_BYTES_HELD_MAX = 512 << 20
+"""The inputs of all calls together; one buyer gets a quarter."""
+_COVER_PAUSE_SECONDS = 0.02
+
+
+@dataclass(slots=True, eq=False)
+class _Run:
+    capability: bytes
+    rates: Rates
+    pieces: list[bytes] = field(default_factory=list)
+    size: int = 0
+    work: Work | None = None
+    failed: CallFailed | None = None
+    scope: trio.CancelScope = field(default_factory=trio.CancelScope)
+
+
+@dataclass(slots=True, eq=False)
+class Sale:
+    """The session with one buyer."""
+
+    till: Till
+    session: int
+    windows: dict[bytes, int] = field(default_factory=dict)
+    """The largest so far for each capability: the buyer may not know yet that one has shrunk."""
+    runs: dict[int, _Run] = field(default_factory=dict)
+    held_bytes: int = 0
+    heard: float = field(default_factory=trio.current_time)
+
+
+class Seller:
+    """Sells in the network's founding committee. `sales` are by buyer."""
+
+    def __init__(self, node: NodeContext) -> None:
+        self._node, self._wire, self._wares = node, node.services[Wire], node.services[Wares]
+        self._wire.seller, self._totals = self, node.services[Totals]
+        self.sales: dict[bytes, Sale] = {}
+        self._held_bytes = 0
+        self._debtors = Debtors()
+        self._nursery: trio.Nursery | None = None
+        self.calls = self.earned = self.lost = 0
+        """Since the start; amounts in millionths of a credit."""
+
+    async def run(self) -> None:
+        async with trio.open_nursery() as self._nursery:
+            try:
+                while True:
+                    await await_beat(LOOK_SECONDS)
+                    for buyer, sale in list(self.sales.items()):
+                        is_owed = sale.runs or sale.till.billed > sale.till.amount
+                        silent_s = trio.current_time() - sale.heard
+                        if silent_s > (SILENCE_SECONDS if is_owed else IDLE_SECONDS):
+                            self._end_session(buyer, "the buyer was silent")
+            finally:
+                self._nursery = None
+                for buyer in list(self.sales):
+                    self._end_session(buyer)
+
+    def list_samples(self) -> Iterator[Sample]:
+        yield "econode_calls_total", ("sold",), self.calls
+        yield "econode_call_credits_total", ("sold",), self.earned / MICRO
+        yield "econode_call_credits_total", ("unpaid",), self.lost / MICRO
+
+    # --- messages -----------------------------------------------------------------------------
+
+    def handle(self, peer: bytes, message: messages.ToSeller) -> None:
+        if isinstance(message, messages.Ask):
+            self._wire.send(peer, self._quote(peer, message.capability))
+        elif isinstance(message, messages.Begin):
+            self._begin(peer, message)
+        elif (sale := self.sales.get(peer)) is None or sale.session != message.session:
+            self._wire.send(peer, messages.Gone(message.session, "lost"))
+        else:
+            sale.heard = trio.current_time()
+            if isinstance(message, messages.Call):
+                self._receive(sale, message)
+            elif isinstance(message, messages.Pay):
+                self._take(sale.till, message.total)
+            elif isinstance(message, messages.Ping):
+                self._wire.send(peer, messages.Ready(message.session))
+            elif (run := sale.runs.get(message.call)) is not None:
+                run.scope.cancel()
+                if run.work is None:
+                    self._fail(sale, message.call, "cancelled", "")
+
+    def on_away(self, peer: bytes) -> None:
+        self._end_session(peer)
+
+    def _offer(self, buyer: bytes, capability: bytes) -> Ware | str:
+        if self._totals.trouble or self._nursery is None:
+            return "its node cannot take calls now"
+        if pause_ms := self._debtors.get_pause_ms(buyer, read_trio_ms()):
+            return (
+                f"this account left calls unpaid, and is served again in {pause_ms // 1000 + 1} s"
+            )
+        return self._wares.find(capability, buyer)
+
+    def _quote(self, buyer: bytes, capability: bytes) -> messages.Quote:
+        ware = self._offer(buyer, capability)
+        if isinstance(ware, str):
+            return messages.Quote(capability, None, detail=ware)
+        return messages.Quote(capability, ware.rates, choose_window(ware.jobs))
+
+    def _begin(self, buyer: bytes, begin: messages.Begin) -> None:
+        node, totals = self._node, self._totals
+        cover = totals.read_cover(buyer, node.key.public)
+        total = read_total(begin.total, node.network, node.main_id)[1]
+        terms = totals.make_terms(buyer, node.key.public, total.tab)
+        is_current = cover.credits and cover.tab == total.tab and not totals.is_superseded(terms)
+        if not is_current or total.amount < cover.total_min:
+            self._wire.send(buyer, messages.Gone(begin.session, "unknown"))
+            return
+        self._end_session(buyer)
+        till = Till(terms)
+        if stored := totals.get(terms):
+            till.take(stored)
+        self._take(till, begin.total)
+        self.sales[buyer] = Sale(till, begin.session)
+        self._wire.send(buyer, messages.Ready(begin.session, till.signed))
+
+    def _take(self, till: Till, statement: bytes) -> None:
+        """Only the part of a total that the cover pays counts as earned."""
+        before, amount = till.signed, till.amount
+        till.take(statement)
+        if till.signed != before:
+            self._totals.put(till.terms, statement)
+        if before and (paid := min(till.amount, self._read_cover(till) * MICRO) - amount) > 0:
+            self.earned += paid
+            self._debtors.note_payment(till.terms.buyer, paid)
+
+    def _read_cover(self, till: Till) -> int:
+        cover = self._totals.read_cover(till.terms.buyer, till.terms.seller)
+        return cover.credits if cover.tab == till.terms.tab else 0
+
+    # --- calls --------------------------------------------------------------------------------
+
+    def _receive(self, sale: Sale, call: messages.Call) -> None:
+        if call.more and len(call.data) < PIECE_BYTES_MAX:
+            raise InvalidSchema("a short piece before the end of an input")
+        run = sale.runs.setdefault(call.call, _Run(call.capability, call.rates))
+        if run.work is not None:
+            raise InvalidSchema("input for a call that has started")
+        run.pieces.append(call.data)
+        run.size += len(call.data)
+        sale.held_bytes += len(call.data)
+        self._held_bytes += len(call.data)
+        is_full = max(4 * sale.held_bytes, self._held_bytes) > INPUT_BYTES_HELD_MAX
+        if run.size > BODY_BYTES_MAX or is_full:
+            self._end_session(sale.till.terms.buyer, "the seller has no room for so much input")
+        elif not call.more:
+            self._start(sale, call.call, run)
+
+    def _start(self, sale: Sale, number: int, run: _Run) -> None:
+        buyer, capability, data = sale.till.terms.buyer, run.capability, b"".join(run.pieces)
+        run.pieces.clear()
+        ware = self._offer(buyer, capability)
+        if isinstance(ware, str):
+            self._fail(sale, number, "failed", ware)
+            return
+        window = max(sale.windows.get(capability, 0), choose_window(ware.jobs))
+        sale.windows[capability] = window
+        taken = sum(each.capability == capability for each in sale.runs.values())
+        if run.rates != ware.rates or taken > window:
+            self._wire.send(buyer, self._quote(buyer, capability))
+            self._fail(sale, number, "repriced", "its rates or its window have changed")
+            return
+        if taken + sale.till.count_unpaid(capability) > window:
+            self._end_session(buyer, "more calls are unpaid than the seller allows")
+            return
+        try:
+            meter = ware.make_meter(data)
+        except InvalidBytes as error:
+            self._fail(sale, number, "rejected", str(error))
+            return
+        assert self._nursery is not None
+        emit = partial(self._emit, buyer, (sale.session, number), run, meter)
+        run.work = Work(buyer, data, meter, emit)
+        self._nursery.start_soon(self._work, sale, number, run, ware)
+
+    async def _emit(
+        self, buyer: bytes, ids: tuple[int, int], run: _Run, meter: ByteMeter, data: bytes
+    ) -> None:
+        for piece, _ in split(data) if data else ():
+            with trio.CancelScope(shield=True):
+                await self._wire.wait_room(buyer, len(piece), run.scope)
+            if run.scope.cancel_called:
+                return
+            try:
+                meter.feed(piece)
+            except InvalidBytes as error:
+                run.failed = CallFailed("failed", f"its output cannot be passed on: {error}")
+                run.scope.cancel()
+                return
+            self._wire.send(buyer, messages.Output(*ids, piece))
+
+    async def _admit(self, till: Till, number: int, most: int) -> None:
+        """Raises CallFailed."""
+        until = trio.current_time() + COVER_SECONDS
+        while not till.admit(number, most, self._read_cover(till)):
+            if trio.current_time() > until:
+                raise CallFailed("failed", "its log shows too little prepayment for this call")
+            await trio.sleep(_COVER_PAUSE_SECONDS)
+
+    async def _work(self, sale: Sale, number: int, run: _Run, ware: Ware) -> None:
+        work = run.work
+        assert work is not None
+        with run.scope:
+            try:
+                await self._admit(sale.till, number, compute_most(run.rates, work.meter))
+                await ware.run(work)
+            except CallFailed as error:
+                run.failed = error
+        if sale.runs.get(number) is not run:
+            return
+        if run.failed is not None:
+            self._fail(sale, number, run.failed.failure, run.failed.detail, run.failed.code)
+        elif run.scope.cancel_called and not work.meter.size:
+            self._fail(sale, number, "cancelled", "")
+        else:
+            units = work.meter.limit(*work.units)
+            sale.till.bill(number, run.capability, run.rates.compute_price(*units))
+            self.calls += 1
+            self._forget(sale, number)
+            self._wire.send(work.buyer, messages.Bill(sale.session, number, *units))
+
+    def _fail(self, sale: Sale, number: int, failure: Failure, detail: str, code: str = "") -> None:
+        self._forget(sale, number)
+        sale.till.drop(number)
+        message = messages.Fail(sale.session, number, failure, detail[:DETAIL_CHARS_MAX], code)
+        self._wire.send(sale.till.terms.buyer, message)
+
+    def _forget(self, sale: Sale, number: int) -> None:
+        if (run := sale.runs.pop(number, None)) is not None:
+            sale.held_bytes -= run.size
+            self._held_bytes -= run.size
+
+    def _end_session(self, buyer: bytes, why: str = "") -> None:
+        """End the calls under way without a bill, and count the loss against the buyer. With `why`
+        the buyer is told."""
+        sale, begun = self.sales.pop(buyer, None), 0
+        if sale is None:
+            return
+        for number, run in list(sale.runs.items()):
+            run.scope.cancel()
+            self._forget(sale, number)
+            if run.work is not None and run.work.meter.size:
+                begun += run.rates.compute_price(*run.work.meter.limit(*run.work.units))
+        lost = sale.till.write_off(begun)
+        self.lost += lost
+        self._debtors.note_loss(buyer, lost, read_trio_ms())
+        if why:
+            self._wire.send(buyer, messages.Gone(sale.session, "lost", why))

@@ -1,0 +1,127 @@
+"""Calls capabilities for the local API, and describes this node's tabs."""
+
+from collections.abc import Iterator
+from dataclasses import replace
+from functools import lru_cache, partial
+
+import trio
+
+from identity.errors import InvalidBytes
+from identity.keys import compute_peer_id
+from node.features.calls import schemas
+from node.features.calls.buyer import Buyer, Deliver, Order, Receipt
+from node.features.calls.market import ABOVE_POSTED
+from node.features.calls.seller import Seller
+from node.features.calls.totals import Totals
+from node.features.calls.wares import make_rates, takes_calls
+from node.features.tasks.capability_names import Chosen
+from node.features.tasks.specs import choose_for
+from node.place import NodeContext
+from node.problem import Problem
+from protocols.agents.price_list import PRICES, decode_prices
+from protocols.bounded import put_newest
+from protocols.calls.rates import MICRO, Rates
+from protocols.calls.tabs import PURPOSE, Terms
+from protocols.economy.cells.rules import name_prepaid
+
+NAMES_MAX, NAME_SECONDS = 256, 2.0
+"""So many names keep their meaning for so long: finding it reads every offer."""
+RESULTS_MAX, RESULT_BYTES_MAX = 4_096, 128 << 20
+"""Recent results that a repeated request gets again, and their size together."""
+_decode_prices = lru_cache(NAMES_MAX)(decode_prices)
+
+
+class CallService:
+    """The methods raise Problem."""
+
+    def __init__(self, node: NodeContext) -> None:
+        self._node = node
+        self._buyer, self._seller = node.services[Buyer], node.services[Seller]
+        self._totals = node.services[Totals]
+        self._names: dict[str, tuple[float, Chosen]] = {}
+        self._results: dict[str, tuple[bytes, Receipt]] = {}
+        self._result_bytes = 0
+
+    async def call(self, name: str, data: bytes, deliver: Deliver | None = None) -> Receipt:
+        chosen = self._choose(name)
+        sellers, judge = partial(self._list_sellers, chosen), partial(self._judge, chosen.id)
+        return await self._buyer.call(Order(chosen.id, name, sellers, data, judge=judge), deliver)
+
+    def remember(self, key: str, request: bytes, receipt: Receipt) -> None:
+        """Keep a result under the idempotency key of the request with this digest."""
+        self._results[key] = (request, replace(receipt, pieces=[b"".join(receipt.pieces)]))
+        self._result_bytes += sum(map(len, receipt.pieces))
+        while len(self._results) > RESULTS_MAX or self._result_bytes > RESULT_BYTES_MAX:
+            _, oldest = self._results.pop(next(iter(self._results)))
+            self._result_bytes -= len(oldest.pieces[0])
+
+    def recall(self, key: str) -> tuple[bytes, Receipt] | None:
+        return self._results.get(key)
+
+    def _choose(self, name: str) -> Chosen:
+        until, chosen = self._names.get(name, (0.0, None))
+        if chosen is None or trio.current_time() > until:
+            chosen = choose_for(self._node.main, name, None)
+            put_newest(self._names, name, (trio.current_time() + NAME_SECONDS, chosen), NAMES_MAX)
+        if chosen.takes_files:
+            detail = f"{name} works on files, which only a task can name"
+            raise Problem("needs-task", detail, remedy=f"use: econode run {name}", status=409)
+        return chosen
+
+    def _list_sellers(self, chosen: Chosen) -> list[bytes]:
+        node, prices = self._node, {}
+        for agent, offered in node.main.chain.state.offers():
+            for each in offered:
+                is_same = (each.id, each.verification) == (chosen.id, chosen.verification)
+                if is_same and takes_calls(each):
+                    posted = self._read_rates(agent, chosen.id)
+                    prices[agent] = float("inf") if posted is None else posted.per_call
+        return sorted(prices, key=lambda agent: prices[agent])
+
+    def _read_rates(self, agent: bytes, capability: bytes) -> Rates | None:
+        told = self._node.logs.directory.get_data(agent, *PRICES)
+        try:
+            return make_rates(_decode_prices(told.value)[capability]) if told else None
+        except (InvalidBytes, KeyError):
+            return None
+
+    def _judge(self, capability: bytes, seller: bytes, rates: Rates) -> str:
+        posted = self._read_rates(seller, capability)
+        return "" if posted is None or rates.is_within(posted) else ABOVE_POSTED
+
+    def describe(self) -> schemas.Tabs:
+        return schemas.Tabs(
+            tabs=tuple(self._describe(*each) for each in self._totals.list_open()),
+            sellers=tuple(self._list_known()),
+            spent=self._buyer.spent / MICRO,
+            earned=self._seller.earned / MICRO,
+        )
+
+    def _describe(self, terms: Terms, statement: bytes) -> schemas.OpenTab:
+        is_buyer, total = terms.buyer == self._node.key.public, terms.read(statement)
+        deal, sale = self._buyer.deals.all.get(terms.seller), self._seller.sales.get(terms.buyer)
+        return schemas.OpenTab(
+            role="buyer" if is_buyer else "seller",
+            peer=compute_peer_id(terms.seller if is_buyer else terms.buyer),
+            cover=self._totals.read_cover(terms.buyer, terms.seller).credits,
+            calls=total.calls,
+            total=total.amount / MICRO,
+            under_way=len(deal.exchanges if deal else sale.runs if sale else ()),
+            cell=name_prepaid(terms.seller, PURPOSE),
+        )
+
+    def _list_known(self) -> Iterator[schemas.KnownSeller]:
+        for market in self._buyer.markets.values():
+            for record in (market.records[seller] for seller in market.invited):
+                yield schemas.KnownSeller(
+                    name=market.name,
+                    peer=compute_peer_id(record.seller),
+                    rates=None if record.rates is None else _describe_rates(record.rates),
+                    first_byte_ms=record.first_byte_us and record.first_byte_us / 1000,
+                    failures=record.failures,
+                    note=record.note,
+                )
+
+
+def _describe_rates(rates: Rates) -> schemas.CallRates:
+    return schemas.CallRates(rates.per_call / MICRO, rates.per_input, rates.per_output)

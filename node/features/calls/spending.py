@@ -1,0 +1,87 @@
+"""Counts calls against the limits of API tokens, which are in whole credits."""
+
+from contextlib import suppress
+from dataclasses import dataclass
+
+import trio
+
+from node.grants.book import GRANTS_MAX
+from node.grants.purse import Asker
+from node.machine.clock import read_clock_ms
+from node.problem import Problem
+from protocols.bounded import put_newest
+from protocols.calls.rates import MICRO, round_up
+
+_FLUSH_SECONDS = 0.1
+
+
+@dataclass(slots=True)
+class _Purse:
+    reserved: int = 0
+    """Credits that calls under way may cost."""
+    change: int = 0
+    """Millionths that were counted with a whole credit, and are not used yet."""
+
+
+class Spending:
+    """A token's `spent` is the sum of its calls' prices, rounded up once. An `asker` of None is the
+    owner, who has no limit."""
+
+    def __init__(self) -> None:
+        self._purses: dict[int, _Purse] = {}
+        self._spender: Asker | None = None
+        self._news = trio.Event()
+
+    async def run(self) -> None:
+        """Store what was spent, until cancelled."""
+        while True:
+            await self._news.wait()
+            self._news = trio.Event()
+            if self._spender is not None:
+                with suppress(Problem):  # the log has it, and tokens spend nothing meanwhile
+                    await self._spender.book.flush()
+            await trio.sleep(_FLUSH_SECONDS)
+
+    def find_left(self, asker: Asker | None) -> int | None:
+        """The millionths that the token may spend if its calls under way cost nothing."""
+        if asker is None or asker.grant.limit is None:
+            return None
+        grant = asker.grant
+        grant.begin_period(read_clock_ms())
+        others = grant.reserved - self._get(asker).reserved
+        return max(0, asker.grant.limit - grant.spent - others) * MICRO
+
+    def refuse(self, asker: Asker | None, most: int) -> None:
+        """Raise the Problem of a call that may cost more than `find_left`."""
+        assert asker is not None
+        asker.book.reserve(asker.grant, round_up(most))
+
+    def reserve(self, asker: Asker | None, most: int) -> bool:
+        """Put aside the most that a call may cost, which `find_left` has allowed. False if other
+        calls of the token must end first. Raises Problem for a token that has ended."""
+        if asker is None:
+            return True
+        purse, credits, left = self._get(asker), round_up(most), self.find_left(asker)
+        if left is not None and purse.reserved and credits + purse.reserved > left // MICRO:
+            return False
+        asker.book.reserve(asker.grant, credits)
+        purse.reserved += credits
+        return True
+
+    def settle(self, asker: Asker | None, most: int, price: int) -> None:
+        """Count the price of a call for which `most` was reserved."""
+        if asker is None:
+            return
+        purse = self._get(asker)
+        asker.book.release(asker.grant, round_up(most))
+        purse.reserved -= round_up(most)
+        if credits := round_up(max(0, price - purse.change)):
+            asker.book.spend(asker.grant, credits)
+            self._spender = asker
+            self._news.set()
+        purse.change += credits * MICRO - price
+
+    def _get(self, asker: Asker) -> _Purse:
+        purse = self._purses.get(asker.grant.id) or _Purse()
+        put_newest(self._purses, asker.grant.id, purse, 4 * GRANTS_MAX)
+        return purse

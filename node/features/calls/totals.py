@@ -1,0 +1,158 @@
+"""Keeps the latest signed total of each of this node's tabs, as buyer and as seller, in a file."""
+
+import os
+from collections.abc import Iterator
+from contextlib import suppress
+from itertools import count
+from pathlib import Path
+from typing import NamedTuple
+
+import trio
+
+from identity.errors import InvalidBytes
+from node.machine.beat import await_beat
+from node.place import NodeContext
+from protocols.calls.tabs import STATEMENT_BYTES_MAX, Cover, Terms, read_cover, read_total
+
+NAME = "call-totals"
+TABS_MAX = 65_536
+"""More than a committee has room for cells."""
+SLOT_BYTES = 2 + STATEMENT_BYTES_MAX
+FILE_BYTES_MAX = TABS_MAX * SLOT_BYTES
+_SYNC_SECONDS = 1.0
+
+
+class TotalFile:
+    """One slot for each tab: two bytes of length, and a statement. The signature shows a
+    damaged slot. A write outlives the process at once, and the machine after `sync`.
+
+    Methods raise OSError.
+    """
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        self._is_dirty = False
+
+    def read(self) -> dict[int, bytes]:
+        """The statements by their slots."""
+        try:
+            with self.path.open("rb") as file:
+                data = file.read(FILE_BYTES_MAX)
+        except FileNotFoundError:
+            return {}
+        slots = (data[start : start + SLOT_BYTES] for start in range(0, len(data), SLOT_BYTES))
+        found = (slot[2 : 2 + int.from_bytes(slot[:2])] for slot in slots)
+        return {number: statement for number, statement in enumerate(found) if statement}
+
+    def write(self, slot: int, statement: bytes) -> None:
+        data = (len(statement).to_bytes(2) + statement).ljust(SLOT_BYTES, b"\0")
+        descriptor = self._open()
+        try:
+            os.pwrite(descriptor, data, slot * SLOT_BYTES)
+        finally:
+            os.close(descriptor)
+        self._is_dirty = True
+
+    async def sync(self) -> None:
+        if self._is_dirty:
+            self._is_dirty, descriptor = False, self._open()
+            try:
+                await trio.to_thread.run_sync(os.fsync, descriptor)
+            finally:
+                os.close(descriptor)
+
+    def _open(self) -> int:
+        return os.open(self.path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
+
+
+class _Kept(NamedTuple):
+    slot: int
+    tab: int
+    statement: bytes
+
+
+class Totals:
+    """The node's tabs in the founding committee. While `trouble` is set, no calls are sold."""
+
+    def __init__(self, node: NodeContext) -> None:
+        self._node, self._file = node, TotalFile(node.home.path / NAME)
+        self._kept: dict[tuple[bytes, bytes], _Kept] = {}
+        self._unwritten: dict[int, bytes] = {}
+        self._is_read, self._damaged = False, 0
+        self.trouble = ""
+
+    async def load(self) -> None:
+        try:
+            stored = self._file.read()
+        except OSError as error:
+            self.trouble = (
+                f"{self._file.path} cannot be read: {error.strerror}; mend it and restart"
+            )
+            return
+        self._is_read = True
+        for slot, statement in stored.items():
+            try:
+                buyer, total = read_total(statement, self._node.network, self._node.main_id)
+            except InvalidBytes:
+                self._damaged += 1
+            else:
+                self._kept[buyer, total.seller] = _Kept(slot, total.tab, statement)
+
+    async def run(self) -> None:
+        while True:
+            await await_beat(_SYNC_SECONDS)
+            if self._unwritten:
+                self.trouble = ""
+                for slot, statement in list(self._unwritten.items()):
+                    self._write(slot, statement)
+            with suppress(OSError):  # the next write fails, too, and raises the alarm
+                await self._file.sync()
+
+    def list_alarms(self) -> list[str]:
+        return [f"no calls are sold: {self.trouble}"] if self.trouble else []
+
+    def list_warnings(self) -> list[str]:
+        told = f"{self._damaged} totals in {self._file.path} are damaged; peers send them again"
+        return [told] if self._damaged else []
+
+    def read_cover(self, buyer: bytes, seller: bytes) -> Cover:
+        return read_cover(self._node.main.chain.state.books.cells, buyer, seller)
+
+    def make_terms(self, buyer: bytes, seller: bytes, tab: int) -> Terms:
+        return Terms(self._node.network, self._node.main_id, buyer, seller, tab)
+
+    def list_open(self) -> Iterator[tuple[Terms, bytes]]:
+        """The tabs whose cell exists, each with its statement."""
+        for pair, kept in self._kept.items():
+            if self.read_cover(*pair).tab == kept.tab:
+                yield self.make_terms(*pair, kept.tab), kept.statement
+
+    def is_superseded(self, terms: Terms) -> bool:
+        """Whether a later tab is known: after a restore the log may still show an earlier one."""
+        kept = self._kept.get((terms.buyer, terms.seller))
+        return kept is not None and kept.tab > terms.tab > 0
+
+    def get(self, terms: Terms) -> bytes | None:
+        kept = self._kept.get((terms.buyer, terms.seller))
+        return kept.statement if kept is not None and kept.tab == terms.tab else None
+
+    def put(self, terms: Terms, statement: bytes) -> None:
+        pair = (terms.buyer, terms.seller)
+        if self._is_read and not self.is_superseded(terms):
+            slot = self._kept[pair].slot if pair in self._kept else self._find_slot()
+            self._kept[pair] = _Kept(slot, terms.tab, statement)
+            self._write(slot, statement)
+
+    def _find_slot(self) -> int:
+        if len(self._kept) >= TABS_MAX:
+            return self._kept.pop(next(x for x in self._kept if not self.read_cover(*x).tab)).slot
+        taken = {kept.slot for kept in self._kept.values()}
+        return next(slot for slot in count() if slot not in taken)
+
+    def _write(self, slot: int, statement: bytes) -> None:
+        self._unwritten.pop(slot, None)
+        try:
+            self._file.write(slot, statement)
+        except OSError as error:
+            self._unwritten[slot] = statement
+            self.trouble = f"{self._file.path} cannot be written: {error.strerror}"

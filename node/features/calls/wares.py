@@ -1,0 +1,145 @@
+"""The capabilities and models that this node sells by the call."""
+
+from dataclasses import dataclass
+from typing import Protocol
+
+import trio
+
+from crdt.facts import OfferedCapability
+from node.agents.offers import Offers
+from node.native.promise import NAME as NATIVE
+from node.place import NodeContext
+from node.work.context import Emit, RunContext
+from node.work.executor import ExecutorClosed, Failed
+from protocols.agents.strategies import KIB, MIB, Cost
+from protocols.calls.messages import Failure
+from protocols.calls.metering import ByteMeter
+from protocols.calls.rates import MICRO, RATE_MAX, Rates
+from protocols.genesis import PPM
+
+_KNOWN_SECONDS = 0.5
+
+
+class CallFailed(Exception):
+    """A call has no result. The buyer reads `detail`."""
+
+    def __init__(self, failure: Failure, detail: str, code: str = "") -> None:
+        super().__init__(detail)
+        self.failure, self.detail, self.code = failure, detail, code
+
+
+@dataclass(slots=True)
+class Work:
+    """One call at its seller. The ware keeps `units` up to date: they are billed, also if the buyer
+    cancels the call after some output. `emit` feeds the meter."""
+
+    buyer: bytes
+    data: bytes
+    meter: ByteMeter
+    emit: Emit
+    units: tuple[int, int] = (0, 0)
+
+
+class Ware(Protocol):
+    """A capability or a model, as it is sold now."""
+
+    @property
+    def name(self) -> str: ...
+
+    @property
+    def rates(self) -> Rates: ...
+
+    @property
+    def jobs(self) -> int:
+        """Calls that run at once."""
+
+    def serves(self, buyer: bytes) -> bool: ...
+
+    def make_meter(self, data: bytes) -> ByteMeter:
+        """Raises InvalidBytes."""
+
+    async def run(self, work: Work) -> None:
+        """Raises CallFailed."""
+
+
+def takes_calls(offered: OfferedCapability) -> bool:
+    """False for the capabilities that need a task's files or environment."""
+    return not offered.files and offered.name != NATIVE
+
+
+def make_rates(cost: Cost) -> Rates:
+    """The rates that match the price of a task. That of a byte is rounded up, or it could be 0."""
+    per_byte = -(-(cost.per_kib * (MIB // KIB) + cost.per_mib) * MICRO // MIB)
+    per_call, per_input = (
+        min(each + each * cost.margin_ppm // PPM, RATE_MAX)
+        for each in (cost.base * MICRO, per_byte)
+    )
+    return Rates(per_call, per_input, 0)
+
+
+class _Capability:
+    """A capability of the node's executor. Its calls queue here, so that a task waits behind one
+    of them at most."""
+
+    def __init__(self, node: NodeContext, offered: OfferedCapability) -> None:
+        self._executor, self._offers, self._id = node.executor, node.services[Offers], offered.id
+        self._turns = trio.CapacityLimiter(1)
+        self.update(offered)
+
+    def update(self, offered: OfferedCapability) -> None:
+        self.name = offered.name
+        self.rates = make_rates(self._offers.costs[self._id])
+        self.jobs = self._turns.total_tokens = self._executor.get_load(self._id).workers
+
+    def serves(self, buyer: bytes) -> bool:
+        return self._offers.serves(self._id, buyer)
+
+    def make_meter(self, data: bytes) -> ByteMeter:
+        return ByteMeter(data)
+
+    async def run(self, work: Work) -> None:
+        work.units = (len(work.data), 0)
+        context = RunContext(work.buyer, emit=work.emit)
+        try:
+            async with self._turns:
+                outcome = await self._executor.execute(self._id, work.data, context=context)
+        except ExecutorClosed:
+            raise CallFailed("failed", "the seller's node is stopping") from None
+        if isinstance(outcome, Failed):
+            code = outcome.rejection or ""
+            raise CallFailed("rejected" if code else "failed", outcome.detail, code)
+        if rest := outcome.output[work.meter.size :]:
+            await work.emit(rest)
+
+
+class Wares:
+    """Finds what a buyer asks for. The feature `models` keeps `models` up to date."""
+
+    def __init__(self, node: NodeContext) -> None:
+        self._node, self._offers = node, node.services[Offers]
+        self.models: dict[bytes, Ware] = {}
+        self._capabilities: dict[bytes, _Capability] = {}
+        self._known = (-1, 0.0)
+
+    def find(self, capability: bytes, buyer: bytes) -> Ware | str:
+        """The ware, or why this buyer cannot have it."""
+        self._look()
+        ware = self.models.get(capability) or self._capabilities.get(capability)
+        if ware is None:
+            return "it does not offer that now"
+        return ware if ware.serves(buyer) else "it serves other buyers only"
+
+    def _look(self) -> None:
+        changes, until = self._known
+        if changes == self._offers.changes and trio.current_time() < until:
+            return
+        self._known = (self._offers.changes, trio.current_time() + _KNOWN_SECONDS)
+        state, me = self._node.main.chain.state, self._node.key.public
+        away = {each.capability for each in state.list_strikes(me) if each.renewed_ms is None}
+        away |= self._offers.list_away()
+        before, self._capabilities = self._capabilities, {}
+        for offered in self._offers.list_offered():
+            if takes_calls(offered) and offered.id not in away:
+                ware = before.get(offered.id) or _Capability(self._node, offered)
+                ware.update(offered)
+                self._capabilities[offered.id] = ware

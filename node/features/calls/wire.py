@@ -1,0 +1,91 @@
+"""Carries the messages of calls between this node and its peers."""
+
+from collections.abc import Callable, Iterator
+from typing import Protocol, TypeVar
+
+import trio
+
+from identity import schema
+from node.place import NodeContext
+from protocols.calls.messages import (
+    FEATURE,
+    MESSAGE_BYTES_MAX,
+    PIECE_BYTES_MAX,
+    CallMessage,
+    Pay,
+    ToBuyer,
+    ToSeller,
+    decode_call_message,
+)
+
+SHORT_WAITING_MAX, LONG_WAITING_MAX = 1_024, 16
+"""A piece of a body waits while so many frames do, so that bills and totals always find room."""
+_SHORT_BYTES = 4_096
+_PAUSE_SECONDS = 0.002
+_IN_FLIGHT_BYTES = 4 << 20
+_M_contra = TypeVar("_M_contra", contravariant=True)
+
+
+class Side(Protocol[_M_contra]):
+    """The buying or the selling side of a node. `handle` raises InvalidBytes."""
+
+    def handle(self, peer: bytes, message: _M_contra) -> None: ...
+
+    def on_away(self, peer: bytes) -> None: ...
+
+
+class Wire:
+    """A frame that is lost ends all sessions with that peer, so no session has a gap."""
+
+    buyer: Side[ToBuyer]
+    seller: Side[ToSeller]
+
+    def __init__(self, node: NodeContext) -> None:
+        self._streams = node.transport.open_side(
+            FEATURE, MESSAGE_BYTES_MAX, self._on_frame, self._on_away
+        )
+        self.can_reach: Callable[[bytes], bool] = self._streams.can_reach
+        self._is_breaking = False
+
+    async def run(self) -> None:
+        await self._streams.run()
+
+    def send(self, peer: bytes, message: CallMessage) -> bool:
+        """False if the peer cannot be reached; its sessions have ended then."""
+        if self._streams.send(peer, schema.encode(message), is_patient=isinstance(message, Pay)):
+            return True
+        self._on_away(peer)
+        return False
+
+    async def wait_room(
+        self, peer: bytes, size: int, scope: trio.CancelScope | None = None
+    ) -> None:
+        """Wait until a piece of this size may be sent, or its call's `scope` is cancelled."""
+        waiting_max = SHORT_WAITING_MAX if size <= _SHORT_BYTES else LONG_WAITING_MAX
+        while self._streams.count_waiting(peer) >= waiting_max:
+            if scope is not None and scope.cancel_called:
+                return
+            await trio.sleep(_PAUSE_SECONDS)
+
+    async def _on_frame(self, peer: bytes, frame: bytes) -> int:
+        message = decode_call_message(frame)
+        if isinstance(message, ToSeller):
+            self.seller.handle(peer, message)
+        else:
+            self.buyer.handle(peer, message)
+        return _IN_FLIGHT_BYTES
+
+    def _on_away(self, peer: bytes) -> None:
+        if not self._is_breaking:
+            self._is_breaking = True
+            try:
+                self.buyer.on_away(peer)
+                self.seller.on_away(peer)
+            finally:
+                self._is_breaking = False
+
+
+def split(data: bytes) -> Iterator[tuple[bytes, bool]]:
+    """The pieces of a body, at least one, and for each whether more follow."""
+    for start in range(0, len(data) or 1, PIECE_BYTES_MAX):
+        yield data[start : start + PIECE_BYTES_MAX], start + PIECE_BYTES_MAX < len(data)

@@ -1,0 +1,1 @@
+"""Shared documents: counters, sets, maps and texts that the members of a space change together."""

@@ -1,0 +1,55 @@
+"""Reads a document's operations from the store: only the new ones, if that is possible."""
+
+import json
+from itertools import islice
+from typing import NamedTuple
+
+from identity.errors import InvalidBytes
+from node.features.memory.fold import NOTES, load_body
+from node.features.memory.tables import IN_LIST, HeldSpace, Tables
+from protocols.memory.documents import Signed, decode_operation
+from protocols.memory.notes import DocumentChange
+
+_LIVE = (
+    f"SELECT n.row, n.id, author, data FROM {NOTES} JOIN bodies b ON b.row = n.row WHERE is_counted"
+)
+
+
+class Change(NamedTuple):
+    """A live operation, still in the body that carried it."""
+
+    row: int
+    id: bytes
+    author: bytes
+    body: bytes
+
+    def decode(self) -> Signed | None:
+        """None if the operation is malformed."""
+        body = load_body(self.body)
+        assert isinstance(body, DocumentChange)
+        try:
+            return Signed(self.id, self.author, decode_operation(body.data))
+        except InvalidBytes:
+            return None
+
+
+class Read(NamedTuple):
+    """Operations, and the space's count of changes. If `is_whole`, they replace those known."""
+
+    seen: int
+    changes: list[Change]
+    is_whole: bool
+
+
+def read_changes(
+    tables: Tables, space: HeldSpace, name: str, seen: int | None, known: set[int]
+) -> Read:
+    """What came since the count `seen`; or all, if one of the rows `known` may have gone."""
+    if seen is not None and space.changes - seen <= len(space.touched):
+        touched = set(islice(reversed(space.touched), space.changes - seen))
+        select = f"{_LIVE} AND n.row {IN_LIST} AND +document = ?"
+        live = [Change(*each) for each in tables.all(select, json.dumps(list(touched)), name)]
+        if known.isdisjoint(touched - {each.row for each in live}):
+            return Read(space.changes, [each for each in live if each.row not in known], False)
+    found = tables.all(f"{_LIVE} AND n.space = ? AND document = ?", space.number, name)
+    return Read(space.changes, [Change(*each) for each in found], True)

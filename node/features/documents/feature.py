@@ -1,0 +1,14 @@
+"""Declares the feature `documents` to the node."""
+
+from node.feature import Feature, Metric
+from node.features.documents.handlers import DocumentHandlers
+from node.features.documents.service import Documents
+
+FEATURE = Feature(
+    handlers=DocumentHandlers,
+    per_node=(Documents,),
+    metrics=(
+        Metric("econode_document_edits_total", "counter", (), "Own edits of shared documents."),
+    ),
+    works_light=True,
+)

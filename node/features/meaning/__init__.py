@@ -1,0 +1,1 @@
+"""Search of notes by meaning, with an embedding model that runs in a worker process."""

@@ -1,0 +1,87 @@
+"""A BERT sentence encoder in numpy. Only the worker process imports it."""
+
+import json
+from collections.abc import Sequence
+from itertools import accumulate, pairwise
+from pathlib import Path
+from typing import Any
+
+import numpy
+from numpy.typing import NDArray
+from safetensors.numpy import load_file
+from tokenizers import Tokenizer
+
+TOKENS_MAX = 256
+"""Tokens of a note or question that the model reads."""
+
+_Floats = NDArray[Any]
+
+
+class Encoder:
+    """The model in a folder with config.json, tokenizer.json and model.safetensors."""
+
+    def __init__(self, folder: Path, pools_first: bool) -> None:
+        config = json.loads((folder / "config.json").read_text())
+        found = config.get("model_type"), config.get("hidden_act")
+        if found != ("bert", "gelu"):
+            raise ValueError(f"expected a model of the type bert with gelu, got {found}")
+        self._layers, self._heads = config["num_hidden_layers"], config["num_attention_heads"]
+        self._epsilon, self._pools_first = config["layer_norm_eps"], pools_first
+        self._weights = {
+            name.removeprefix("bert."): numpy.asarray(values, numpy.float32)
+            for name, values in load_file(folder / "model.safetensors").items()
+        }
+        self._tokenizer = Tokenizer.from_file(str(folder / "tokenizer.json"))
+        self._tokenizer.no_padding()
+        self._tokenizer.enable_truncation(min(TOKENS_MAX, config["max_position_embeddings"]))
+
+    def encode(self, texts: Sequence[str]) -> _Floats:
+        """One vector of length 1 for each text. All their tokens are multiplied as one matrix."""
+        tokens = [self._tokenizer.encode(text).ids for text in texts]
+        spans = list(pairwise([0, *accumulate(map(len, tokens))]))
+        places = numpy.concatenate([numpy.arange(len(each)) for each in tokens])
+        state = self._normalise(
+            "embeddings",
+            self._weights["embeddings.word_embeddings.weight"][numpy.concatenate(tokens)]
+            + self._weights["embeddings.position_embeddings.weight"][places]
+            + self._weights["embeddings.token_type_embeddings.weight"][0],
+        )
+        for number in range(self._layers):
+            state = self._run_layer(f"encoder.layer.{number}", state, spans)
+        pooled = numpy.stack(
+            [
+                state[start] if self._pools_first else state[start:end].mean(0)
+                for start, end in spans
+            ]
+        )
+        return pooled / numpy.linalg.norm(pooled, axis=1, keepdims=True)
+
+    def _run_layer(self, layer: str, state: _Floats, spans: list[tuple[int, int]]) -> _Floats:
+        queries, keys, values = (
+            self._project(f"{layer}.attention.self.{name}", state)
+            .reshape(len(state), self._heads, -1)
+            .swapaxes(0, 1)
+            for name in ("query", "key", "value")
+        )
+        attended = numpy.empty_like(state)
+        for start, end in spans:
+            scores = queries[:, start:end] @ keys[:, start:end].swapaxes(1, 2)
+            scores = numpy.exp((scores - scores.max(2, keepdims=True)) / keys.shape[2] ** 0.5)
+            mixed = scores / scores.sum(2, keepdims=True) @ values[:, start:end]
+            attended[start:end] = mixed.swapaxes(0, 1).reshape(end - start, -1)
+        output = f"{layer}.attention.output"
+        state = self._normalise(output, state + self._project(f"{output}.dense", attended))
+        wide = self._project(f"{layer}.intermediate.dense", state)
+        # GELU by its usual approximation: numpy has no error function.
+        wide *= 0.5 + 0.5 * numpy.tanh(wide * (0.7978845608 + 0.0356774081 * wide * wide))
+        output = f"{layer}.output"
+        return self._normalise(output, state + self._project(f"{output}.dense", wide))
+
+    def _project(self, name: str, state: _Floats) -> _Floats:
+        return state @ self._weights[f"{name}.weight"].T + self._weights[f"{name}.bias"]
+
+    def _normalise(self, name: str, state: _Floats) -> _Floats:
+        state = state - state.mean(1, keepdims=True)
+        state /= numpy.sqrt((state * state).mean(1, keepdims=True) + self._epsilon)
+        weights = self._weights
+        return state * weights[f"{name}.LayerNorm.weight"] + weights[f"{name}.LayerNorm.bias"]

@@ -1,0 +1,15 @@
+"""Declares the feature `meaning` to the node."""
+
+from node.feature import Feature, Metric
+from node.features.meaning.handlers import MeaningHandlers
+from node.features.meaning.service import Meaning
+
+FEATURE = Feature(
+    handlers=MeaningHandlers,
+    per_node=(Meaning,),
+    metrics=(
+        Metric("econode_memory_vectors", "gauge", (), "Notes that can be found by meaning."),
+        Metric("econode_memory_vectors_waiting", "gauge", (), "Notes that wait for the model."),
+    ),
+    works_light=True,
+)

@@ -1,0 +1,99 @@
+"""The code of the worker process: it embeds texts, and holds all vectors to compare them.
+
+Each call takes and returns MessagePack. A vector is one signed byte for each dimension.
+"""
+
+import os
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+_CHUNK_VECTORS = 2048
+_NICENESS = 5
+
+
+class _Holder:
+    def __init__(self, folder: str, pools_first: bool) -> None:
+        from node.features.meaning.encoder import Encoder
+
+        self._encoder = Encoder(Path(folder), pools_first)
+        self._authors: dict[int, list[tuple[Any, ...]]] = {}
+        """For each author, chunks: arrays of ids, vectors and lengths. Only the last one grows."""
+
+    def embed(self, texts: list[str]) -> list[bytes]:
+        """The vector of an empty text is empty: such a note is never found by meaning."""
+        vectors = self._encoder.encode(texts)
+        scaled = vectors * (127 / abs(vectors).max(1, keepdims=True))
+        pairs = zip(texts, scaled.round().astype("int8"), strict=True)
+        return [vector.tobytes() if text else b"" for text, vector in pairs]
+
+    def hold(self, rows: list[tuple[int, int, bytes]]) -> None:
+        """Keep vectors, given as (id, author, vector)."""
+        import numpy
+
+        for author in {author for _, author, vector in rows if vector}:
+            own = [row for row in rows if row[1] == author and row[2]]
+            data = b"".join(row[2] for row in own)
+            vectors = numpy.frombuffer(data, "int8").reshape(len(own), -1)
+            lengths = numpy.linalg.norm(vectors.astype("float32"), axis=1)
+            new: Any = numpy.array([row[0] for row in own]), vectors, lengths
+            chunks = self._authors.setdefault(author, [])
+            if chunks:
+                new = tuple(map(numpy.concatenate, zip(chunks.pop(), new, strict=True)))
+            for start in range(0, len(new[0]), _CHUNK_VECTORS):
+                chunks.append(tuple(each[start : start + _CHUNK_VECTORS].copy() for each in new))
+
+    def retain(self, ids: list[int]) -> None:
+        """Drop all other vectors."""
+        import numpy
+
+        live = numpy.array(ids, "int64")
+        self._authors = {author: list(self._choose(author, live)) for author in self._authors}
+
+    def find(
+        self, question: str, authors: list[int], among: list[int] | None, count: int
+    ) -> list[tuple[int, float]]:
+        """Each author's `count` nearest vectors, as (id, cosine); only those `among`, if given."""
+        import numpy
+
+        asked = self._encoder.encode([question])[0]
+        wanted = None if among is None else numpy.array(among, "int64")
+        found: list[tuple[int, float]] = []
+        for author in self._authors.keys() & authors:
+            scored = [
+                (ids, vectors.astype("float32") @ asked / lengths)
+                for ids, vectors, lengths in self._choose(author, wanted)
+            ]
+            if scored:
+                ids, cosines = map(numpy.concatenate, zip(*scored, strict=True))
+                best = numpy.argpartition(-cosines, min(count, len(ids)) - 1)[:count]
+                found += zip(ids[best].tolist(), cosines[best].tolist(), strict=True)
+        return found
+
+    def _choose(self, author: int, ids: Any) -> Iterator[tuple[Any, ...]]:
+        """The author's chunks with only these ids, or with all for None. None of them is empty."""
+        import numpy
+
+        for chunk in self._authors[author]:
+            if ids is None or (kept := numpy.isin(chunk[0], ids)).all():
+                yield chunk
+            elif kept.any():
+                yield tuple(each[kept] for each in chunk)
+
+
+_holder: _Holder | None = None
+
+
+def serve(data: bytes) -> bytes:
+    """Answer [method, arguments]. The first call is `load`."""
+    global _holder
+    method, arguments = msgspec.msgpack.decode(data)
+    if method != "load":
+        return msgspec.msgpack.encode(getattr(_holder, method)(*arguments))
+    # One thread, after the node's own work. The libraries read this when they are imported.
+    os.environ.update(OPENBLAS_NUM_THREADS="1", OMP_NUM_THREADS="1", TOKENIZERS_PARALLELISM="false")
+    os.nice(_NICENESS)
+    _holder = _Holder(*arguments)
+    return msgspec.msgpack.encode(None)

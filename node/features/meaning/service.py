@@ -1,0 +1,208 @@
+"""Embeds notes in the background, and finds those nearest to a question."""
+
+from collections.abc import Iterator
+from pathlib import Path
+from secrets import token_hex
+from typing import Any
+
+import msgspec
+import trio
+
+import node as package
+from identity.errors import EconodeError
+from node.features.meaning import model, vectors
+from node.features.meaning.schemas import MeaningState
+from node.features.memory.finder import Filter
+from node.features.memory.index import CANDIDATES_MAX
+from node.features.memory.service import Memory
+from node.features.memory.tables import HeldSpace
+from node.home.folder import SCRATCH_NAME
+from node.machine.installation import check_extra
+from node.place import NodeContext
+from node.problem import Problem
+from node.service_set import Sample
+from node.work import worker
+from node.work.worker_process import WorkerEnded, WorkerProcess
+
+CALL_S_MAX = 60.0
+_RETRY_S, _RETRY_S_MAX = 1.0, 300.0
+_RECOUNT_S = 5.0
+_MESSAGE_BYTES = 64 * 1024 * 1024
+_TARGET = "node.features.meaning.job:serve"
+_LIMITS = {
+    "memory_bytes": 8 * 1024**3,
+    "cpu_s": int(CALL_S_MAX),
+    "files_max": 256,
+    "file_bytes_max": 0,
+    "processes_max": 64,
+    "output_bytes_max": _MESSAGE_BYTES,
+    "input_bytes_max": _MESSAGE_BYTES,
+}
+
+
+class _WorkerFailed(EconodeError):
+    """The embedding worker ended, timed out or raised."""
+
+
+class _Embedder:
+    """One worker process with one model. After a failure it takes no further call."""
+
+    def __init__(self, process: WorkerProcess, card: model.Card) -> None:
+        self._process, self.card = process, card
+        self._turn = trio.Lock()
+        self.failure: str | None = None
+        self.held = 0
+        """Vectors in the worker's memory."""
+
+    async def call(self, method: str, *arguments: Any) -> Any:
+        """Raises _WorkerFailed. Shielded, so that no caller leaves a reply to the next one."""
+        async with self._turn:
+            if self.failure is None:
+                self.failure = f"the worker took longer than {CALL_S_MAX:.0f} s"
+                with trio.move_on_after(CALL_S_MAX, shield=True):
+                    data = msgspec.msgpack.encode((method, arguments))
+                    try:
+                        status, reply = await self._process.call(_TARGET, data, _MESSAGE_BYTES)
+                    except WorkerEnded as error:
+                        status, reply = b"", f"the worker ended: {error}".encode()
+                    if status == worker.STATUS_OUTPUT:
+                        self.failure = None
+                        return msgspec.msgpack.decode(reply)
+                    self.failure = reply.decode(errors="replace")
+            raise _WorkerFailed(self.failure)
+
+    async def check(self) -> None:
+        """Raise _WorkerFailed if a call has failed."""
+        async with self._turn:
+            if self.failure is not None:
+                raise _WorkerFailed(self.failure)
+
+    async def hold(self, rows: list[tuple[int, int, bytes]]) -> None:
+        await self.call("hold", rows)
+        self.held += len(rows)
+
+    async def close(self) -> None:
+        with trio.CancelScope(shield=True):
+            async with self._turn:
+                self.failure = self.failure or "the worker was stopped"
+                await self._process.close()
+
+
+class Meaning:
+    """Runs the owner's embedding model, if the home has one."""
+
+    def __init__(self, node: NodeContext) -> None:
+        self._home, self._store = node.home.path, node.services[Memory].store
+        self._card: model.Card | None = None
+        self._embedder: _Embedder | None = None
+        """Set while it holds all stored vectors."""
+        self._scope = trio.CancelScope()
+        self._failure: str | None = None
+        self._retry_s = _RETRY_S
+        self._embedded = self._waiting = 0
+
+    async def load(self) -> None:
+        """Take up the model that is in the home now."""
+        self._card = self._failure = self._embedder = None
+        try:
+            self._card = await trio.to_thread.run_sync(model.read_card, self._home)
+        except (OSError, msgspec.DecodeError) as error:
+            self._failure = f"the model's folder is damaged: {error}"
+        self._scope.cancel()
+
+    async def run(self) -> None:
+        while True:
+            with trio.CancelScope() as self._scope:
+                if self._card is None:
+                    self._embedded = self._waiting = 0
+                    await trio.sleep_forever()
+                    continue
+                try:
+                    await self._work(self._card)
+                except Problem as problem:
+                    self._failure = f"{problem.detail} ({problem.remedy})"
+                except (_WorkerFailed, OSError) as error:
+                    self._failure = str(error)
+                await trio.sleep(self._retry_s)
+                self._retry_s = min(2 * self._retry_s, _RETRY_S_MAX)
+
+    def list_warnings(self) -> Iterator[str]:
+        if self._failure is not None:
+            yield (
+                f"notes are searched by words alone: {self._failure}; if this lasts, install the"
+                " model again with `econode memory model`"
+            )
+
+    def list_samples(self) -> Iterator[Sample]:
+        yield "econode_memory_vectors", (), self._embedded
+        yield "econode_memory_vectors_waiting", (), self._waiting
+
+    async def describe(self) -> MeaningState:
+        if (card := self._card) is None:
+            return MeaningState(None, 0, 0, self._failure)
+        embedded, waiting = await self._store.run(vectors.count)
+        if self._embedder is None:
+            embedded, waiting = 0, embedded + waiting
+        return MeaningState(card.name, embedded, waiting, self._failure)
+
+    async def find(
+        self, space: HeldSpace, question: str, wanted: Filter
+    ) -> list[tuple[int, float]]:
+        """Rows of the space's notes, with their likeness to the question. Empty without a model."""
+        if (embedder := self._embedder) is None or not question.strip():
+            return []
+        authors = await self._store.run(vectors.list_authors, space)
+        among = await self._store.run(vectors.list_among, space, wanted)
+        asked = embedder.card.question_prefix + question
+        try:
+            near = await embedder.call("find", asked, authors, among, CANDIDATES_MAX)
+        except _WorkerFailed as error:
+            if embedder is self._embedder:
+                self._failure = str(error)
+            return []
+        return await self._store.run(vectors.find_rows, near)
+
+    async def _work(self, card: model.Card) -> None:
+        check_extra("tokenizers", "meaning")
+        await self._store.run(vectors.adopt_model, card.digest)
+        process = await WorkerProcess.start(
+            self._home / SCRATCH_NAME / token_hex(8),
+            _LIMITS,
+            sys_path=(str(Path(package.__file__).parent.parent),),
+        )
+        embedder = _Embedder(process, card)
+        try:
+            await embedder.call("load", str(self._home.absolute() / model.FOLDER), card.pools_first)
+            after = 0
+            while page := await self._store.run(vectors.read_page, after):
+                await embedder.hold(page)
+                after = page[-1][0]
+            self._embedder, self._failure = embedder, None
+            await self._keep_up(embedder)
+        finally:
+            self._embedder = None
+            await embedder.close()
+
+    async def _keep_up(self, embedder: _Embedder) -> None:
+        """Embed new notes, and drop the vectors of those that are gone."""
+        counted, recount_at = None, 0.0
+        while True:
+            news = self._store.news
+            if news is not counted and trio.current_time() >= recount_at:
+                counted, recount_at = news, trio.current_time() + _RECOUNT_S
+                self._embedded, self._waiting = await self._store.run(vectors.count)
+                if embedder.held != self._embedded:
+                    live = await self._store.run(vectors.list_ids)
+                    await embedder.call("retain", live)
+                    embedder.held = len(live)
+            if batch := await self._store.run(vectors.list_waiting):
+                texts = [text and embedder.card.note_prefix + text for _, _, text in batch]
+                made = await embedder.call("embed", texts)
+                rows = [(x[0], x[1], vector) for x, vector in zip(batch, made, strict=True)]
+                await embedder.hold(rows)
+                await self._store.run(vectors.save, rows)
+                self._retry_s = _RETRY_S
+            else:
+                with trio.move_on_after(_RECOUNT_S):
+                    await news.wait()
+                await embedder.check()

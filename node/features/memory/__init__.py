@@ -1,0 +1,1 @@
+"""Memory: signed notes in spaces that several owners share, and that each searches at home."""

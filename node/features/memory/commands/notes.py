@@ -1,0 +1,335 @@
+"""econode memory: writes, searches and forgets notes."""
+
+import sys
+from collections.abc import Iterator
+from datetime import datetime
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from node.commands.common import (
+    HomeOption,
+    JsonOption,
+    hint,
+    hint_next,
+    make_app,
+    open_client,
+    parse_duration,
+    render_pairs,
+    shorten,
+    show,
+)
+from node.machine.local_time import tell_day
+from node.problem import Problem
+
+if TYPE_CHECKING:
+    from node.features.memory.schemas import Notes, NoteShown, NotesWritten
+
+app = make_app("""Write and search shared notes.
+
+Notes live in spaces: see `econode space`. Without --space they are private to this node.
+""")
+SpaceOption = Annotated[
+    str, typer.Option("--space", metavar="NAME", help="The space, by its name or address.")
+]
+CopiesOption = Annotated[
+    int, typer.Option(min=0, max=255, help="Wait until so many other members hold it.")
+]
+AfterOption = Annotated[
+    str | None, typer.Option(metavar="ID", help="First wait until this write has arrived.")
+]
+_Id = Annotated[str, typer.Argument(metavar="ID", help="The note's id, or its first 8 digits.")]
+_Ids = Annotated[list[str] | None, typer.Argument(metavar="[ID]...", help="The notes' ids.")]
+_Start = Annotated[str, typer.Argument(metavar="ID|NAME", help="A note's id, or a name.")]
+_Tags = Annotated[
+    list[str] | None, typer.Option("--tag", metavar="WORD", help="A tag; repeatable.")
+]
+_Key = Annotated[str | None, typer.Option(metavar="NAME", help="The key of a note.")]
+_Thread = Annotated[str | None, typer.Option(metavar="NAME", help="The thread of a note.")]
+_Limit = Annotated[int, typer.Option(min=1, max=200, help="Maximum number of notes to show.")]
+_At = Annotated[
+    str | None, typer.Option(metavar="DATE", help="Only notes valid then: 2026-07-01T12:00.")
+]
+_PRIVATE = "private"
+_STDIN_BYTES_MAX = 1 << 20
+_YEARS_MS = 100 * 366 * 86_400_000
+
+
+def _option(metavar: str, text: str, *names: str) -> Any:
+    return typer.Option(*names, metavar=metavar, help=text)
+
+
+@app.command("add")
+def _add(
+    text: Annotated[str, typer.Argument(metavar="TEXT", help="The note; - reads standard input.")],
+    space: SpaceOption = _PRIVATE,
+    key: _Key = None,
+    thread: _Thread = None,
+    speaker: Annotated[str | None, _option("NAME", "Who said it.")] = None,
+    tags: _Tags = None,
+    link: Annotated[list[str] | None, _option("[KIND=]TO", "A note's whole id, or a name.")] = None,
+    replaces: Annotated[list[str] | None, _option("ID", "A note that this corrects.")] = None,
+    since: Annotated[str | None, _option("DATE", "When it became true.", "--from")] = None,
+    until: Annotated[str | None, _option("DATE", "When it stops being true.")] = None,
+    expires: Annotated[str | None, _option("TIME", "Erase it after this long: 12h, 30d.")] = None,
+    source: Annotated[str | None, _option("TEXT", "Where it comes from.")] = None,
+    task: Annotated[str | None, _option("ID", "Attach the proof of this task.")] = None,
+    copies: CopiesOption = 0,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Write a note, and print its id.
+
+    A note with --key replaces the notes that are under that key now.
+
+    \b
+    Example:
+      econode memory add "The pump in hall 2 fails above 40 degrees" --tag pump
+    """
+    from node.features.memory import routes
+    from node.machine.clock import read_clock_ms
+
+    links = [each.partition("=") for each in link or ()]
+    lasts_ms = None if expires is None else parse_duration(expires, most_ms=_YEARS_MS)
+    draft: dict[str, Any] = {"text": _read_text(text), "key": key, "thread": thread}
+    draft |= {"speaker": speaker, "tags": tags or [], "replaces": replaces or [], "source": source}
+    draft |= {"links": [{"kind": x, "to": y} if sign else {"to": x} for x, sign, y in links]}
+    draft |= {"valid_from_ms": _read_date(since), "valid_until_ms": _read_date(until), "task": task}
+    draft |= {"expires_ms": lasts_ms and read_clock_ms() + lasts_ms}
+    with open_client(home) as client:
+        done = client.call(routes.ADD, {"notes": [draft], "copies": copies}, space=space)
+    check_copies(done, copies)
+    show(done, json, lambda: done.ids)
+
+
+@app.command("search")
+def _search(
+    words: Annotated[list[str], typer.Argument(metavar="WORDS...", help="The question.")],
+    space: SpaceOption = _PRIVATE,
+    tags: _Tags = None,
+    at: _At = None,
+    after: AfterOption = None,
+    limit: _Limit = 10,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Search the notes of a space.
+
+    \b
+    Example:
+      econode memory search "which pump fails?"
+    """
+    from node.features.memory import routes
+
+    given = {"space": space, "tag": tags, "at_ms": _read_date(at), "after": after, "limit": limit}
+    with open_client(home) as client:
+        found = client.call(routes.SEARCH, q=" ".join(words), **given)
+        held = None if found.notes else client.call(routes.SPACE, space=space)
+    _show_notes(found, json)
+    if held and held.kind == "group" and held.role in (None, "removed", "closed"):
+        hint(f"this node is not on the roster of {space}: ask its keeper, {held.keeper}", json)
+
+
+@app.command("list")
+def _list(
+    space: SpaceOption = _PRIVATE,
+    key: _Key = None,
+    thread: _Thread = None,
+    tags: _Tags = None,
+    at: _At = None,
+    conflicts: Annotated[bool, typer.Option("--conflicts", help="Only notes in conflict.")] = False,
+    limit: _Limit = 100,
+    cursor: Annotated[str | None, _option("N", "Continue after the previous page.")] = None,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """List the live notes of a space.
+
+    \b
+    Example:
+      econode memory list --tag episode
+    """
+    from node.features.memory import routes
+
+    given = {"space": space, "key": key, "thread": thread, "tag": tags, "at_ms": _read_date(at)}
+    with open_client(home) as client:
+        found = client.call(routes.LIST, conflicts=conflicts, limit=limit, cursor=cursor, **given)
+    _show_notes(found, json)
+    if found.next is not None:
+        hint_next("--cursor", found.next, json)
+
+
+@app.command("show")
+def _show(
+    note: _Id, space: SpaceOption = _PRIVATE, home: HomeOption = None, json: JsonOption = False
+) -> None:
+    """Show all parts of one note.
+
+    \b
+    Example:
+      econode memory show ID
+    """
+    from node.features.memory import routes
+
+    with open_client(home) as client:
+        found = client.call(routes.SHOW, id=note.lower(), space=space)
+    show(found, json, lambda: [*render_pairs(_list_parts(found)), *_quote(found.text)])
+
+
+@app.command("history")
+def _history(
+    start: _Start, space: SpaceOption = _PRIVATE, home: HomeOption = None, json: JsonOption = False
+) -> None:
+    """Show the versions of a note or a key, oldest first.
+
+    \b
+    Example:
+      econode memory history ID
+    """
+    from node.features.memory import routes
+
+    with open_client(home) as client:
+        _show_notes(client.call(routes.HISTORY, start=start, space=space), json)
+
+
+@app.command("links")
+def _links(
+    start: _Start,
+    space: SpaceOption = _PRIVATE,
+    steps: Annotated[int, typer.Option(min=1, max=3, help="How many links to follow.")] = 1,
+    kind: Annotated[str | None, _option("WORD", "Follow only links of this kind.")] = None,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Show the notes that links lead to or come from.
+
+    \b
+    Example:
+      econode memory links pump --steps 2
+    """
+    from node.features.memory import routes
+
+    with open_client(home) as client:
+        found = client.call(routes.RELATED, start=start, space=space, steps=steps, kind=kind)
+    _show_notes(found, json)
+
+
+@app.command("forget")
+def _forget(
+    notes: _Ids = None,
+    space: SpaceOption = _PRIVATE,
+    key: _Key = None,
+    copies: CopiesOption = 0,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Have every member erase notes, with their earlier versions.
+
+    \b
+    Example:
+      econode memory forget ID
+    """
+    from node.features.memory import routes
+
+    with open_client(home) as client:
+        done = client.call(routes.FORGET, _choose(notes, key) | {"copies": copies}, space=space)
+    check_copies(done, copies)
+    show(done, json, lambda: [f"forgotten: {x}" for x in done.ids] or ["nothing left to forget"])
+
+
+@app.command("useful")
+def _useful(
+    notes: _Ids = None,
+    space: SpaceOption = _PRIVATE,
+    key: _Key = None,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Mark notes as useful, so that they outlast the space's default expiry.
+
+    \b
+    Example:
+      econode memory useful ID
+    """
+    from node.features.memory import routes
+
+    with open_client(home) as client:
+        done = client.call(routes.MARK, _choose(notes, key), space=space)
+    show(done, json, lambda: [f"useful: {x}" for x in done.ids] or ["no note has this key"])
+
+
+def check_copies(done: "NotesWritten", wanted: int) -> None:
+    if done.copies < wanted:
+        raise Problem(
+            "too-few-copies",
+            f"expected {wanted} of the other members to hold the write in time, got {done.copies}",
+            where=", ".join(done.ids[:3]),
+            remedy="do not repeat it: it is stored, and spreads when members connect",
+            status=504,
+        )
+
+
+def _choose(notes: list[str] | None, key: str | None) -> dict[str, Any]:
+    if not notes and key is None:
+        raise typer.BadParameter("expected a note's ID or --key, got neither")
+    return {"ids": [each.lower() for each in notes or ()], "keys": [] if key is None else [key]}
+
+
+def _read_text(text: str) -> str:
+    try:
+        return (sys.stdin.buffer.read(_STDIN_BYTES_MAX) if text == "-" else text.encode()).decode()
+    except UnicodeError:
+        raise typer.BadParameter("expected a text in UTF-8, got other bytes") from None
+
+
+def _read_date(text: str | None) -> int | None:
+    try:
+        return None if text is None else round(datetime.fromisoformat(text).timestamp() * 1000)
+    except (ValueError, OverflowError):
+        raise typer.BadParameter(f"expected a date such as 2026-07-01, got {text!r}") from None
+
+
+def _quote(text: str) -> list[str]:
+    """With a margin, so that no line of a note passes for the command's own."""
+    return [f"  | {line}" for line in text.expandtabs().splitlines()]
+
+
+def _list_flags(note: "NoteShown") -> Iterator[str]:
+    yield "trusted" if note.trusted else "untrusted"
+    if note.task is not None:
+        yield f"{'proven by' if note.proven else 'cites'} task {shorten(note.task.id)}"
+    if note.conflicts:
+        yield f"in conflict with {', '.join(map(shorten, note.conflicts))}"
+    yield from ["replaced"] * note.replaced + ["cites a closed author"] * note.cites_closed
+
+
+def _show_notes(found: "Notes", as_json: bool) -> None:
+    def render() -> Iterator[str]:
+        for note in found.notes:
+            head = (shorten(note.id), note.author, tell_day(note.written_ms))
+            key = [f"key {note.key!r}"] if note.key and note.text else []
+            yield "  ".join((*head, ", ".join([*_list_flags(note), *key])))
+            yield from _quote(note.text or f"(a value under the key {note.key})")
+
+    show(found, as_json, render)
+    if not found.notes:
+        hint("no notes", as_json)
+
+
+def _list_parts(note: "NoteShown") -> list[tuple[str, Any]]:
+    import json
+
+    times = {"written": note.written_ms, "valid from": note.valid_from_ms}
+    times |= {"valid until": note.valid_until_ms, "expires": note.expires_ms}
+    parts = [
+        *(("id", note.id), ("author", note.author), ("state", ", ".join(_list_flags(note)))),
+        *((name, tell_day(ms)) for name, ms in times.items() if ms is not None),
+        *(("key", note.key), ("thread", note.thread), ("speaker", note.speaker)),
+        *(("tags", ", ".join(note.tags)), ("source", note.source), ("useful to", note.useful)),
+        *(("link", f"{link.kind}={link.to}") for link in note.links),
+        *(("replaces", each) for each in note.replaces),
+        ("value", note.value is not None and json.dumps(note.value, ensure_ascii=False)),
+    ]
+    if note.task is not None:
+        parts += [("capability", note.task.capability), ("input", note.task.input)]
+    return [(name, value) for name, value in parts if value]

@@ -1,0 +1,267 @@
+"""econode space: creates and joins spaces of notes, and changes their rosters."""
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any, Literal
+
+import typer
+
+from node.commands.common import (
+    HomeOption,
+    JsonOption,
+    hint,
+    make_app,
+    open_client,
+    parse_duration,
+    render_pairs,
+    render_table,
+    show,
+)
+
+if TYPE_CHECKING:
+    from node.features.memory.schemas import Space
+
+app = make_app("""Share notes with other owners.
+
+Each member of a space holds all of its notes. The keeper decides who reads and writes.
+""")
+_Name = Annotated[str, typer.Argument(metavar="NAME", help="The space's name.")]
+_Account = Annotated[str, typer.Argument(metavar="PEERID", help="The account.")]
+_Undo = Annotated[bool, typer.Option("--undo", help="Treat the author like any other again.")]
+_Public = Annotated[
+    bool | None, typer.Option("--public/--group", help="Whether any account may read it.")
+]
+_Keep = Annotated[
+    str | None,
+    typer.Option(metavar="TIME", help="Erase notes not marked useful after 30d, or `forever`."),
+]
+_Notes = Annotated[int | None, typer.Option(min=1, help="Notes that each account may keep.")]
+_Size = Annotated[int | None, typer.Option(min=1, help="MiB that each account may keep.")]
+_YEARS_MS = 100 * 366 * 86_400_000
+
+
+@app.command("new")
+def _new(
+    name: _Name,
+    public: _Public = None,
+    keep: _Keep = None,
+    notes: _Notes = None,
+    mib: _Size = None,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Create a space that this node keeps. That locks 288 credits.
+
+    \b
+    Example:
+      econode space new lab
+    """
+    space = _ask("CREATE", home, json, _make_order(name, public, keep, notes, mib))
+    hint(f"add members: econode space allow {name} PEERID", json)
+    hint(f"they then run: econode space join {space.address}", json)
+
+
+@app.command("set")
+def _set(
+    name: _Name,
+    public: _Public = None,
+    keep: _Keep = None,
+    notes: _Notes = None,
+    mib: _Size = None,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Change a space's quotas, its default expiry, or who may read it.
+
+    \b
+    Example:
+      econode space set lab --keep 90d
+    """
+    _ask("CHANGE", home, json, _make_order(name, public, keep, notes, mib))
+
+
+@app.command("join")
+def _join(
+    address: Annotated[str, typer.Argument(metavar="KEEPER/NAME", help="The space's address.")],
+    name: Annotated[
+        str | None, typer.Option("--as", metavar="NAME", help="Its name on this node.")
+    ] = None,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Hold a copy of a space from now on.
+
+    \b
+    Example:
+      econode space join PEERID/lab
+    """
+    if not _ask("JOIN", home, json, {"address": address, "name": name}).current:
+        hint("no roster yet: the keeper has not allowed this account, or no member is online", json)
+
+
+@app.command("leave")
+def _leave(name: _Name, home: HomeOption = None, json: JsonOption = False) -> None:
+    """Erase this node's copy of a space. The other members keep theirs.
+
+    \b
+    Example:
+      econode space leave lab
+    """
+    from node.features.memory import routes
+
+    with open_client(home) as client:
+        left = client.call(routes.LEAVE, space=name)
+    show(left, json, lambda: [f"left {left.address}"])
+
+
+@app.command("list")
+def _list(home: HomeOption = None, json: JsonOption = False) -> None:
+    """List the spaces on this node.
+
+    \b
+    Example:
+      econode space list
+    """
+    from node.features.memory import routes
+
+    with open_client(home) as client:
+        found = client.call_pages(routes.SPACES, "spaces")
+    head = ("name", "kind", "role", "notes", "conflicts", "address")
+    rows = [(x.name, x.kind, x.role, x.notes, x.conflicts, x.address) for x in found.spaces]
+    show(found, json, lambda: render_table(head, rows))
+
+
+@app.command("show")
+def _show(name: _Name, home: HomeOption = None, json: JsonOption = False) -> None:
+    """Show a space's address, roster and quotas.
+
+    \b
+    Example:
+      econode space show lab
+    """
+    _ask("SPACE", home, json, space=name)
+
+
+@app.command("allow")
+def _allow(
+    name: _Name,
+    account: _Account,
+    role: Annotated[
+        Literal["reader", "writer", "editor"],
+        typer.Option("--as", help="Editors may replace and forget anybody's notes."),
+    ] = "writer",
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Put an account on the roster, or change its role.
+
+    \b
+    Example:
+      econode space allow lab PEERID --as editor
+    """
+    _ask("SET_ROLE", home, json, {"account": account, "role": role}, space=name)
+
+
+@app.command("remove")
+def _remove(
+    name: _Name, account: _Account, home: HomeOption = None, json: JsonOption = False
+) -> None:
+    """Take an account off the roster, and keep what it wrote so far.
+
+    \b
+    Example:
+      econode space remove lab PEERID
+    """
+    _ask("SET_ROLE", home, json, {"account": account, "role": "removed"}, space=name)
+
+
+@app.command("close")
+def _close(
+    name: _Name, account: _Account, home: HomeOption = None, json: JsonOption = False
+) -> None:
+    """Take an account off the roster, and withdraw all that it wrote or replaced.
+
+    \b
+    Example:
+      econode space close lab PEERID
+    """
+    _ask("SET_ROLE", home, json, {"account": account, "role": "closed"}, space=name)
+
+
+@app.command("mute")
+def _mute(
+    name: _Name,
+    account: _Account,
+    undo: _Undo = False,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Hide an author's notes on this node.
+
+    \b
+    Example:
+      econode space mute lab PEERID
+    """
+    wanted = {"account": account, "regard": "neutral" if undo else "muted"}
+    _ask("SET_REGARD", home, json, wanted, space=name)
+
+
+@app.command("trust")
+def _trust(
+    name: _Name,
+    account: _Account,
+    undo: _Undo = False,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Rank an author's notes with those of this node and the editors.
+
+    \b
+    Example:
+      econode space trust lab PEERID
+    """
+    wanted = {"account": account, "regard": "neutral" if undo else "trusted"}
+    _ask("SET_REGARD", home, json, wanted, space=name)
+
+
+def _make_order(
+    name: str, public: bool | None, keep: str | None, notes: int | None, mib: int | None
+) -> dict[str, Any]:
+    order = {"name": name, "public": public, "notes_max": notes, "bytes_max": mib and mib << 20}
+    if keep is not None:
+        order["keep_ms"] = 0 if keep == "forever" else parse_duration(keep, most_ms=_YEARS_MS)
+    return order
+
+
+def _ask(route: str, home: Path | None, as_json: bool, body: Any = None, **query: str) -> "Space":
+    """Call the route of this name, and print the space."""
+    from node.features.memory import routes
+
+    with open_client(home) as client:
+        space: Space = client.call(getattr(routes, route), body, **query)
+    show(space, as_json, lambda: _render(space))
+    return space
+
+
+def _render(space: "Space") -> list[str]:
+    pairs = [("name", space.name), ("address", space.address or "none"), ("kind", space.kind)]
+    pairs += [
+        ("notes", f"{space.notes} live, {space.conflicts} in conflict, {space.missing} to come")
+    ]
+    if space.address is None:
+        return render_pairs(pairs)
+    pairs += [("roster", "current" if space.current else "not here yet: nothing is exchanged")]
+    if not space.members:
+        return render_pairs(pairs)
+    pairs += [("quota", f"{space.notes_max} notes and {space.bytes_max} bytes for each account")]
+    pairs += [("kept for", f"{space.keep_ms // 1000} s")] if space.keep_ms else []
+    pairs += [
+        ("left out", f"the newest notes of {x.account}, which is beyond the quota")
+        for x in space.members
+        if x.role != "closed" and (x.notes > space.notes_max or x.used_bytes > space.bytes_max)
+    ]
+    head = ("account", "role", "notes", "bytes", "regard", "connected")
+    rows = [
+        (x.account, x.role, x.notes, x.used_bytes, x.regard, "yes" if x.connected else "no")
+        for x in space.members
+    ]
+    return [*render_pairs(pairs), "", *render_table(head, rows)]

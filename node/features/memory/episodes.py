@@ -1,0 +1,135 @@
+"""Writes a private note for each task that this node bought. It holds no input and no result."""
+
+import json
+import secrets
+from contextlib import suppress
+from pathlib import Path
+
+import trio
+
+from crdt.facts import TaskEnded
+from crdt.tasks import TaskRow
+from identity.keys import compute_peer_id
+from node.features.memory import finder, fold, writer
+from node.features.memory.schemas import PRIVATE
+from node.features.memory.service import Memory
+from node.features.memory.tables import HeldSpace, Tables
+from node.features.tasks.waits import Waits
+from node.ledger.file import open_readonly
+from node.machine.clock import read_clock_ms
+from node.place import Place
+from node.problem import Problem
+from protocols.memory.notes import Note
+from protocols.step import Certified, Executed, Transferred
+
+EPISODES_MAX = 10_000
+"""The newest episodes that are kept, beside those that are marked useful."""
+KEEP_MS = 30 * 86_400_000
+PAUSE_SECONDS = 3.0
+_TRIM_SECONDS = 300.0
+_BATCH = 250
+_PREFIX = "episode/"
+
+
+class Episodes:
+    """Follows this node's tasks in one committee. After a start it catches up from the ledger."""
+
+    def __init__(self, place: Place) -> None:
+        self._place, self._memory = place, place.services[Memory]
+        self._waits = Waits(place.chain, place.node.logs.directory)
+        self._setting = f"episodes_until_{place.id.hex()}"
+        self._ended: list[bytes] | None = None
+        """Tasks that ended since the last look; None if that is unknown."""
+
+    def on_executed(self, executed: Executed) -> None:
+        if self._ended is not None:
+            self._ended += (x.task for x in executed.facts if isinstance(x, TaskEnded))
+            self._ended = self._ended if len(self._ended) <= EPISODES_MAX else None
+
+    def on_transferred(self, transferred: Transferred) -> None:
+        self._ended = None
+
+    def on_certified(self, certified: Certified) -> None:
+        """Nothing to do: an episode carries no proof."""
+
+    async def run(self) -> None:
+        trim_at = 0.0
+        while True:
+            await trio.sleep(PAUSE_SECONDS)
+            with suppress(Problem):  # the memory's alarm tells of it
+                private = self._memory.find(PRIVATE)
+                if trio.current_time() >= trim_at:
+                    trim_at = trio.current_time() + _TRIM_SECONDS
+                    await self._memory.store.run(_trim, private, read_clock_ms())
+                if self._ended != [] and not await self._memory.store.run(Tables.is_full):
+                    ended, self._ended = self._ended, []
+                    try:
+                        await self._note(private, ended)
+                    except Exception:  # whatever failed, read the rest from the ledger later
+                        self._ended = None
+                        raise
+
+    async def _note(self, private: HeldSpace, ended: list[bytes] | None) -> None:
+        place, run = self._place, self._memory.store.run
+        await place.flush()
+        noted_ms = await run(Tables.get_setting, self._setting)
+        since_ms = max(noted_ms or 0, read_clock_ms() - KEEP_MS)
+        own = (place.node.home.ledger_path, place.id, place.node.key.public)
+        rows = await trio.to_thread.run_sync(_read_ended, *own, ended, since_ms)
+        if rows:
+            await self._waits.recall_names(place, rows)
+        for start in range(0, len(rows), _BATCH):
+            notes = [_tell(x, self._waits.get_name(x.capability)) for x in rows[start:][:_BATCH]]
+            await run(_keep, private, notes, self._setting)
+
+
+def _read_ended(
+    path: Path, committee: bytes, me: bytes, ended: list[bytes] | None, since_ms: int
+) -> list[TaskRow]:
+    """Own tasks among `ended`, or else those that ended after `since_ms`; oldest first."""
+    select = "SELECT * FROM tasks WHERE committee = ? AND requester = ? AND"
+    with open_readonly(path) as ledger:
+        if ended is None:
+            newest = f"{select} ended_ms > ? ORDER BY ended_ms DESC LIMIT ?"
+            rows = ledger.execute(newest, (committee, me, since_ms, EPISODES_MAX)).fetchall()[::-1]
+        else:
+            one = f"{select} task = ? AND ended_ms IS NOT NULL"
+            rows = [row for task in ended for row in ledger.execute(one, (committee, me, task))]
+    return [TaskRow(*row[1:]) for row in rows]
+
+
+def _tell(row: TaskRow, capability: str) -> Note:
+    assert row.ended_ms is not None
+    executor, took_ms = row.winner and compute_peer_id(row.winner), row.ended_ms - row.opened_ms
+    parts = [f"Task {row.task.hex()[:12]} of {capability} {row.state} after {took_ms} ms"]
+    parts += [f"run by {executor} for {row.price} credits"] if executor else []
+    parts += [f"graded {row.grade}"] if row.grade else []
+    value = {"task": row.task.hex(), "capability": capability, "state": row.state}
+    figures = {"executor": executor, "price": row.price, "took_ms": took_ms, "grade": row.grade}
+    return Note(
+        salt=secrets.token_bytes(16),
+        written_ms=row.ended_ms,
+        text=", ".join(parts) + ".",
+        value=json.dumps(value | figures),
+        key=_PREFIX + row.task.hex(),
+        tags=("episode", row.state),
+    )
+
+
+def _keep(tables: Tables, private: HeldSpace, notes: list[Note], setting: str) -> None:
+    new = [x for x in notes if not finder.list_held(tables, private, x.key or "")]
+    with tables.change():
+        writer.add(tables, private, list(map(writer.Draft, new)), read_clock_ms())
+        tables.put_setting(setting, max(each.written_ms for each in notes))
+
+
+def _trim(tables: Tables, private: HeldSpace, now_ms: int) -> None:
+    found = tables.all(
+        "SELECT row, written_ms FROM notes n WHERE space = ? AND key GLOB ?"
+        f" AND NOT EXISTS (SELECT 1 FROM {fold.USEFUL}) ORDER BY written_ms DESC",
+        *(private.number, _PREFIX + "[0-9a-f]" * 64),
+    )
+    old = [row for i, (row, ms) in enumerate(found) if i >= EPISODES_MAX or ms < now_ms - KEEP_MS]
+    if old:
+        with tables.change():
+            fold.erase(tables, private, old, is_urgent=False)

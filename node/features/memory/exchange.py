@@ -1,0 +1,352 @@
+"""Keeps the copies of each space equal. It reads no clock and no socket: its caller passes the time
+and the messages in, and sends what comes out.
+
+A node announces what it has. A peer that sees news pulls the entries that it lacks, and then their
+bodies: so it never fetches a body that was forgotten.
+"""
+
+import hashlib
+import json
+import math
+from collections.abc import Callable, Collection, Iterable
+from dataclasses import dataclass, field
+
+from identity import schema
+from identity.errors import InvalidBytes, InvalidSchema
+from node.features.memory import fold, logs
+from node.features.memory.tables import IN_LIST, MISSING, HeldSpace, Tables
+from protocols.bounded import put_newest
+from protocols.memory import messages as m
+from protocols.memory.entries import open_entry
+from protocols.memory.notes import Note, compute_id, decode_body
+from protocols.memory.roster import MEMBER_ROLES, MEMBERS_MAX, WRITING_ROLES, decode_roster
+
+FOLLOWERS_MAX = 64
+"""Accounts outside the roster of a public space that this node tells of news."""
+ANNOUNCE_SECONDS = 5.0
+STALLED_SECONDS = 1.0
+"""Once no pull has brought anything for so long, another peer is asked as well."""
+PULL_SECONDS_MAX = 10.0
+"""A pull ends after so long without an answer, and keeps no other from beginning for longer."""
+RETRY_SECONDS = 30.0
+"""A peer without news is asked so often for what is still missing."""
+BATCH_BYTES = 256 * 1024
+"""A message takes no further entry or body once it has this size, and none further is read."""
+
+Outgoing = list[tuple[bytes, m.SpaceMessage]]
+Cite = Callable[[Note], fold.Citation | None]
+
+
+@dataclass(slots=True)
+class _Pull:
+    version: int
+    """The peer's, when the pull began."""
+    began_at: float
+    asked_at: float
+    gained_at: float
+    rows: list[int] | None = None
+    """The notes whose bodies were asked for; None while entries are."""
+
+    def is_awaited(self, now: float) -> bool:
+        return now - self.gained_at < STALLED_SECONDS and now - self.began_at < PULL_SECONDS_MAX
+
+
+@dataclass(slots=True)
+class _Talks:
+    """What one space's peers have said, under one roster."""
+
+    roster: bytes
+    news: dict[bytes, m.SpaceHave] = field(default_factory=dict)
+    pulled: dict[bytes, tuple[int, float]] = field(default_factory=dict)
+    """The version of each peer's last whole pull, and when that is worth repeating."""
+    pulls: dict[bytes, _Pull] = field(default_factory=dict)
+    lacks: dict[bytes, tuple[int, float]] = field(default_factory=dict)
+    """The row up to which a peer had none of a whole batch of bodies, and when to ask for those
+    again. Else bodies that their author withholds would be asked for before each new one."""
+    followers: dict[bytes, None] = field(default_factory=dict)
+    told: dict[bytes, tuple[int, float]] = field(default_factory=dict)
+    held: dict[bytes, m.SpaceHeld] = field(default_factory=dict)
+    heads: tuple[int, bytes] = (-1, b"")
+
+    def get_lacked(self, peer: bytes, now: float) -> tuple[int, float]:
+        """The peer's entry in `lacks`, or a new one if its time is over."""
+        row, until = self.lacks.get(peer, (0, now))
+        return (row, until) if now < until else (0, now + RETRY_SECONDS)
+
+
+class Exchange:
+    """The replication of all spaces in a file. `cite` checks a note's proof."""
+
+    def __init__(self, tables: Tables, cite: Cite) -> None:
+        self._tables, self._cite, self._me = tables, cite, tables.key.public
+        self._talks: dict[int, _Talks] = {}
+        self.received = 0
+        """Bodies, since the start."""
+
+    def tick(self, now: float, reachable: Collection[bytes]) -> Outgoing:
+        """Call this about once a second, and after each write."""
+        spaces = [x for x in self._tables.spaces.values() if not x.is_private]
+        self._talks = {x.number: self._get_talks(x) for x in spaces}
+        out: Outgoing = []
+        for space in spaces:
+            if not space.is_current and space.recorded is not None:
+                out += self._seek_roster(space, now, reachable)
+            out += self._advance(space, now, reachable)
+        return out
+
+    def handle(
+        self, peer: bytes, message: m.SpaceMessage, now: float, reachable: Collection[bytes]
+    ) -> Outgoing:
+        """Raises InvalidBytes. A stranger gets no answer, whether or not the space is here."""
+        space = self._tables.spaces.get(message.space)
+        if space is None or space.is_private:
+            return []
+        answer: m.SpaceMessage | None = None
+        if not space.is_current:
+            if isinstance(message, m.SpaceHave) and message.roster == space.recorded:
+                answer = m.SpaceWantRoster(space.id, message.roster)
+            elif isinstance(message, m.SpaceRoster):
+                self._take_roster(space, message.data)
+        elif isinstance(message, m.SpaceWantRoster):
+            is_known = peer in space.members or space.may_read(peer)
+            if is_known and message.digest == space.digest and space.roster is not None:
+                answer = m.SpaceRoster(space.id, schema.encode(space.roster))
+        elif space.may_read(peer):
+            answer = self._answer(space, peer, message, now)
+        return ([(peer, answer)] if answer else []) + self._advance(space, now, reachable)
+
+    def list_followers(self, space: HeldSpace) -> list[bytes]:
+        """Another thread may call this."""
+        talks = self._talks.get(space.number)
+        return list(talks.followers) if talks else []
+
+    def is_in_touch(self, space: HeldSpace, reachable: Collection[bytes]) -> bool:
+        """Whether this node has caught up with a connected writer, if there are others. Else it may
+        lack their marks."""
+        writers = {x for x in space.members if space.get_role(x) in WRITING_ROLES} - {self._me}
+        if not space.is_current or not writers:
+            return space.is_current
+        pulled = writers & self._get_talks(space).pulled.keys()
+        return self._takes_entries() and any(peer in reachable for peer in pulled)
+
+    def count_copies(
+        self, space: HeldSpace, log: logs.Log, reachable: Collection[bytes]
+    ) -> tuple[int, Outgoing]:
+        """How many other members said that they hold this much of an own log, and the questions to
+        the rest."""
+        said = self._get_talks(space).held
+        holders = {
+            x for x, held in said.items() if held.log == log.id and held.length >= log.length
+        }
+        question = m.SpaceAskHeld(space.id, log.id, log.length)
+        others = (x for x in self._list_members(space) if x in reachable and x not in holders)
+        return len(holders), [(peer, question) for peer in others]
+
+    def _get_talks(self, space: HeldSpace) -> _Talks:
+        talks = self._talks.get(space.number)
+        if talks is None or talks.roster != space.digest:
+            talks = self._talks[space.number] = _Talks(space.digest)
+        return talks
+
+    def _list_members(self, space: HeldSpace) -> list[bytes]:
+        return [x for x in space.members if x != self._me and space.get_role(x) in MEMBER_ROLES]
+
+    def _seek_roster(self, space: HeldSpace, now: float, reachable: Collection[bytes]) -> Outgoing:
+        assert space.recorded is not None
+        select = "SELECT data FROM proposals WHERE space = ? AND digest = ?"
+        if (proposed := self._tables.one(select, space.number, space.recorded)) is not None:
+            self._take_roster(space, proposed)
+            return []
+        told, out = self._get_talks(space).told, []
+        for peer in dict.fromkeys([space.keeper, *self._list_members(space)]):
+            version, at = told.get(peer, (0, now))
+            if peer in reachable and (version != -1 or now - at >= STALLED_SECONDS / 2):
+                told[peer] = (-1, now)
+                out.append((peer, m.SpaceWantRoster(space.id, space.recorded)))
+        return list(out)
+
+    def _take_roster(self, space: HeldSpace, data: bytes) -> None:
+        if hashlib.sha256(data).digest() == space.recorded:
+            if decode_roster(data).space != space.id:
+                raise InvalidSchema("the roster of another space")
+            fold.adopt_roster(self._tables, space, data)
+
+    def _answer(
+        self, space: HeldSpace, peer: bytes, message: m.SpaceMessage, now: float
+    ) -> m.SpaceMessage | None:
+        talks = self._get_talks(space)
+        pull = talks.pulls.get(peer)
+        match message:
+            case m.SpaceHave() if peer not in space.members:
+                put_newest(talks.followers, peer, None, FOLLOWERS_MAX)
+            case m.SpaceHave() if message.roster == space.digest:
+                talks.news[peer] = message
+            case m.SpaceWantEntries():
+                return self._give_entries(space, message)
+            case m.SpaceWantBodies():
+                return self._give_bodies(space, message.ids)
+            case m.SpaceEntries() if pull and pull.rows is None:
+                has_gained = self._take_entries(space, _cut_batch(message.entries)[0])
+                pull.gained_at = now if has_gained else pull.gained_at
+                return self._ask(space, peer, now, None if has_gained and message.has_more else 0)
+            case m.SpaceBodies() if pull and pull.rows:
+                bodies, _ = _cut_batch(message.bodies)
+                rows = pull.rows[: len(bodies)] or pull.rows
+                if self._take_bodies(space, dict(zip(rows, bodies, strict=False))):
+                    pull.gained_at = now
+                elif len(rows) == m.BATCH_MAX and not any(bodies):
+                    talks.lacks[peer] = (rows[-1], talks.get_lacked(peer, now)[1])
+                return self._ask(space, peer, now, rows[-1])
+            case m.SpaceAskHeld() if self._holds(space, message.log, message.length):
+                return m.SpaceHeld(space.id, message.log, message.length)
+            case m.SpaceHeld() if peer in space.members:
+                talks.held[peer] = message
+        return None
+
+    def _advance(self, space: HeldSpace, now: float, reachable: Collection[bytes]) -> Outgoing:
+        """Announce news, and begin a pull if none is making progress."""
+        if not space.is_current or not space.may_read(self._me):
+            return []
+        talks = self._get_talks(space)
+        out = self._announce(space, talks, now, reachable)
+        talks.pulled = {peer: last for peer, last in talks.pulled.items() if peer in reachable}
+        for peer, pull in list(talks.pulls.items()):
+            if peer not in reachable or now - pull.asked_at > PULL_SECONDS_MAX:
+                del talks.pulls[peer]
+        for peer, have in list(talks.news.items()):
+            if any(pull.is_awaited(now) for pull in talks.pulls.values()):
+                break
+            if peer in talks.pulls or peer not in reachable:
+                continue
+            del talks.news[peer]
+            version, retry_at = talks.pulled.get(peer, (-1, now))
+            if version != have.version or now >= retry_at:
+                talks.pulls[peer] = _Pull(have.version, now, now, now)
+                is_level = have.heads == hashlib.sha256(self._pack_heads(space)).digest()
+                if question := self._ask(space, peer, now, 0 if is_level else None):
+                    out.append((peer, question))
+        return out
+
+    def _announce(
+        self, space: HeldSpace, talks: _Talks, now: float, reachable: Collection[bytes]
+    ) -> Outgoing:
+        peers = [x for x in (*self._list_members(space), *talks.followers) if x in reachable]
+        talks.told = {x: talks.told.get(x, (-1, now)) for x in peers[: MEMBERS_MAX + FOLLOWERS_MAX]}
+        due = [
+            peer
+            for peer, (version, at) in talks.told.items()
+            if version != space.version or now - at >= ANNOUNCE_SECONDS
+        ]
+        if not due:
+            return []
+        talks.told |= dict.fromkeys(due, (space.version, now))
+        heads = hashlib.sha256(self._pack_heads(space)).digest()
+        return [(x, m.SpaceHave(space.id, space.digest, heads, space.version)) for x in due]
+
+    def _pack_heads(self, space: HeldSpace) -> bytes:
+        talks = self._get_talks(space)
+        if talks.heads[0] != space.version:
+            talks.heads = (space.version, m.pack_heads(logs.list_heads(self._tables, space)))
+        return talks.heads[1]
+
+    def _ask(
+        self, space: HeldSpace, peer: bytes, now: float, after: int | None
+    ) -> m.SpaceMessage | None:
+        """A pull's next question: for entries, or for the missing bodies `after` a row."""
+        talks, tables = self._get_talks(space), self._tables
+        pull = talks.pulls[peer]
+        pull.asked_at = now
+        if after is None:
+            at_limit = tuple(logs.list_at_limit(tables, space))
+            return m.SpaceWantEntries(space.id, self._pack_heads(space), at_limit)
+        missing = tables.all(
+            f"SELECT row, id FROM notes INDEXED BY notes_missing WHERE space = ? AND {MISSING}"
+            " AND row > ? ORDER BY row LIMIT ?",
+            *(space.number, max(after, talks.get_lacked(peer, now)[0]), m.BATCH_MAX),
+        )
+        is_full = tables.is_full()
+        if missing and not is_full:
+            pull.rows = [row for row, _ in missing]
+            return m.SpaceWantBodies(space.id, tuple(id_ for _, id_ in missing))
+        is_whole = not is_full and not tables.one(
+            f"SELECT 1 FROM notes INDEXED BY notes_missing WHERE space = ? AND {MISSING} LIMIT 1",
+            space.number,
+        )
+        talks.pulled[peer] = (pull.version, math.inf if is_whole else now + RETRY_SECONDS)
+        del talks.pulls[peer]
+        return None
+
+    def _give_entries(self, space: HeldSpace, asked: m.SpaceWantEntries) -> m.SpaceEntries:
+        heads, at_limit = m.unpack_heads(asked.heads), set(asked.at_limit)
+        lacking = logs.list_lacking(self._tables, space, heads, at_limit)
+        return m.SpaceEntries(space.id, *_cut_batch(lacking))
+
+    def _give_bodies(self, space: HeldSpace, ids: tuple[bytes, ...]) -> m.SpaceBodies:
+        select = "SELECT data FROM notes JOIN bodies USING (row) WHERE space = ? AND id = ?"
+        found = (self._tables.one(f"{select} AND is_counted", space.number, x) or b"" for x in ids)
+        return m.SpaceBodies(space.id, _cut_batch(found)[0])
+
+    def _takes_entries(self) -> bool:
+        """Entries may exceed the owner's cap a little: they also say what to forget."""
+        return self._tables.count_bytes() <= self._tables.bytes_max * 5 // 4
+
+    def _take_entries(self, space: HeldSpace, statements: tuple[bytes, ...]) -> bool:
+        tables = self._tables
+        if not statements or not self._takes_entries():
+            return False
+        opened = [open_entry(data, space.id) for data in statements]
+        with tables.change():
+            taken = [logs.take_entry(tables, space, each) for each in opened]
+            fold.apply_quotas(tables, space)
+        return any(taken)
+
+    def _take_bodies(self, space: HeldSpace, bodies: dict[int, bytes]) -> bool:
+        select = f"SELECT row, n.id, l.id, size FROM {fold.NOTES} WHERE row {IN_LIST} AND {MISSING}"
+        arrived, invalid = [], []
+        for row, id_, log, size in self._tables.all(select, json.dumps(list(bodies))):
+            data = bodies[row]
+            if not data or compute_id(log, hashlib.sha256(data).digest()) != id_:
+                continue  # the peer has none, or answers an earlier question
+            try:
+                body = decode_body(data) if len(data) == size else None
+            except InvalidBytes:
+                body = None
+            if body is None:
+                invalid.append(row)
+            else:
+                citation = self._cite(body) if isinstance(body, Note) else None
+                arrived.append(fold.Arrived(row, data, body, citation))
+        if not arrived and not invalid:
+            return False
+        with self._tables.change():
+            fold.keep_bodies(self._tables, space, arrived)
+            fold.erase(self._tables, space, invalid)
+            fold.apply_quotas(self._tables, space)
+        self.received += len(arrived)
+        return True
+
+    def _holds(self, space: HeldSpace, id_: bytes, length: int) -> bool:
+        log = logs.find_log(self._tables, space, id_)
+        if log is None or min(log.length, log.writes) < length:
+            return False
+        left_out = "SELECT 1 FROM notes WHERE log = ? AND position = ? AND is_over LIMIT 1"
+        if self._tables.one(left_out, log.number, length - 1):
+            return False
+        return not self._tables.one(
+            f"SELECT 1 FROM notes INDEXED BY notes_missing WHERE space = ? AND {MISSING}"
+            " AND log = ? AND position < ? LIMIT 1",
+            *(space.number, log.number, length),
+        )
+
+
+def _cut_batch(parts: Iterable[bytes]) -> tuple[tuple[bytes, ...], bool]:
+    """The first entries or bodies that make one message, and whether there are more."""
+    found: list[bytes] = []
+    size = 0
+    for data in parts:
+        # Two at least: the halves of a fork's proof come together after all before them.
+        if len(found) == m.BATCH_MAX or (size >= BATCH_BYTES and len(found) >= 2):
+            return tuple(found), True
+        found.append(data)
+        size += len(data)
+    return tuple(found), False

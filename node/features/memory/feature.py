@@ -1,0 +1,23 @@
+"""Declares the feature `memory` to the node."""
+
+from node.feature import Feature, Metric
+from node.features.memory.episodes import Episodes
+from node.features.memory.handlers import MemoryHandlers
+from node.features.memory.keeper import Keeper
+from node.features.memory.service import Memory
+from node.features.memory.tables import FILE
+
+FEATURE = Feature(
+    handlers=MemoryHandlers,
+    per_node=(Memory, Keeper),
+    per_committee=(Episodes,),
+    databases=(FILE,),
+    metrics=(
+        Metric("econode_memory_spaces", "gauge", (), "Spaces of notes that this node holds."),
+        Metric("econode_memory_bytes", "gauge", (), "Bytes of all spaces, with their index."),
+        Metric("econode_memory_written_total", "counter", (), "Notes and operations written here."),
+        Metric("econode_memory_received_total", "counter", (), "Notes and operations from peers."),
+        Metric("econode_memory_searches_total", "counter", (), "Searches for notes."),
+    ),
+    works_light=True,
+)

@@ -1,0 +1,366 @@
+"""Reads the notes of a space: by id, key, words, links and history."""
+
+import json
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from graphlib import CycleError, TopologicalSorter
+from typing import Any
+
+import msgspec
+from msgspec.structs import replace
+
+from identity.keys import compute_peer_id
+from node.features.memory import fold, schemas
+from node.features.memory.fold import NOTES
+from node.features.memory.tables import IN_LIST, MISSING, HeldSpace, Tables
+from node.problem import Problem, not_found
+from protocols.memory.notes import Note
+
+WALKED_MAX = 200
+"""Notes that one walk along links or through history returns."""
+CONFLICTS_MAX = 16
+"""Rivals that are named with one note."""
+VALUE_DEPTH_MAX = 64
+_READABLE = "is_counted AND is_held AND document IS NULL"
+_HEX_ID = re.compile("[0-9a-f]{8,64}")
+_RIVALS = tuple(
+    f"notes r {index} WHERE r.space = n.space AND {same} AND r.is_live AND r.row != n.row"
+    for index, same in (
+        ("INDEXED BY notes_live_by_key", "r.key = n.key"),
+        ("INDEXED BY notes_live_by_origin", "r.origin = coalesce(n.origin, n.id)"),
+        ("", "r.id = n.origin"),
+    )
+)
+_IN_CONFLICT = f"({' OR '.join(f'EXISTS (SELECT 1 FROM {each})' for each in _RIVALS)})"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Filter:
+    """Which live notes a read wants. Without `at_ms`, a search leaves out those that have ended."""
+
+    now_ms: int
+    key: str | None = None
+    key_prefix: str | None = None
+    thread: str | None = None
+    tags: Sequence[str] = ()
+    author: bytes | None = None
+    at_ms: int | None = None
+    conflicts: bool = False
+
+
+def render_filter(space: HeldSpace, wanted: Filter) -> tuple[str, list[object]]:
+    """A condition on `NOTES`, and its parameters."""
+    parts = ["is_live", "coalesce(expires_ms > ?, 1)"]
+    values: list[object] = [wanted.now_ms]
+    muted = [key for key, regard in space.regards.items() if regard == "muted"]
+    prefix = wanted.key_prefix
+    for condition, value in (
+        ("key = ?", wanted.key),
+        ("key >= ?", prefix),
+        ("key < ? || x'ff'", prefix),
+        ("thread = ?", wanted.thread),
+        ("author = ?", wanted.author),
+        ("coalesce(from_ms <= ?, 1)", wanted.at_ms),
+        ("coalesce(until_ms > ?, 1)", wanted.at_ms),
+        *(
+            ("EXISTS (SELECT 1 FROM tags t WHERE t.row = n.row AND tag = ?)", x)
+            for x in wanted.tags
+        ),
+        *(("author != ?", key) for key in muted),
+    ):
+        if value is not None:
+            parts.append(condition)
+            values.append(value)
+    return " AND ".join(parts + [_IN_CONFLICT] * wanted.conflicts), values
+
+
+def _list_by_prefix(tables: Tables, space: HeldSpace, prefix: str, condition: str) -> list[int]:
+    low, high = (bytes.fromhex(prefix.ljust(64, digit)) for digit in "0f")
+    select = f"SELECT row FROM notes WHERE space = ? AND id BETWEEN ? AND ? AND {condition} LIMIT 2"
+    return tables.column(select, space.number, low, high)
+
+
+def find_row(tables: Tables, space: HeldSpace, prefix: str, condition: str = _READABLE) -> int:
+    """The note whose id begins so. Raises Problem."""
+    rows = _list_by_prefix(tables, space, prefix.strip(), condition)
+    if not rows:
+        raise not_found("note", prefix, f"it is forgotten, or not in the space {space.name}")
+    if len(rows) > 1:
+        raise Problem("ambiguous", f"several ids begin with {prefix}", remedy="give more digits")
+    return rows[0]
+
+
+def has_arrived(tables: Tables, space: HeldSpace, prefix: str) -> bool:
+    """Whether a body is here, or was, with all others of its entry."""
+    for row in _list_by_prefix(tables, space, prefix, "(is_held OR is_erased)"):
+        return not tables.one(
+            "SELECT 1 FROM notes n CROSS JOIN notes e INDEXED BY notes_missing WHERE n.row = ? AND"
+            " e.space = n.space AND e.is_counted AND NOT e.is_held AND NOT e.is_erased"
+            " AND e.log = n.log AND e.position = n.position LIMIT 1",
+            row,
+        )
+    return False
+
+
+def lacks_successor(tables: Tables, space: HeldSpace, key: str) -> bool:
+    """Whether this key has no live note only because the body of the next has yet to arrive."""
+    return not list_live(tables, space, key, 1) and bool(
+        tables.one(
+            "SELECT 1 FROM notes n INDEXED BY notes_by_key CROSS JOIN successors m"
+            " ON m.space = n.space AND m.target = n.id JOIN logs l ON l.number = n.log"
+            " JOIN logs w ON w.number = m.log WHERE n.space = ?1 AND key = ?2"
+            f" AND {fold.VALID_MARK} AND EXISTS"
+            f" (SELECT 1 FROM notes WHERE space = ?1 AND id = m.successor AND {MISSING}) LIMIT 1",
+            *(space.number, key),
+        )
+    )
+
+
+def list_live(tables: Tables, space: HeldSpace, key: str, limit: int = -1) -> list[int]:
+    """The live notes under a key. Its earlier versions cost nothing here."""
+    select = "SELECT row FROM notes INDEXED BY notes_live_by_key WHERE space = ? AND key = ?"
+    return tables.column(f"{select} AND is_live LIMIT ?", space.number, key, limit)
+
+
+def list_held(tables: Tables, space: HeldSpace, key: str) -> list[int]:
+    """All versions under a key, withdrawn ones included."""
+    return tables.column("SELECT row FROM notes WHERE space = ? AND key = ?", space.number, key)
+
+
+def show(tables: Tables, space: HeldSpace, prefix: str) -> schemas.NoteShown:
+    """Raises Problem."""
+    return describe(tables, space, [find_row(tables, space, prefix)])[0]
+
+
+def list_notes(
+    tables: Tables, space: HeldSpace, wanted: Filter, after: int, limit: int
+) -> schemas.Notes:
+    condition, values = render_filter(space, wanted)
+    is_keyed = wanted.key is not None or wanted.key_prefix is not None
+    index = "live_by_key" if is_keyed else "live" if wanted.thread is None else "by_thread"
+    rows = tables.column(
+        f"SELECT row FROM notes n INDEXED BY notes_{index} CROSS JOIN logs l ON l.number = n.log"
+        f" WHERE n.space = ? AND row > ? AND {condition} ORDER BY row LIMIT ?",
+        *(space.number, after, *values, limit + 1),
+    )
+    following = str(rows[limit - 1]) if len(rows) > limit else None
+    return schemas.Notes(describe(tables, space, rows[:limit]), following)
+
+
+def search(
+    tables: Tables,
+    space: HeldSpace,
+    question: str,
+    limit: int,
+    wanted: Filter,
+    scores: Mapping[bytes, int],
+    near: Sequence[tuple[int, float]] = (),
+) -> schemas.Notes:
+    """The best notes. `scores` are the members' reputations, which order the untrusted ones."""
+    condition, values = render_filter(space, wanted)
+    if wanted.at_ms is None:
+        condition, values = f"{condition} AND coalesce(until_ms > ?, 1)", [*values, wanted.now_ms]
+
+    def keep(rows: list[int]) -> list[int]:
+        select = f"SELECT row FROM {NOTES} WHERE row {IN_LIST} AND {condition}"
+        return tables.column(select, json.dumps(rows), *values)
+
+    others = [key for key in space.members if space.regards.get(key) != "muted"]
+    others.sort(key=lambda key: -scores.get(key, 0))
+    found = tables.index.search(space.id, question, limit, others, keep, near)
+    notes = describe(tables, space, [each.row for each in found])
+    return schemas.Notes(
+        tuple(replace(x, score=y.score) for x, y in zip(notes, found, strict=True))
+    )
+
+
+def _find_start(tables: Tables, space: HeldSpace, start: str) -> list[int]:
+    is_id = _HEX_ID.fullmatch(start) and _list_by_prefix(tables, space, start, _READABLE)
+    return [find_row(tables, space, start)] if is_id else []
+
+
+def list_related(
+    tables: Tables, space: HeldSpace, start: str, steps: int, kind: str | None, now_ms: int
+) -> schemas.Notes:
+    """The live notes that links lead to or come from. The notes of a name are 0 steps from it.
+    Of too many at one distance, the trusted ones are kept."""
+    trusted = json.dumps([key.hex().upper() for key in fold.list_trusted(tables, space)])
+    condition, values = render_filter(space, Filter(now_ms=now_ms))
+
+    def select(chosen: str, *given: object) -> list[int]:
+        sql = f"SELECT row FROM {NOTES} WHERE row IN ({chosen}) AND +n.space = ? AND {condition}"
+        order = f"ORDER BY hex(author) {IN_LIST} DESC, row LIMIT {WALKED_MAX}"
+        return tables.column(f"{sql} {order}", *given, space.number, *values, trusted)
+
+    def resolve(name: str) -> list[int]:
+        id_ = bytes.fromhex(name) if len(name) == 64 and _HEX_ID.fullmatch(name) else None
+        pairs = {"key": name, "thread": name, "id": id_, "origin": id_}
+        union = " UNION ".join(f"SELECT row FROM notes WHERE space = ? AND {x} = ?" for x in pairs)
+        return select(union, *(x for value in pairs.values() for x in (space.number, value)))
+
+    first = _find_start(tables, space, start)
+    reached = dict.fromkeys(first or resolve(start), 0)
+    edge, names = list(reached), set() if first else {start}
+    of_kind = "coalesce(kind = ?, 1)"
+    for step in range(1, steps + 1):
+        chosen = json.dumps(edge)
+        for id_, origin, *labels in tables.all(
+            f"SELECT id, origin, key, thread FROM notes WHERE row {IN_LIST}", chosen
+        ):
+            names.update(filter(None, (id_.hex(), origin and origin.hex(), *labels)))
+        outward = f"SELECT DISTINCT target FROM links WHERE row {IN_LIST} AND {of_kind} LIMIT ?"
+        found = [y for x in tables.column(outward, chosen, kind, WALKED_MAX) for y in resolve(x)]
+        inward = f"SELECT row FROM links WHERE target {IN_LIST} AND {of_kind}"
+        found += select(inward, json.dumps(sorted(names)), kind)
+        new = [row for row in found if row not in reached]
+        edge = select("SELECT value FROM json_each(?)", json.dumps(new))
+        edge, names = edge[: WALKED_MAX + len(first) - len(reached)], set()
+        reached |= dict.fromkeys(edge, step)
+    rows = [row for row in reached if row not in first]
+    notes = describe(tables, space, rows)
+    return schemas.Notes(
+        tuple(replace(x, steps=reached[y]) for x, y in zip(notes, rows, strict=True))
+    )
+
+
+_VERSIONS = (
+    "SELECT s.row, n.row FROM notes {start} CROSS JOIN successors m ON {first} CROSS JOIN"
+    " notes {other} ON {other}.space = m.space AND {second} JOIN logs l ON l.number = n.log"
+    f" JOIN logs w ON w.number = m.log WHERE {{start}}.row {IN_LIST} AND {fold.VALID_MARK}"
+)
+_EARLIER = _VERSIONS.format(
+    start="s", other="n", first="m.successor = s.id", second="n.id = m.target"
+)
+_LATER = _VERSIONS.format(
+    start="n", other="s", first="m.space = n.space AND m.target = n.id", second="s.id = m.successor"
+)
+
+
+def _walk_versions(tables: Tables, rows: Iterable[int], *ways: str) -> dict[int, set[int]]:
+    """These notes and their other versions, each with the rows that it replaced."""
+    replaced: dict[int, set[int]] = {row: set() for row in rows}
+    edge = list(replaced)
+    while edge:
+        pairs = [pair for way in ways for pair in tables.all(way, json.dumps(edge))]
+        edge = list({row for pair in pairs for row in pair if row not in replaced})
+        replaced |= {row: set() for row in edge}
+        for later, earlier in pairs:
+            replaced[later].add(earlier)
+    return replaced
+
+
+def list_earlier(tables: Tables, rows: Iterable[int]) -> list[int]:
+    """These notes, and all that they replaced."""
+    return list(_walk_versions(tables, rows, _EARLIER))
+
+
+def list_history(tables: Tables, space: HeldSpace, start: str) -> schemas.Notes:
+    """The newest versions of a note or key, each after those that it replaced. Raises Problem."""
+    keyed = f"SELECT row FROM notes WHERE space = ? AND key = ? AND {_READABLE}"
+    rows = _find_start(tables, space, start) or tables.column(keyed, space.number, start)
+    if not rows:
+        raise not_found("note or key", start, "find one with `econode memory search`")
+    replaced = _walk_versions(tables, rows, _EARLIER, _LATER)
+    try:
+        ordered = list(TopologicalSorter(replaced).static_order())
+    except CycleError:  # a dishonest author's
+        ordered = sorted(replaced)
+    select = f"SELECT row FROM notes WHERE row {IN_LIST} AND {_READABLE}"
+    readable = set(tables.column(select, json.dumps(ordered)))
+    return schemas.Notes(
+        describe(tables, space, [x for x in ordered if x in readable][-WALKED_MAX:])
+    )
+
+
+def describe(tables: Tables, space: HeldSpace, rows: list[int]) -> tuple[schemas.NoteShown, ...]:
+    trusted = fold.list_trusted(tables, space)
+    found = tables.all(
+        "SELECT n.row, n.id, author, is_replaced, data, citation,"
+        f" (SELECT count(DISTINCT w.author) FROM {fold.USEFUL}), is_live AND {_IN_CONFLICT}"
+        f" FROM {NOTES} JOIN bodies b ON b.row = n.row WHERE n.row {IN_LIST}",
+        json.dumps(rows),
+    )
+    by_row = {each[0]: _describe(tables, space, each, each[2] in trusted) for each in found}
+    return tuple(by_row[row] for row in rows)
+
+
+def _describe(tables: Tables, space: HeldSpace, found: Any, is_trusted: bool) -> schemas.NoteShown:
+    row, id_, author, is_replaced, data, cited, useful, is_in_conflict = found
+    note = fold.load_body(data)
+    assert isinstance(note, Note)
+    citation = msgspec.json.decode(cited, type=fold.Citation) if cited else None
+    replaces = tables.column("SELECT target FROM successors WHERE successor = ?", id_)
+    linked = [
+        bytes.fromhex(x.to) for x in note.links if len(x.to) == 64 and _HEX_ID.fullmatch(x.to)
+    ]
+    by_id = f"SELECT author FROM {NOTES} WHERE n.space = ? AND n.id = ?"
+    authors = (tables.one(by_id, space.number, each) for each in replaces + linked)
+    return schemas.NoteShown(
+        id=id_.hex(),
+        author=compute_peer_id(author),
+        text=note.text,
+        value=_read_value(note.value),
+        key=note.key,
+        thread=note.thread,
+        speaker=note.speaker,
+        tags=note.tags,
+        written_ms=note.written_ms,
+        valid_from_ms=note.valid_from_ms,
+        valid_until_ms=note.valid_until_ms,
+        expires_ms=note.expires_ms,
+        links=tuple(schemas.NoteLink(x.to, x.kind) for x in note.links),
+        replaces=tuple(x.hex() for x in replaces),
+        source=note.source,
+        task=citation.task if citation else None,
+        proven=bool(citation and citation.is_proven),
+        trusted=is_trusted,
+        replaced=bool(is_replaced),
+        conflicts=_list_rivals(tables, row) if is_in_conflict else (),
+        cites_closed=any(space.get_role(each) == "closed" for each in authors),
+        useful=useful,
+    )
+
+
+def _list_rivals(tables: Tables, row: int) -> tuple[str, ...]:
+    selects = (f"SELECT r.id FROM notes n CROSS JOIN {x} AND n.row = ? LIMIT ?" for x in _RIVALS)
+    ids = {id_ for select in selects for id_ in tables.column(select, row, CONFLICTS_MAX)}
+    return tuple(id_.hex() for id_ in sorted(ids)[:CONFLICTS_MAX])
+
+
+def _read_value(text: str | None) -> Any:
+    """A note's value. What is not JSON, or is nested too deeply, stays the text that it is."""
+    try:
+        value = None if text is None else msgspec.json.decode(text)
+    except (ValueError, RecursionError):
+        return text
+    return text if measure_depth(value) > VALUE_DEPTH_MAX else value
+
+
+def measure_depth(value: Any) -> int:
+    depth, level = 0, [value]
+    while nested := [x for x in level if isinstance(x, dict | list)]:
+        depth += 1
+        level = [y for x in nested for y in (x.values() if isinstance(x, dict) else x)]
+    return depth
+
+
+def count_notes(tables: Tables, space: HeldSpace) -> tuple[int, int, int]:
+    """How many notes are live, how many bodies are missing, and how many notes are in conflict."""
+    count = "SELECT count(*) FROM notes n INDEXED BY notes_{} WHERE space = ? AND {}".format
+    rivalled = f"is_live AND {_IN_CONFLICT}"
+    live, missing, *conflicts = (
+        tables.one(each, space.number)
+        for each in (
+            count("live", "is_live"),
+            count("missing", MISSING),
+            count("live_by_key", f"key IS NOT NULL AND {rivalled}"),
+            count("live_by_origin", f"origin IS NOT NULL AND key IS NULL AND {rivalled}"),
+        )
+    )
+    return live, missing, sum(conflicts)
+
+
+def list_documents(tables: Tables, space: HeldSpace) -> list[str]:
+    select = "SELECT DISTINCT document FROM notes WHERE space = ? AND document IS NOT NULL"
+    return tables.column(f"{select} AND is_counted ORDER BY 1", space.number)

@@ -1,0 +1,291 @@
+"""Derives from a space's logs and roster which notes count, are replaced, or are erased.
+
+The outcome depends on which entries are held, not on their order of arrival. Erasure alone is never
+undone. Each function runs in its caller's transaction.
+"""
+
+import json
+from collections.abc import Collection, Iterable, Iterator
+from typing import NamedTuple
+
+import msgspec
+
+from identity import cbor, schema
+from node.features.memory.index import Row
+from node.features.memory.schemas import NoteTask
+from node.features.memory.tables import IN_LIST, HeldSpace, Tables
+from protocols.memory.notes import BODY_BYTES_MAX, Body, DocumentChange, Note
+from protocols.memory.roster import ALL
+
+EXPIRED_MAX = 2_000
+"""Notes that expire in one step."""
+_SETTLED_AT_ONCE = 5_000
+VALID_MARK = (
+    "m.position < min(w.writes, w.length) AND (w.author = l.author OR m.position < w.edits)"
+)
+"""Whether mark `m` of log `w` may change a note of log `l`."""
+MARKS = "marks m JOIN logs w ON w.number = m.log WHERE m.space = n.space AND m.target = n.id"
+USEFUL = f"{MARKS} AND m.kind = 'useful' AND m.position < min(w.writes, w.length)"
+NOTES = "notes n CROSS JOIN logs l ON l.number = n.log"
+
+
+class Citation(msgspec.Struct, frozen=True):
+    """What this node found when it checked a note's proof."""
+
+    task: NoteTask
+    is_proven: bool
+
+
+class Arrived(NamedTuple):
+    """A checked body, for the note in `row`."""
+
+    row: int
+    data: bytes
+    body: Body
+    citation: Citation | None
+
+
+def load_body(data: bytes) -> Body:
+    """A body that was checked before it was stored."""
+    body: Body = schema.convert(cbor.load(data, BODY_BYTES_MAX), Body)  # type: ignore[arg-type]
+    return body
+
+
+def keep_bodies(tables: Tables, space: HeldSpace, arrived: Collection[Arrived]) -> None:
+    db, notes = tables.db, {x.row: x.body for x in arrived if isinstance(x.body, Note)}
+    db.executemany(
+        "INSERT INTO bodies VALUES (?, ?, ?)",
+        [(x.row, x.data, x.citation and msgspec.json.encode(x.citation)) for x in arrived],
+    )
+    db.executemany(
+        "UPDATE notes SET is_held = 1, key = ?, thread = ?, origin = ?, written_ms = ?,"
+        " from_ms = ?, until_ms = ?, expires_ms = ? WHERE row = ?",
+        [
+            (x.key, x.thread, x.origin, x.written_ms, *_get_times(x), row)
+            for row, x in notes.items()
+        ],
+    )
+    changes = [(x.body.document, x.row) for x in arrived if isinstance(x.body, DocumentChange)]
+    db.executemany("UPDATE notes SET is_held = 1, document = ? WHERE row = ?", changes)
+    db.executemany(
+        "INSERT OR IGNORE INTO tags VALUES (?, ?)",
+        [(row, tag) for row, x in notes.items() for tag in x.tags],
+    )
+    db.executemany(
+        "INSERT INTO links VALUES (?, ?, ?)",
+        [(row, link.kind, link.to) for row, x in notes.items() for link in x.links],
+    )
+    settle(tables, space, [x.row for x in arrived], notes)
+    space.touch([row for _, row in changes])
+
+
+def _get_times(note: Note) -> tuple[int | None, ...]:
+    return note.valid_from_ms, note.valid_until_ms, note.expires_ms
+
+
+def settle(
+    tables: Tables, space: HeldSpace, rows: Iterable[int], known: dict[int, Note] | None = None
+) -> None:
+    """Bring these notes and the index up to date. `known` spares reading some bodies."""
+    space.version += 1
+    ordered = sorted(rows)
+    for start in range(0, len(ordered), _SETTLED_AT_ONCE):
+        _settle_some(tables, space, ordered[start : start + _SETTLED_AT_ONCE], known or {})
+
+
+def _settle_some(tables: Tables, space: HeldSpace, rows: list[int], known: dict[int, Note]) -> None:
+    found = tables.all(
+        "SELECT row, is_counted, is_replaced, is_live, is_held, document IS NOT NULL,"
+        " n.position < min(l.writes, l.length) AND NOT is_over,"
+        f" (SELECT max(m.kind = 'forget') FROM {MARKS} AND m.kind != 'useful' AND {VALID_MARK})"
+        f" FROM {NOTES} WHERE row {IN_LIST} AND NOT is_erased",
+        json.dumps(rows),
+    )
+    changed, forgotten, shown, hidden = [], [], list[int](), list[int]()
+    for row, was_counted, was_replaced, was_live, is_held, is_change, is_counted, mark in found:
+        is_replaced = mark == 0
+        is_live = bool(is_counted and is_held and not is_change and not is_replaced)
+        if mark == 1:
+            forgotten.append(row)
+        elif (is_counted, is_replaced, is_live) != (was_counted, was_replaced, was_live):
+            changed.append((is_counted, is_replaced, is_live, row))
+            if is_live != was_live:
+                (shown if is_live else hidden).append(row)
+            if is_change:
+                space.touch([row])
+    tables.db.executemany(
+        "UPDATE notes SET is_counted = ?, is_replaced = ?, is_live = ? WHERE row = ?", changed
+    )
+    if hidden:
+        tables.index.remove(space.id, hidden)
+    if shown:
+        _index(tables, space, shown, known)
+    erase(tables, space, forgotten)
+
+
+def _index(tables: Tables, space: HeldSpace, rows: list[int], known: dict[int, Note]) -> None:
+    indexed = []
+    for row, author in tables.all(
+        f"SELECT row, author FROM {NOTES} WHERE row {IN_LIST}", json.dumps(rows)
+    ):
+        note = known.get(row) or load_body(tables.one("SELECT data FROM bodies WHERE row = ?", row))
+        assert isinstance(note, Note)
+        time_ms = note.written_ms if note.valid_from_ms is None else note.valid_from_ms
+        indexed.append(
+            Row(row, author, note.text, note.thread, note.written_ms, note.speaker, time_ms)
+        )
+    tables.index.add(space.id, indexed)
+
+
+def erase(tables: Tables, space: HeldSpace, rows: list[int], *, is_urgent: bool = True) -> None:
+    """Delete all that these notes' bodies said. They are never fetched again."""
+    if not rows:
+        return
+    space.version += 1
+    chosen = json.dumps(rows)
+    tables.index.remove(space.id, rows)
+    for log, count, size, changes, held in tables.all(
+        "SELECT log, count(*), sum(size), count(document), sum(is_held) FROM notes"
+        f" WHERE row {IN_LIST} AND NOT is_erased GROUP BY log",
+        chosen,
+    ):
+        tables.all(
+            "UPDATE logs SET notes = notes - ?, bytes = bytes - ?, is_changed = 1 WHERE number = ?",
+            *(count, size, log),
+        )
+        if changes:
+            space.touch(rows)
+        if held:
+            tables.put_setting("must_scrub" if is_urgent else "should_scrub", 1)
+    for table in ("bodies", "tags", "links"):
+        tables.all(f"DELETE FROM {table} WHERE row {IN_LIST}", chosen)
+    tables.all(
+        "UPDATE notes SET is_erased = 1, is_held = 0, is_live = 0, is_over = 0, key = NULL,"
+        " thread = NULL, origin = NULL, document = NULL, written_ms = NULL, from_ms = NULL,"
+        f" until_ms = NULL, expires_ms = NULL WHERE row {IN_LIST}",
+        chosen,
+    )
+    if space.is_private:  # no peer could offer them again
+        if not is_urgent:  # but an expired version still leads `forget` to the earlier ones
+            select = f"SELECT row FROM notes n WHERE row {IN_LIST} AND NOT EXISTS"
+            first = f"{select} (SELECT 1 FROM successors WHERE successor = n.id)"
+            chosen = json.dumps(tables.column(first, chosen))
+        theirs = f"space = ? AND target IN (SELECT id FROM notes WHERE row {IN_LIST})"
+        for table in ("marks", "successors"):
+            tables.all(f"DELETE FROM {table} WHERE {theirs}", space.number, chosen)
+        tables.all(f"DELETE FROM notes WHERE row {IN_LIST}", chosen)
+
+
+def count_used(tables: Tables, space: HeldSpace, author: bytes) -> tuple[int, int]:
+    """The number and the bytes of an account's bodies that are not erased."""
+    sums = "SELECT total(notes), total(bytes) FROM logs WHERE space = ? AND author = ?"
+    ((notes, size),) = tables.all(sums, space.number, author)
+    return int(notes), int(size)
+
+
+def apply_quotas(tables: Tables, space: HeldSpace) -> None:
+    """Leave out each account's bodies beyond its quota. Only accounts whose logs have changed cost
+    work, and no more than their quota's worth."""
+    assert space.roster is not None
+    for author in tables.column(
+        "SELECT author FROM logs l WHERE space = ? GROUP BY author HAVING max(is_changed)"
+        " AND (sum(notes) > ? OR sum(bytes) > ?"
+        " OR max(EXISTS (SELECT 1 FROM notes WHERE log = l.number AND is_over)))",
+        *(space.number, space.roster.notes_max, space.roster.bytes_max),
+    ):
+        taken = tables.column(
+            "SELECT row FROM logs l CROSS JOIN notes n INDEXED BY notes_within ON n.log = l.number"
+            " WHERE l.space = ? AND author = ? AND NOT is_over AND NOT is_erased"
+            " AND position < min(writes, length)",
+            *(space.number, author),
+        )
+        if changed := set(taken) ^ set(_list_within(tables, space, author)):
+            flip = f"UPDATE notes SET is_over = NOT is_over WHERE row {IN_LIST}"
+            tables.all(flip, json.dumps(list(changed)))
+            settle(tables, space, changed)
+    tables.all("UPDATE logs SET is_changed = 0 WHERE space = ? AND is_changed", space.number)
+
+
+def _list_within(tables: Tables, space: HeldSpace, author: bytes) -> Iterator[int]:
+    """The rows of an account's bodies in log order, until its quota is used up."""
+    assert space.roster is not None
+    notes, size = space.roster.notes_max, space.roster.bytes_max
+    logs = "SELECT number, min(writes, length) FROM logs WHERE space = ? AND author = ?"
+    for log, length in tables.all(f"{logs} ORDER BY nonce", space.number, author):
+        for row, more in tables.all(
+            "SELECT row, size FROM notes WHERE log = ? AND position < ? AND NOT is_erased"
+            " ORDER BY position, row LIMIT ?",
+            *(log, length, notes),
+        ):
+            notes, size = notes - 1, size - more
+            if size < 0:
+                return
+            yield row
+
+
+def settle_entries(tables: Tables, space: HeldSpace, log: int, start: int, end: int) -> None:
+    """Settle what a log's entries from `start` up to `end` list or mark, after they have begun or
+    ceased to count."""
+    among = "m.log = ?1 AND m.position >= ?2 AND m.position < ?3"
+    rows = tables.column(
+        f"SELECT row FROM notes m WHERE {among} UNION SELECT row FROM marks m CROSS JOIN"
+        f" notes n ON n.space = m.space AND n.id = m.target WHERE {among}",
+        *(log, start, end),
+    )
+    settle(tables, space, rows)
+
+
+def adopt_roster(tables: Tables, space: HeldSpace, data: bytes) -> None:
+    """Raises InvalidBytes."""
+    with tables.change():
+        space.take_roster(data)
+        update = "UPDATE spaces SET roster = ?, revision = ? WHERE number = ?"
+        tables.all(update, data, space.revision, space.number)
+        changed = []
+        for number, id_, author, *before in tables.all(
+            "SELECT number, id, author, writes, edits FROM logs WHERE space = ?", space.number
+        ):
+            now = space.members[author].count_valid(id_) if author in space.members else (0, 0)
+            if list(now) != before:
+                tables.all("UPDATE logs SET writes = ?, edits = ? WHERE number = ?", *now, number)
+                changed.append(number)
+        for number in changed:
+            settle_entries(tables, space, number, 0, ALL)
+        tables.all("UPDATE logs SET is_changed = 1 WHERE space = ?", space.number)
+        apply_quotas(tables, space)
+        space.version += 1
+        tables.index.trust(space.id, list_trusted(tables, space))
+
+
+def set_regard(tables: Tables, space: HeldSpace, account: bytes, regard: str) -> None:
+    with tables.change():
+        tables.all("DELETE FROM regards WHERE space = ? AND account = ?", space.number, account)
+        if regard != "neutral":
+            tables.all("INSERT INTO regards VALUES (?, ?, ?)", space.number, account, regard)
+        regards = "SELECT account, regard FROM regards WHERE space = ?"
+        space.regards = dict(tables.all(regards, space.number))
+        tables.index.trust(space.id, list_trusted(tables, space))
+        space.version += 1
+
+
+def list_trusted(tables: Tables, space: HeldSpace) -> set[bytes]:
+    """This node, the editors, and those whom the owner trusts; but nobody who is muted."""
+    editors = {key for key, member in space.members.items() if member.role == "editor"}
+    named = {key for key, regard in space.regards.items() if regard == "trusted"}
+    return {tables.key.public} | named | (editors - space.regards.keys())
+
+
+def list_expired(
+    tables: Tables, space: HeldSpace, now_ms: int, *, by_default: bool
+) -> list[tuple[int, bytes, bytes]]:
+    """Row, id and author of notes whose own time is up; `by_default` also of those without one that
+    are older than the space keeps them, unless they are marked useful."""
+    select = f"SELECT row, n.id, author FROM {NOTES} WHERE n.space = ? AND"
+    found = tables.all(f"{select} expires_ms <= ? LIMIT ?", space.number, now_ms, EXPIRED_MAX)
+    if by_default and space.roster is not None and space.roster.keep_ms:
+        found += tables.all(
+            f"{select} written_ms <= ? AND expires_ms IS NULL"
+            f" AND NOT EXISTS (SELECT 1 FROM {USEFUL}) LIMIT ?",
+            *(space.number, now_ms - space.roster.keep_ms, EXPIRED_MAX),
+        )
+    return found

@@ -1,0 +1,320 @@
+"""HTTP handlers of the local API for notes and their spaces."""
+
+import secrets
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Annotated
+
+import msgspec
+import trio
+from fastapi import Query, Request, Response
+from pydantic import BeforeValidator
+
+from identity.errors import InvalidSchema
+from identity.keys import parse_peer_id
+from node.api.bodies import answer, parse
+from node.api.checks import PAGE_MAX, Cursor, Limit, PeerId, check_digits, check_peer, invalid
+from node.api.event_stream import ReadEvents
+from node.api.handlers.base import Handlers, handles
+from node.features.meaning.service import Meaning
+from node.features.memory import finder, routes, schemas, writer
+from node.features.memory.keeper import Keeper
+from node.features.memory.schemas import PRIVATE
+from node.features.memory.service import Memory
+from node.features.memory.tables import HeldSpace
+from node.light.following import refuse_light
+from node.machine.clock import read_clock_ms
+from node.pages import cut_page
+from node.problem import Problem
+from protocols.genesis import MAIN_COMMITTEE
+from protocols.memory.notes import (
+    LABEL_CHARS_MAX,
+    TAGS_MAX,
+    TIME_MS_MAX,
+    Link,
+    Note,
+    TaskProof,
+    check_note,
+)
+
+QUESTION_CHARS_MAX = 4_096
+STEPS_MAX = 3
+
+_digits = BeforeValidator(check_digits)
+SpaceQuery = Annotated[
+    str, Query(pattern=schemas.SPACE_PATTERN, description="The space's name here, or its address.")
+]
+After = Annotated[
+    str | None,
+    Query(pattern="^[0-9a-f]{8,64}$", description="First wait until this write has arrived."),
+]
+_Label = Annotated[str | None, Query(max_length=LABEL_CHARS_MAX)]
+_Start = Annotated[
+    str, Query(min_length=1, max_length=LABEL_CHARS_MAX, description="A note's id, or a name.")
+]
+_Tags = Annotated[list[str] | None, Query(max_length=TAGS_MAX, description="All must be there.")]
+_At = Annotated[
+    int | None, Query(ge=0, le=TIME_MS_MAX, description="Only notes valid at this time."), _digits
+]
+_Count = Annotated[int, Query(ge=1, le=finder.WALKED_MAX), _digits]
+
+
+class MemoryHandlers(Handlers):
+    """Answers the requests about notes and spaces."""
+
+    @property
+    def _memory(self) -> Memory:
+        return self._node.services[Memory]
+
+    @property
+    def _keeper(self) -> Keeper:
+        return self._node.services[Keeper]
+
+    @handles(routes.ADD)
+    async def _add(self, request: Request, space: SpaceQuery = PRIVATE) -> Response:
+        """Write notes to a space. They are on this node's disk when the response comes."""
+        held, sent = self._memory.find(space), await request.body()
+        wanted = parse(sent, schemas.NoteDrafts)
+        tasks = dict.fromkeys(each.task for each in wanted.notes if each.task)
+        proofs = {task: await self._prove(task) for task in tasks}
+
+        def prepare(number: int, draft: schemas.NoteDraft) -> writer.Draft:
+            note = _make_note(number, draft, proofs.get(draft.task or ""), now_ms)
+            return writer.Draft(note, draft.replaces, self._memory.sources.cite(note))
+
+        now_ms = read_clock_ms()
+        drafts = await trio.to_thread.run_sync(
+            lambda: [prepare(*x) for x in enumerate(wanted.notes)]
+        )
+        return answer(await self._memory.write(held, drafts, wanted.copies, wanted.wait_ms, sent))
+
+    async def _prove(self, name: str) -> TaskProof:
+        """The proof of a task, or of one item of a pack."""
+        if self._node.is_light:
+            raise refuse_light("the proof of a note's task")
+        main = self._node.at(MAIN_COMMITTEE)
+        task = await main.task(name)
+        item = await main.prove_item(task.id)
+        result = await self._node.proofs.prove(main.get_id(), "result", task.id, item)
+        return await self._memory.sources.complete(task.id, msgspec.json.encode(result))
+
+    @handles(routes.FORGET)
+    async def _forget(self, request: Request, space: SpaceQuery = PRIVATE) -> Response:
+        """Have every member erase notes, with their earlier versions."""
+        held, wanted = self._memory.find(space), parse(await request.body(), schemas.NoteChoice)
+        waiting = (wanted.copies, wanted.wait_ms)
+        return answer(await self._memory.change(held, *waiting, writer.forget, wanted))
+
+    @handles(routes.MARK)
+    async def _mark(self, request: Request, space: SpaceQuery = PRIVATE) -> Response:
+        """Mark notes as useful, which exempts them from the space's default expiry."""
+        held, wanted = self._memory.find(space), parse(await request.body(), schemas.NoteChoice)
+        waiting = (wanted.copies, wanted.wait_ms)
+        return answer(await self._memory.change(held, *waiting, writer.mark_useful, wanted))
+
+    @handles(routes.LIST)
+    async def _list(
+        self,
+        space: SpaceQuery = PRIVATE,
+        key: _Label = None,
+        key_prefix: _Label = None,
+        thread: _Label = None,
+        tag: _Tags = None,
+        author: PeerId | None = None,
+        at_ms: _At = None,
+        conflicts: bool = False,
+        after: After = None,
+        limit: _Count = 100,
+        cursor: Annotated[str | None, Query(pattern="^[0-9]{1,18}$")] = None,
+    ) -> Response:
+        """List the live notes of a space, in the order in which this node learnt of them."""
+        held = await self._open(space, after)
+        if key is not None and not held.is_private:
+            await self._memory.wait_successor(held, key)
+        wanted = finder.Filter(
+            now_ms=read_clock_ms(),
+            key=key,
+            key_prefix=key_prefix or None,
+            thread=thread,
+            tags=tag or (),
+            author=None if author is None else _read_account("author", author),
+            at_ms=at_ms,
+            conflicts=conflicts,
+        )
+        run = self._memory.store.run
+        return answer(await run(finder.list_notes, held, wanted, int(cursor or 0), limit))
+
+    @handles(routes.SEARCH)
+    async def _search(
+        self,
+        q: Annotated[str, Query(max_length=QUESTION_CHARS_MAX, description="Plain words.")],
+        space: SpaceQuery = PRIVATE,
+        key_prefix: _Label = None,
+        tag: _Tags = None,
+        author: PeerId | None = None,
+        at_ms: _At = None,
+        after: After = None,
+        limit: _Count = 10,
+    ) -> Response:
+        """Search the live notes of a space. Untrusted authors get a fifth of the places, and those
+        that trusted ones leave."""
+        held = await self._open(space, after)
+        wanted = finder.Filter(
+            now_ms=read_clock_ms(),
+            key_prefix=key_prefix or None,
+            tags=tag or (),
+            author=None if author is None else _read_account("author", author),
+            at_ms=at_ms,
+        )
+        scores = self._memory.list_scores(held)
+        near = await self._node.services[Meaning].find(held, q, wanted)
+        run = self._memory.store.run
+        return answer(await run(finder.search, held, q, limit, wanted, scores, near))
+
+    @handles(routes.SHOW)
+    async def _show(
+        self,
+        id_: Annotated[str, Query(alias="id", pattern="^[0-9a-f]{8,64}$")],
+        space: SpaceQuery = PRIVATE,
+        after: After = None,
+    ) -> Response:
+        """Read one note, live or replaced, by its id or a unique prefix of it."""
+        return answer(
+            await self._memory.store.run(finder.show, await self._open(space, after), id_)
+        )
+
+    @handles(routes.HISTORY)
+    async def _history(self, start: _Start, space: SpaceQuery = PRIVATE) -> Response:
+        """List the versions of a note or a key, each after those that it replaced."""
+        held = self._memory.find(space)
+        return answer(await self._memory.store.run(finder.list_history, held, start))
+
+    @handles(routes.RELATED)
+    async def _related(
+        self,
+        start: _Start,
+        space: SpaceQuery = PRIVATE,
+        steps: Annotated[int, Query(ge=1, le=STEPS_MAX), _digits] = 1,
+        kind: _Label = None,
+    ) -> Response:
+        """Walk links in both directions from a note or a name, to at most 200 notes."""
+        walk = (self._memory.find(space), start, steps, kind, read_clock_ms())
+        return answer(await self._memory.store.run(finder.list_related, *walk))
+
+    @handles(routes.WATCH)
+    async def _watch(self, space: SpaceQuery = PRIVATE) -> Response:
+        """Stream an event `space` at once, and whenever the space has changed."""
+        return self._open_stream(_feed(self._memory, self._memory.find(space)))
+
+    @handles(routes.SPACES)
+    async def _spaces(self, limit: Limit = PAGE_MAX, cursor: Cursor = None) -> Response:
+        """List the spaces that this node holds and the token names."""
+        self._memory.store.get_tables()
+        held = sorted(self._memory.list_spaces(), key=lambda each: each.name)
+        page, following = cut_page(held, lambda each: each.name, limit, cursor)
+        return answer(
+            schemas.Spaces(tuple([await self._keeper.describe(x) for x in page]), following)
+        )
+
+    @handles(routes.SPACE)
+    async def _space(self, space: SpaceQuery = PRIVATE) -> Response:
+        """Describe a space: its roster, quotas and counts."""
+        return await self._describe(self._memory.find(space))
+
+    @handles(routes.CREATE)
+    async def _create(self, request: Request) -> Response:
+        """Create a space that this node keeps. The cell with its roster's digest locks 288
+        credits."""
+        wanted = parse(await request.body(), schemas.SpaceOrder)
+        return await self._describe(await self._keeper.create(wanted))
+
+    @handles(routes.CHANGE)
+    async def _change(self, request: Request) -> Response:
+        """Change a space's quotas, its default expiry, or whether it is public."""
+        wanted = parse(await request.body(), schemas.SpaceOrder)
+        return await self._describe(await self._keeper.change(wanted))
+
+    @handles(routes.JOIN)
+    async def _join(self, request: Request) -> Response:
+        """Hold a copy of a space from now on. Its notes arrive in the background."""
+        wanted = parse(await request.body(), schemas.SpaceJoin)
+        if "/" not in wanted.address:
+            raise invalid("address", "KEEPER/NAME, as `econode space show` prints it")
+        check_peer("address", wanted.address.partition("/")[0])
+        return await self._describe(await self._keeper.join(wanted))
+
+    @handles(routes.LEAVE)
+    async def _leave(self, space: SpaceQuery) -> Response:
+        """Erase this node's copy of a space, and describe it as it was. The roster stays."""
+        held = self._memory.find(space)
+        before = await self._describe(held)
+        await self._keeper.abandon(held)
+        return before
+
+    @handles(routes.SET_ROLE)
+    async def _set_role(self, request: Request, space: SpaceQuery) -> Response:
+        """Change an account's role in a space. Only the keeper and its deputies can."""
+        held, wanted = self._memory.find(space), parse(await request.body(), schemas.RoleOrder)
+        await self._keeper.set_role(held, _read_account("account", wanted.account), wanted.role)
+        return await self._describe(held)
+
+    @handles(routes.SET_REGARD)
+    async def _set_regard(self, request: Request, space: SpaceQuery) -> Response:
+        """Trust or mute an author of a space, on this node alone."""
+        held, wanted = self._memory.find(space), parse(await request.body(), schemas.RegardOrder)
+        await self._keeper.set_regard(held, _read_account("account", wanted.account), wanted.regard)
+        return await self._describe(held)
+
+    async def _open(self, name: str, after: str | None) -> HeldSpace:
+        space = self._memory.find(name)
+        await self._memory.wait_for(space, after)
+        return space
+
+    async def _describe(self, space: HeldSpace) -> Response:
+        return answer(await self._keeper.describe(space))
+
+
+def _read_account(field: str, text: str) -> bytes:
+    return parse_peer_id(check_peer(field, text))
+
+
+def _make_note(number: int, draft: schemas.NoteDraft, proof: TaskProof | None, now_ms: int) -> Note:
+    try:
+        if (depth := finder.measure_depth(draft.value)) > finder.VALUE_DEPTH_MAX:
+            raise InvalidSchema(f"expected at most {finder.VALUE_DEPTH_MAX} levels, got {depth}")
+        note = Note(
+            salt=secrets.token_bytes(16),
+            written_ms=now_ms,
+            text=draft.text,
+            value=None if draft.value is None else msgspec.json.encode(draft.value).decode(),
+            key=draft.key,
+            thread=draft.thread,
+            speaker=draft.speaker,
+            tags=draft.tags,
+            valid_from_ms=draft.valid_from_ms,
+            valid_until_ms=draft.valid_until_ms,
+            expires_ms=draft.expires_ms,
+            links=tuple(Link(each.kind, each.to) for each in draft.links),
+            source=draft.source,
+            proof=proof,
+        )
+        check_note(note)
+    except InvalidSchema as error:
+        remedy = "correct or split the note; nothing was written"
+        where = f"$.notes[{number}]"
+        raise Problem("invalid-request", error.reason, where=where, remedy=remedy) from None
+    return note
+
+
+@contextmanager
+def _feed(memory: Memory, space: HeldSpace) -> Iterator[ReadEvents]:
+    version = -1
+
+    async def read() -> bytes:
+        nonlocal version
+        await memory.wait_change(space, version)
+        version = space.version
+        change = msgspec.json.encode(schemas.SpaceChange(space.name, version))
+        return b"event: space\ndata: %b\n\n" % change
+
+    yield read

@@ -1,0 +1,246 @@
+"""Creates, joins and leaves spaces, and changes their rosters through the committee."""
+
+import hashlib
+import secrets
+from collections.abc import Callable, Iterator
+
+import trio
+from msgspec.structs import replace
+
+from identity import schema
+from identity.errors import InvalidBytes
+from identity.keys import compute_peer_id, parse_peer_id
+from node.features.memory import finder, fold, logs, schemas, writer
+from node.features.memory.schemas import PRIVATE
+from node.features.memory.service import Memory, render_address
+from node.features.memory.tables import HeldSpace, Tables
+from node.light.following import refuse_light
+from node.place import NodeContext
+from node.problem import Problem, not_found
+from node.services.orders import order, require_rules
+from protocols.economy.cells.rules import SINCE
+from protocols.economy.cells.store import Cell
+from protocols.economy.operations.cells import WriteCell
+from protocols.economy.semantics import WORK_SINCE
+from protocols.memory import roster as rosters
+from protocols.memory.roster import SPACES, Roster, RosterMember
+
+SPACES_MAX = 64
+REGARDS_MAX = 256
+"""Accounts that an owner trusts or mutes in one space."""
+_CELL_SECONDS = 2.0
+"""This node may execute the creation of a space a moment after its keeper's node."""
+
+
+class Keeper:
+    """The owner's requests about spaces. Methods may raise Problem, and may be cancelled."""
+
+    def __init__(self, node: NodeContext) -> None:
+        self._node, self._me = node, node.key.public
+        self._memory = node.services[Memory]
+        self._store = self._memory.store
+        self._turn = trio.Lock()
+
+    def list_warnings(self) -> Iterator[str]:
+        """`cell allow` also serves to share locks, but before version 5 of the rules it opens all
+        cells of an account."""
+        kept = [x for x in self._memory.list_spaces() if x.keeper == self._me and x.roster]
+        if not (kept := [x for x in kept if not x.is_private]):
+            return
+        books = self._node.main.chain.state.books
+        for owner, deputy in sorted(books.cells.writers) if books.semantics < WORK_SINCE else ():
+            if owner == self._me and (names := [x.name for x in kept if not x.may_read(deputy)]):
+                account = compute_peer_id(deputy)
+                yield (
+                    f"{account} may write this account's cells, and so can let itself into"
+                    f" {', '.join(names)}: make it a member, or run `econode cell deny {account}`"
+                )
+
+    async def create(self, wanted: schemas.SpaceOrder) -> HeldSpace:
+        if "/" in wanted.name:
+            detail = f"expected a name without a slash, got {wanted.name!r}"
+            raise Problem("invalid-request", detail, where="name")
+        async with self._turn:
+            if self._find_cell(self._me, wanted.name) is not None:
+                raise Problem(
+                    "name-taken",
+                    f"this account keeps a space {wanted.name!r} already",
+                    remedy=f"join it: econode space join {compute_peer_id(self._me)}/{wanted.name};"
+                    f" or free the name: econode cell delete {SPACES}{wanted.name}",
+                    status=409,
+                )
+            space = await self._hold(self._me, wanted.name, wanted.name)
+            quota = (rosters.NOTES_DEFAULT, rosters.BYTES_DEFAULT)
+            first = Roster(
+                space.id, bytes(16), False, *quota, 0, (RosterMember(self._me, "editor"),)
+            )
+            try:
+                await self._record(space, _apply(space.roster or first, wanted), 0)
+            except Problem as problem:
+                if space.roster is None and problem.status < 500:
+                    await self._store.run(Tables.drop_space, space)
+                raise
+        return space
+
+    async def join(self, wanted: schemas.SpaceJoin) -> HeldSpace:
+        named, _, title = wanted.address.rpartition("/")
+        keeper = parse_peer_id(named)
+        with trio.move_on_after(_CELL_SECONDS):
+            while self._find_cell(keeper, title) is None:
+                await trio.sleep(_CELL_SECONDS / 20)
+        if self._find_cell(keeper, title) is None:
+            raise not_found("space", wanted.address, "ask its keeper for: econode space show NAME")
+        async with self._turn:
+            space = await self._hold(keeper, title, wanted.name or title)
+        with trio.move_on_after(wanted.wait_ms / 1_000):
+            await self._wait_current(space)
+        return space
+
+    async def abandon(self, space: HeldSpace) -> None:
+        _check_shared(space)
+        async with self._turn:
+            await self._store.run(Tables.drop_space, space)
+
+    async def change(self, wanted: schemas.SpaceOrder) -> HeldSpace:
+        space = self._memory.find(wanted.name)
+        await self._revise(space, lambda _, roster: _apply(roster, wanted))
+        return space
+
+    async def set_role(self, space: HeldSpace, account: bytes, role: schemas.Role) -> None:
+        if account == space.keeper and role != "editor":
+            raise Problem("invalid-request", "a space's keeper stays an editor", where="account")
+        is_known = account in space.members or space.may_read(account)
+        if role not in rosters.MEMBER_ROLES and not is_known:
+            raise not_found("member", compute_peer_id(account), "see `econode space show`")
+
+        def revise(tables: Tables, roster: Roster) -> Roster:
+            return rosters.set_role(roster, account, role, logs.list_cuts(tables, space, account))
+
+        await self._revise(space, revise)
+
+    async def set_regard(self, space: HeldSpace, account: bytes, regard: schemas.Regard) -> None:
+        if account == self._me or account not in space.members:
+            raise not_found("other member", compute_peer_id(account), "see `econode space show`")
+        if regard != "neutral" and len(space.regards.keys() | {account}) > REGARDS_MAX:
+            detail = f"at most {REGARDS_MAX} accounts can be trusted or muted in one space"
+            raise Problem("too-many-regards", detail, remedy="unmute some", status=409)
+        await self._store.run(fold.set_regard, space, account, regard)
+
+    async def describe(self, space: HeldSpace) -> schemas.Space:
+        connected = {x for x in space.members if x == self._me or self._memory.is_connected(x)}
+        return await self._store.run(_describe, space, connected)
+
+    def _find_cell(self, keeper: bytes, title: str) -> Cell | None:
+        if self._node.main.light is not None:
+            raise refuse_light("a shared space")
+        state = self._node.main.chain.state
+        return state.books.cells.get(keeper, SPACES + title, state.time_ms)
+
+    async def _hold(self, keeper: bytes, title: str, name: str) -> HeldSpace:
+        id_ = rosters.compute_space_id(self._node.network, keeper, title)
+        held = self._store.get_tables().spaces
+        if id_ in held and not held[id_].is_private:
+            return held[id_]
+        if id_ in held or any(each.name == name for each in held.values()):
+            raise Problem(
+                "name-taken",
+                f"this node has another space called {name!r}",
+                remedy="choose another name; `econode space join` takes it as --as NAME",
+                status=409,
+            )
+        if len(held) > SPACES_MAX:
+            detail = f"this node holds {SPACES_MAX} shared spaces, which is the limit"
+            raise Problem("too-many-spaces", detail, remedy="leave one", status=409)
+        return await self._store.run(Tables.add_space, id_, name, keeper, title)
+
+    async def _wait_current(self, space: HeldSpace) -> None:
+        await self._memory.tick()
+        while not space.is_current:
+            await self._store.news.wait()
+
+    async def _revise(self, space: HeldSpace, revise: Callable[[Tables, Roster], Roster]) -> None:
+        _check_shared(space)
+        async with self._turn:
+            with trio.move_on_after(_CELL_SECONDS):
+                await self._wait_current(space)
+            cell, former = self._find_cell(space.keeper, space.title), space.roster
+            if cell is None or former is None or cell.value != space.digest:
+                raise Problem(
+                    "roster-unknown",
+                    f"this node lacks the roster of {space.name} that the committee records",
+                    remedy="try again when a member is connected: see `econode peers`",
+                    status=409,
+                )
+            if (roster := await self._store.run(revise, former)) != former:
+                await self._record(space, roster, cell.revision)
+
+    async def _record(self, space: HeldSpace, roster: Roster, revision: int) -> None:
+        place = self._node.main
+        require_rules(place, SINCE, "spaces have rosters")
+        if (
+            space.keeper != self._me
+            and (space.keeper, self._me) not in place.chain.state.books.cells.writers
+        ):
+            raise Problem(
+                "not-a-keeper",
+                f"only the keeper of {space.name} and its deputies may change the roster",
+                remedy=f"ask {compute_peer_id(space.keeper)}; `econode cell allow` names deputies",
+                status=409,
+            )
+        data = schema.encode(replace(roster, salt=secrets.token_bytes(16)))
+        try:
+            rosters.decode_roster(data)
+        except InvalidBytes as error:
+            remedy = "remove members, or continue in a new space"
+            raise Problem("roster-full", str(error), remedy=remedy, status=409) from None
+        await self._store.run(writer.propose_roster, space, data)
+        digest = hashlib.sha256(data).digest()
+        await order(place, WriteCell(space.keeper, SPACES + space.title, digest, revision, 0))
+        await self._memory.tick()
+
+
+def _check_shared(space: HeldSpace) -> None:
+    if space.is_private:
+        detail = f"the space {PRIVATE} belongs to this node alone, and always exists"
+        raise Problem("invalid-request", detail, remedy="create another: econode space new NAME")
+
+
+def _apply(roster: Roster, wanted: schemas.SpaceOrder) -> Roster:
+    given = {"is_public": wanted.public, "keep_ms": wanted.keep_ms}
+    given |= {"notes_max": wanted.notes_max, "bytes_max": wanted.bytes_max}
+    return replace(roster, **{name: value for name, value in given.items() if value is not None})
+
+
+def _describe(tables: Tables, space: HeldSpace, connected: set[bytes]) -> schemas.Space:
+    roster, own = space.roster, space.members.get(tables.key.public)
+    members = tuple(
+        schemas.SpaceMember(
+            compute_peer_id(key),
+            member.role,
+            *fold.count_used(tables, space, key),
+            space.regards.get(key, "neutral"),
+            key in connected,
+        )
+        for key, member in space.members.items()
+    )
+    notes, missing, conflicts = finder.count_notes(tables, space)
+    return schemas.Space(
+        name=space.name,
+        address=None if space.is_private else render_address(space),
+        keeper=compute_peer_id(space.keeper),
+        kind="private"
+        if space.is_private
+        else "public"
+        if roster and roster.is_public
+        else "group",
+        role=own.role if own else None,
+        current=space.is_current,
+        notes=notes,
+        missing=missing,
+        conflicts=conflicts,
+        used_bytes=sum(each.used_bytes for each in members),
+        notes_max=roster.notes_max if roster else 0,
+        bytes_max=min(roster.bytes_max, tables.bytes_max) if roster else 0,
+        keep_ms=(roster.keep_ms or None) if roster else None,
+        members=members,
+    )

@@ -1,0 +1,240 @@
+"""Stores the signed logs of a space: this node's new entries, and those that peers send."""
+
+import secrets
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from node.features.memory import fold
+from node.features.memory.tables import HeldSpace, Tables
+from node.problem import Problem
+from protocols.memory import entries
+from protocols.memory.entries import FIRST, Add, Forget, Item, Signed, SpaceEntry
+from protocols.memory.messages import LogHead
+from protocols.memory.notes import compute_id
+from protocols.memory.roster import LOGS_MAX, Cut
+
+IDS_MAX = 4_000_000
+"""Ids that one account's logs in a space may name, those of forgotten notes included."""
+SPARE_LOGS = 16
+"""Logs that a node begins only if it cannot continue its last one."""
+_IDS_PER_ENTRY = 4_096
+
+
+class Log(NamedTuple):
+    """A row of the table `logs`."""
+
+    number: int
+    id: bytes
+    length: int
+    writes: int
+    is_forked: bool
+
+
+_LOG = "SELECT number, id, length, writes, fork IS NOT NULL FROM logs WHERE space = ?"
+
+
+def find_log(tables: Tables, space: HeldSpace, id_: bytes) -> Log | None:
+    found = tables.all(f"{_LOG} AND id = ?", space.number, id_)
+    return Log(*found[0]) if found else None
+
+
+def find_own_log(tables: Tables, space: HeldSpace) -> Log | None:
+    """The log that this process has written to, if any."""
+    if space.nonce is None:
+        return None
+    return find_log(tables, space, entries.compute_log_id(space.id, tables.key.public, space.nonce))
+
+
+def list_cuts(tables: Tables, space: HeldSpace, author: bytes) -> list[Cut]:
+    """How much of each of an account's logs is here."""
+    found = tables.all(f"{_LOG} AND author = ? ORDER BY id", space.number, author)
+    return [Cut(log.id, log.length) for log in map(Log._make, found)]
+
+
+def list_heads(tables: Tables, space: HeldSpace) -> list[LogHead]:
+    found = tables.all(
+        "SELECT id, min(length, writes), coalesce(digest, ?), fork IS NOT NULL AND length < writes"
+        " FROM logs l LEFT JOIN entries e ON log = number AND position = min(length, writes) - 1"
+        " WHERE space = ?",
+        *(FIRST, space.number),
+    )
+    return [head for head in map(LogHead._make, found) if head.length or head.is_forked]
+
+
+def _get_digest(tables: Tables, log: Log, position: int) -> bytes:
+    select = "SELECT digest FROM entries WHERE log = ? AND position = ?"
+    return FIRST if position < 0 else bytes(tables.one(select, log.number, position))
+
+
+def list_at_limit(tables: Tables, space: HeldSpace) -> list[bytes]:
+    """The accounts of which this node takes no further log, or no further entry."""
+    select = "SELECT author FROM logs WHERE space = ? GROUP BY author"
+    most = (LOGS_MAX, IDS_MAX)
+    found = tables.column(f"{select} HAVING count(*) >= ? OR sum(ids) >= ?", space.number, *most)
+    return [author for author in found if author in space.members]
+
+
+def list_lacking(
+    tables: Tables, space: HeldSpace, theirs: Mapping[bytes, LogHead], at_limit: Collection[bytes]
+) -> Iterator[bytes]:
+    """The entries that a peer with these heads lacks, and those that show it a fork. Those that it
+    may refuse come last."""
+    authors = dict(tables.all("SELECT id, author FROM logs WHERE space = ?", space.number))
+    heads = list_heads(tables, space)
+    heads.sort(key=lambda head: (authors[head.log] in at_limit, head.log not in theirs))
+    select = "SELECT data FROM entries WHERE log = ? AND position = ?"
+    for mine in heads:
+        head = theirs.get(mine.log) or LogHead(mine.log, 0, FIRST, False)
+        if head == mine:
+            continue
+        log = find_log(tables, space, mine.log)
+        assert log is not None
+        if head.length <= mine.length and _get_digest(tables, log, head.length - 1) != head.digest:
+            if head.length:
+                yield tables.one(select, log.number, head.length - 1)
+        elif not head.is_forked or head.length > mine.length:
+            for position in range(head.length, mine.length):
+                yield tables.one(select, log.number, position)
+            if mine.is_forked:
+                (proof,) = tables.all("SELECT fork, rival FROM logs WHERE number = ?", log.number)
+                yield from proof
+
+
+def take_entry(tables: Tables, space: HeldSpace, signed: Signed) -> bool:
+    """Store an entry if it counts and continues its log. A second one for a position ends the log
+    before that position. Returns whether anything changed. The caller applies the quotas."""
+    member, position = space.members.get(signed.author), signed.entry.position
+    if member is None or position >= member.count_valid(signed.log)[0]:
+        return False
+    logs, ids = _count_logs(tables, space, signed.author)
+    log = find_log(tables, space, signed.log)
+    if log is None:
+        if position or logs >= LOGS_MAX:
+            return False
+        log = _open_log(tables, space, signed.author, signed.entry.nonce)
+    if position < log.length:
+        if _get_digest(tables, log, position) == signed.digest:
+            return False
+        _end_at_fork(tables, space, log, signed)
+        return True
+    if position > log.length or log.is_forked or ids >= IDS_MAX:
+        return False
+    if signed.entry.previous != _get_digest(tables, log, position - 1):
+        return False
+    _append(tables, space, log, signed)
+    return True
+
+
+def _count_logs(tables: Tables, space: HeldSpace, author: bytes) -> tuple[int, int]:
+    sums = "SELECT count(*), coalesce(sum(ids), 0) FROM logs WHERE space = ? AND author = ?"
+    ((logs, ids),) = tables.all(sums, space.number, author)
+    return logs, ids
+
+
+def _open_log(tables: Tables, space: HeldSpace, author: bytes, nonce: bytes) -> Log:
+    id_ = entries.compute_log_id(space.id, author, nonce)
+    tables.all(
+        "INSERT OR IGNORE INTO logs (space, id, author, nonce, writes, edits) VALUES (?,?,?,?,?,?)",
+        *(space.number, id_, author, nonce, *space.members[author].count_valid(id_)),
+    )
+    log = find_log(tables, space, id_)
+    assert log is not None
+    return log
+
+
+def _end_at_fork(tables: Tables, space: HeldSpace, log: Log, rival: Signed) -> None:
+    tables.all(
+        "UPDATE logs SET length = ?2, rival = ?3, is_changed = 1,"
+        " fork = (SELECT data FROM entries WHERE log = ?1 AND position = ?2) WHERE number = ?1",
+        *(log.number, rival.entry.position, rival.data),
+    )
+    tables.all(
+        "DELETE FROM entries WHERE log = ? AND position >= ?", log.number, rival.entry.position
+    )
+    fold.settle_entries(tables, space, log.number, rival.entry.position, log.length)
+
+
+def _append(tables: Tables, space: HeldSpace, log: Log, signed: Signed) -> None:
+    position, at = signed.entry.position, (log.number, signed.entry.position)
+    added: dict[bytes, Add] = {}
+    marks: list[tuple[bytes, str]] = []
+    for item in signed.entry.items:
+        if isinstance(item, Add):
+            added.setdefault(compute_id(log.id, item.digest), item)
+        else:
+            marks.append((item.id, "forget" if isinstance(item, Forget) else "useful"))
+    if space.is_private:  # nobody asks for earlier entries
+        tables.all("DELETE FROM entries WHERE log = ?", log.number)
+    tables.all("INSERT INTO entries VALUES (?, ?, ?, ?)", *at, signed.digest, signed.data)
+    tables.db.executemany(
+        "INSERT OR IGNORE INTO notes (space, log, position, id, size) VALUES (?, ?, ?, ?, ?)",
+        [(space.number, *at, id_, item.size) for id_, item in added.items()],
+    )
+    # A body that the log has listed before is not among these, and replaces nothing more.
+    new = dict(tables.all("SELECT id, row FROM notes WHERE log = ? AND position = ?", *at))
+    replaced = [(target, id_) for id_ in new for target in added[id_].replaces]
+    marks += [(target, "replace") for target, _ in replaced]
+    for table, rows in (("marks", marks), ("successors", replaced)):
+        insert = f"INSERT OR IGNORE INTO {table} VALUES (?, ?, ?, ?, ?)"
+        tables.db.executemany(insert, [(space.number, *each, *at) for each in rows])
+    ids = sum(map(entries.count_ids, signed.entry.items))
+    tables.all(
+        "UPDATE logs SET length = ?, ids = ids + ?, notes = notes + ?, bytes = bytes + ?,"
+        " is_changed = 1 WHERE number = ?",
+        *(position + 1, ids, len(new), sum(added[id_].size for id_ in new), log.number),
+    )
+    select = "SELECT row FROM notes WHERE space = ? AND id = ?"
+    marked = [row for target in dict(marks) for row in tables.column(select, space.number, target)]
+    fold.settle(tables, space, [*new.values(), *marked])
+
+
+def open_own_log(tables: Tables, space: HeldSpace, now_ms: int) -> Log:
+    """The log that this process writes. Raises Problem.
+
+    Each process begins a new one: its file may be a restored copy, which lacks entries that it has
+    signed. Only an account that is running out of logs continues the last one that this file began.
+    """
+    me = tables.key.public
+    count, ids = _count_logs(tables, space, me)
+    if space.nonce is None and (space.is_private or count >= LOGS_MAX - SPARE_LOGS):
+        last = "SELECT max(nonce) FROM logs WHERE space = ? AND author = ? AND (is_own OR ?)"
+        space.nonce = tables.one(last, space.number, me, space.is_private)
+    log = None if space.nonce is None else _open_log(tables, space, me, space.nonce)
+    is_usable = log is not None and not log.is_forked
+    if (ids >= IDS_MAX and not space.is_private) or (count >= LOGS_MAX and not is_usable):
+        raise Problem(
+            "log-full",
+            f"this account has used up its {LOGS_MAX} logs or {IDS_MAX} items in {space.name}",
+            remedy="continue in a new space: `econode memory export`, then `import`",
+            status=409,
+        )
+    if log is not None and is_usable:
+        return log
+    space.nonce = now_ms.to_bytes(6) + secrets.token_bytes(10)
+    log = _open_log(tables, space, me, space.nonce)
+    tables.all("UPDATE logs SET is_own = 1 WHERE number = ?", log.number)
+    return log
+
+
+def write_items(tables: Tables, space: HeldSpace, log: Log, items: Sequence[Item]) -> Log:
+    """Sign and store items in the log from `open_own_log`. Returns the log as it is then."""
+    assert space.nonce is not None
+    for batch in _cut(items):
+        previous = _get_digest(tables, log, log.length - 1)
+        entry = SpaceEntry(space.nonce, log.length, previous, tuple(batch))
+        _append(tables, space, log, entries.sign_entry(tables.key, space.id, entry))
+        log = log._replace(length=log.length + 1)
+    return log
+
+
+def _cut(items: Sequence[Item]) -> Iterator[list[Item]]:
+    batch: list[Item] = []
+    ids = 0
+    for item in items:
+        batch.append(item)
+        ids += entries.count_ids(item)
+        if len(batch) == entries.ITEMS_MAX or ids >= _IDS_PER_ENTRY:
+            yield batch
+            batch, ids = [], 0
+    if batch:
+        yield batch

@@ -1,0 +1,328 @@
+"""The node's shared memory: holds its spaces, replicates them, and expires and erases notes."""
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
+from typing import Any
+
+import trio
+
+from identity import schema
+from identity.keys import compute_peer_id
+from node.features.memory import finder, fold, logs, writer
+from node.features.memory.exchange import Exchange, Outgoing
+from node.features.memory.schemas import PRIVATE, WAIT_MS, NotesWritten
+from node.features.memory.sources import Sources
+from node.features.memory.store import Store
+from node.features.memory.tables import FILE, HeldSpace, Tables
+from node.grants.purse import ASKER
+from node.machine.clock import read_clock_ms
+from node.place import NodeContext
+from node.problem import Problem, not_found
+from node.service_set import Sample
+from node.services.once import ASKED, name_request
+from protocols.memory.messages import FEATURE, MESSAGE_BYTES_MAX, decode_space_message
+from protocols.memory.roster import (
+    MEMBER_ROLES,
+    SPACES,
+    Roster,
+    RosterMember,
+    compute_space_id,
+)
+
+TICK_SECONDS = 0.5
+UPKEEP_SECONDS = 5.0
+DEFAULT_EXPIRY_SECONDS = 60.0
+SCRUB_PAUSE_SECONDS_MAX = 40.0
+"""Rewriting the file takes a twentieth of the time, unless that means a longer pause; but never
+more than a quarter, since searches and writes wait for it."""
+EXPIRED_SCRUB_SECONDS = 3_600.0
+WAITING_BYTES_MAX = 4 * 1024 * 1024
+"""A peer that leaves so much unread is sent no more. It asks again."""
+_ASK_COPIES_SECONDS = 0.02
+_SUCCESSOR_SECONDS = 2.0
+_UNLIMITED = 1 << 50
+_WINDOW_BYTES = 1 << 20
+
+
+class Memory:
+    """The spaces of one node. Methods may raise Problem, and may be cancelled."""
+
+    def __init__(self, node: NodeContext) -> None:
+        self._node, self._me = node, node.key.public
+        self.store = Store(node.home.path / FILE)
+        self.sources = Sources(node)
+        self._streams = node.transport.open_side(
+            FEATURE, MESSAGE_BYTES_MAX, self._take, lambda _: None
+        )
+        self._exchange: Exchange | None = None
+        self._written = self._searches = self._used_bytes = 0
+
+    async def load(self) -> None:
+        await self.store.open(self._node.key, self._node.config.storage.memory_bytes_max)
+        with suppress(Problem):  # an alarm tells of it
+            self._exchange = await self.store.run(Exchange, self.sources.cite)
+            await self.store.run(_open_private, self._node.network)
+
+    async def run(self) -> None:
+        if self._exchange is None:
+            return
+        async with trio.open_nursery() as nursery:
+            await nursery.start(self._streams.run)
+            nursery.start_soon(self._keep_up)
+            while True:
+                if len(self.list_spaces()) > 1:
+                    with suppress(Problem):
+                        await self.tick()
+                self._node.dial(FEATURE, self._list_partners())
+                await trio.sleep(TICK_SECONDS)
+
+    def list_alarms(self) -> Iterator[str]:
+        if (trouble := self.store.trouble) is not None:
+            yield f"{trouble.detail}; {trouble.remedy}"
+
+    def list_warnings(self) -> Iterator[str]:
+        if self._used_bytes >= self._node.config.storage.memory_bytes_max:
+            yield "the spaces are full and take no new notes: raise [storage] memory_bytes_max"
+
+    def list_samples(self) -> Iterator[Sample]:
+        received = self._exchange.received if self._exchange else 0
+        yield "econode_memory_spaces", (), len(self.list_spaces())
+        yield "econode_memory_bytes", (), self._used_bytes
+        yield "econode_memory_written_total", (), self._written
+        yield "econode_memory_received_total", (), received
+        yield "econode_memory_searches_total", (), self._searches
+
+    # --- for requests -------------------------------------------------------------------------
+
+    def list_spaces(self) -> list[HeldSpace]:
+        """The spaces that the asker's token may see."""
+        asker, tables = ASKER.get(), self.store.tables
+        spaces = tables.spaces.values() if tables else ()
+        return [x for x in spaces if asker is None or x.name in asker.grant.spaces]
+
+    def find(self, name: str) -> HeldSpace:
+        """The space with this name or address, if the asker's token names it."""
+        self.store.get_tables()
+        for space in self.list_spaces():
+            if name == space.name or ("/" in name and name == render_address(space)):
+                self._read_cell(space)
+                return space
+        if (asker := ASKER.get()) is not None and name not in asker.grant.spaces:
+            raise Problem(
+                "not-allowed",
+                f"the API token {asker.grant.name!r} does not name the space {name!r}",
+                remedy=f"ask the node's owner for one: econode token new NAME --space {name}",
+                status=403,
+            )
+        raise not_found("space", name, "see `econode space list`; `new` and `join` add one")
+
+    async def write(
+        self,
+        space: HeldSpace,
+        drafts: Sequence[writer.Draft],
+        copies: int,
+        wait_ms: int,
+        sent: bytes,
+    ) -> NotesWritten:
+        """Write all drafts or none. A request that comes again with its idempotency key, and the
+        same content `sent`, writes nothing more."""
+        request = name_request(space.number.to_bytes(8) + sent).hex() if ASKED.get() else ""
+        done = await self.change(space, copies, wait_ms, writer.add, drafts, request=request)
+        self._written += len(drafts)
+        return done
+
+    async def change(
+        self,
+        space: HeldSpace,
+        copies: int,
+        wait_ms: int,
+        work: Callable[..., writer.Written],
+        *arguments: Any,
+        **keywords: Any,
+    ) -> NotesWritten:
+        """Do one of the writes of `writer`, announce it, and wait for copies."""
+        check_copies(space, copies)
+        done = await self.store.run(work, space, *arguments, now_ms=read_clock_ms(), **keywords)
+        if not space.is_private:
+            await self.tick()
+        held = await self._wait_held(space, done.log, copies, wait_ms)
+        return NotesWritten(tuple(id_.hex() for id_ in done.ids), held)
+
+    async def wait_copies(self, space: HeldSpace, written: str, copies: int, wait_ms: int) -> int:
+        """Wait until so many other members hold this node's write with that id; say how many do."""
+        log = await self.store.run(_find_log_of, space, bytes.fromhex(written)) if copies else None
+        return 0 if log is None else await self._wait_held(space, log, copies, wait_ms)
+
+    async def _wait_held(self, space: HeldSpace, log: logs.Log, copies: int, wait_ms: int) -> int:
+        held = 0
+        with trio.move_on_after(wait_ms / 1_000):
+            pause = _ASK_COPIES_SECONDS
+            while held < copies:
+                await trio.sleep(pause)
+                pause = min(pause * 1.5, TICK_SECONDS)
+                held, questions = await self._talk([space], Exchange.count_copies, space, log)
+                self._send(questions)
+        return held
+
+    async def wait_for(self, space: HeldSpace, after: str | None) -> None:
+        """Until the note or operation whose id begins so has arrived."""
+        if after is None:
+            return
+        with trio.move_on_after(WAIT_MS / 1_000):
+            while True:
+                version = space.version
+                if await self.store.run(finder.has_arrived, space, after):
+                    return
+                await self.wait_change(space, version)
+        raise Problem(
+            "not-arrived",
+            f"the write {after} did not reach this node within {WAIT_MS // 1_000} seconds",
+            remedy=f"see who is connected: econode space show {space.name}",
+            status=504,
+        )
+
+    async def wait_successor(self, space: HeldSpace, key: str) -> None:
+        """An entry replaces a note a moment before its body arrives. Wait that moment, so that a
+        key which is being changed does not seem to be unused."""
+        with trio.move_on_after(_SUCCESSOR_SECONDS):
+            while True:
+                version = space.version
+                if not await self.store.run(finder.lacks_successor, space, key):
+                    return
+                await self.wait_change(space, version)
+
+    async def wait_change(self, space: HeldSpace, version: int) -> None:
+        """Until the space's version is another."""
+        while space.version == version:
+            await self.store.news.wait()
+
+    def list_scores(self, space: HeldSpace) -> dict[bytes, int]:
+        """The members' reputations, for one search."""
+        self._searches += 1
+        reputation = self._node.main.chain.state.reputation
+        return {key: reputation.score_ppm(key) for key in space.members}
+
+    def is_connected(self, peer: bytes) -> bool:
+        return self._streams.can_reach(peer)
+
+    # --- replication --------------------------------------------------------------------------
+
+    async def tick(self) -> None:
+        """Follow the keepers' cells, and tell peers of news."""
+        spaces = self.store.get_tables().spaces.values()
+        self._send(await self._talk(spaces, Exchange.tick, trio.current_time()))
+
+    async def _take(self, peer: bytes, frame: bytes) -> int:
+        message = decode_space_message(frame)
+        space = self.store.tables and self.store.tables.spaces.get(message.space)
+        if self._exchange is not None and space and self._has_room(peer):
+            with suppress(Problem):  # an alarm tells of it
+                given = (peer, message, trio.current_time())
+                self._send(await self._talk([space], Exchange.handle, *given, asker=peer))
+        return _WINDOW_BYTES
+
+    async def _talk(
+        self,
+        spaces: Iterable[HeldSpace],
+        method: Callable[..., Any],
+        *arguments: Any,
+        asker: bytes = b"",
+    ) -> Any:
+        """Call a method of the exchange, with the reachable peers of these spaces as its last
+        argument."""
+        exchange, peers = self._exchange, {asker} if asker else set()
+        assert exchange is not None
+        for space in spaces:
+            self._read_cell(space)
+            peers.update(space.members, [space.keeper], exchange.list_followers(space))
+        reachable = {x for x in peers if x != self._me and self._streams.can_reach(x)}
+        return await self.store.run(lambda _: method(exchange, *arguments, reachable))
+
+    def _send(self, outgoing: Outgoing) -> None:
+        for peer, message in outgoing:
+            if self._has_room(peer):
+                self._streams.send(peer, schema.encode(message))
+
+    def _has_room(self, peer: bytes) -> bool:
+        return self._streams.count_waiting_bytes(peer) < WAITING_BYTES_MAX
+
+    def _read_cell(self, space: HeldSpace) -> None:
+        state = self._node.main.chain.state
+        cell = state.books.cells.get(space.keeper, SPACES + space.title, state.time_ms)
+        if cell is not None and len(cell.value) == 32:
+            space.follow(cell.value, cell.revision)
+        else:
+            space.follow(None, 0)
+
+    def _list_partners(self) -> list[bytes]:
+        """Keepers first, then each space's members in turn, from this node's key on: so large
+        rosters form a ring."""
+        spaces = [x for x in self.list_spaces() if not x.is_private]
+        turns = dict.fromkeys((x.keeper for x in spaces), -1)
+        for space in spaces:
+            members = [key for key, x in space.members.items() if x.role in MEMBER_ROLES]
+            for turn, key in enumerate(sorted(members, key=lambda key: (key <= self._me, key))):
+                turns[key] = min(turn, turns.get(key, turn))
+        return [key for key in sorted(turns, key=turns.__getitem__) if key != self._me]
+
+    async def _keep_up(self) -> None:
+        """Expire notes, and rewrite the file after some were erased."""
+        default_at = scrub_at = lazy_at = 0.0
+        while True:
+            await trio.sleep(UPKEEP_SECONDS)
+            now = trio.current_time()
+            by_default = now >= default_at
+            default_at = now + DEFAULT_EXPIRY_SECONDS if by_default else default_at
+            for space in self.list_spaces():
+                with suppress(Problem):  # an alarm tells of it
+                    is_due = by_default and await self._talk([space], Exchange.is_in_touch, space)
+                    await self.store.run(writer.expire, space, read_clock_ms(), is_due)
+            began, was_due = trio.current_time(), True
+            with suppress(Problem):  # an alarm tells of it, and the next attempt waits its turn
+                self._used_bytes = await self.store.run(Tables.count_bytes)
+                began = trio.current_time()
+                was_due = began >= scrub_at and await self.store.run(_scrub, began >= lazy_at)
+                lazy_at = began + EXPIRED_SCRUB_SECONDS if was_due else lazy_at
+            if was_due:
+                took = trio.current_time() - began
+                scrub_at = began + max(min(20 * took, SCRUB_PAUSE_SECONDS_MAX), 4 * took)
+
+
+def check_copies(space: HeldSpace, copies: int) -> None:
+    """Raise Problem, before a write, if the space has fewer other members."""
+    others = max(sum(x.role in MEMBER_ROLES for x in space.members.values()) - 1, 0)
+    if copies > others:
+        detail = f"expected at most {others} copies in {space.name}, got {copies}"
+        remedy = "copies are counted among the other members; nothing was written"
+        raise Problem("invalid-request", detail, where="copies", remedy=remedy)
+
+
+def render_address(space: HeldSpace) -> str:
+    return f"{compute_peer_id(space.keeper)}/{space.title}"
+
+
+def _find_log_of(tables: Tables, space: HeldSpace, id_: bytes) -> logs.Log | None:
+    select = f"SELECT l.id FROM {fold.NOTES} WHERE n.space = ? AND n.id = ?"
+    return logs.find_log(tables, space, tables.one(select, space.number, id_))
+
+
+def _scrub(tables: Tables, also_expired: bool) -> bool:
+    is_due = tables.get_setting("must_scrub") or (
+        also_expired and tables.get_setting("should_scrub")
+    )
+    if is_due:
+        tables.scrub()
+        tables.put_setting("should_scrub", 0)
+    return bool(is_due)
+
+
+def _open_private(tables: Tables, network: bytes) -> None:
+    me = tables.key.public
+    id_ = compute_space_id(network, me, PRIVATE)
+    if not any(space.is_private for space in tables.spaces.values()):
+        roster = Roster(
+            id_, bytes(16), False, _UNLIMITED, _UNLIMITED, 0, (RosterMember(me, "editor"),)
+        )
+        with tables.change():
+            space = tables.add_space(id_, PRIVATE, me, PRIVATE)
+            fold.adopt_roster(tables, space, schema.encode(roster))

@@ -1,0 +1,77 @@
+"""Attaches the proof of a task to a note, and checks the proofs of notes that arrive."""
+
+import base64
+import hashlib
+from pathlib import Path
+
+import msgspec
+import trio
+
+from crdt.facts import TaskEnded, TaskOpened
+from crdt.facts.tasks import PPM
+from identity.errors import EconodeError
+from node.audit.prove import ProofReader
+from node.audit.proven import Trust, check_document
+from node.features.memory.fold import Citation
+from node.features.memory.schemas import NoteTask
+from node.ledger.file import open_readonly
+from node.place import NodeContext
+from node.problem import Problem
+from protocols.light import Anchor, decode_bundle, encode_bundle, make_anchor, verify_bundle
+from protocols.memory.notes import PROOF_BYTES_MAX, Note, TaskProof
+
+
+class Sources:
+    """Makes and checks the proofs of tasks in the founding committee."""
+
+    def __init__(self, node: NodeContext) -> None:
+        self._path = node.home.ledger_path
+        self._trust = Trust(node.genesis, make_anchor(node.genesis))
+
+    async def complete(self, task: str, result: bytes) -> TaskProof:
+        """Add the proof of a task's opening to that of its result. Raises Problem."""
+        id_ = bytes.fromhex(task.partition(".")[0])
+        opened = await trio.to_thread.run_sync(_prove_opened, self._path, self._trust.anchor, id_)
+        if (size := max(len(opened), len(result))) > PROOF_BYTES_MAX:
+            detail = f"expected a task's proof of at most {PROOF_BYTES_MAX} bytes, got {size}"
+            remedy = "give the task's id as the note's `source`, in plain text"
+            raise Problem("too-large", detail, remedy=remedy, status=413)
+        return TaskProof(opened, result)
+
+    def cite(self, note: Note) -> Citation | None:
+        """What the note's proof shows; None without a valid one. This blocks."""
+        if note.proof is None:
+            return None
+        anchor = self._trust.anchor
+        try:
+            result = check_document(note.proof.result, self._trust, anchor.time_ms)
+            bundles = (note.proof.opened, base64.b64decode(result.proof))
+            proven = [verify_bundle(decode_bundle(x), anchor, anchor.time_ms) for x in bundles]
+        except (EconodeError, ValueError):
+            return None
+        id_ = result.id.partition(".")[0]
+        facts = [fact for each in proven for fact in each.facts]
+        opened = next((x for x in facts if isinstance(x, TaskOpened) and x.task.hex() == id_), None)
+        ended = next((x for x in facts if isinstance(x, TaskEnded) and x.task.hex() == id_), None)
+        if result.about != "result" or opened is None or ended is None or ended.output is None:
+            return None
+        given, output = opened.input.hex(), ended.output.hex()
+        if result.item:
+            given, output = result.item.input, result.item.output
+        is_result = hashlib.sha256(note.text.encode()).hexdigest() == output and note.value is None
+        task = NoteTask(result.id, opened.capability.hex(), given, output, opened.verification)
+        return Citation(task, _is_checked(opened) and is_result and ended.outcome == "settled")
+
+
+def _is_checked(opened: TaskOpened) -> bool:
+    """Whether verifiers or judges whom the committee drew saw the whole result. A requester may
+    choose its voters, and a spot check runs only some items."""
+    is_whole = opened.terms.checks in (msgspec.UNSET, "all_within_tolerance")
+    return opened.verification in ("exact", "judged") and opened.terms.audit_ppm == PPM and is_whole
+
+
+def _prove_opened(path: Path, anchor: Anchor, task: bytes) -> bytes:
+    with open_readonly(path) as connection:
+        connection.execute("BEGIN")
+        reader = ProofReader(connection, path, anchor.committee)
+        return encode_bundle(reader.prove_subject(anchor.network, task, ("task_opened",)))

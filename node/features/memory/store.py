@@ -1,0 +1,80 @@
+"""Runs all work on memory.sqlite3 in a thread, one piece at a time, so that it delays no vote."""
+
+import sqlite3
+from collections.abc import Callable
+from pathlib import Path
+from typing import Concatenate, ParamSpec, TypeVar
+
+import trio
+
+from identity.errors import InvalidBytes
+from identity.keys import PrivateKey
+from node.features.memory.tables import Tables
+from node.machine.disk_words import explain
+from node.problem import Problem
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+class Store:
+    """The file of all spaces. `trouble` is its last failure, until a write succeeds again."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._turn = trio.CapacityLimiter(1)
+        self.tables: Tables | None = None
+        self.trouble: Problem | None = None
+        self.news = trio.Event()
+        """Set, and replaced, after each piece of work that wrote something."""
+
+    async def open(self, key: PrivateKey, bytes_max: int) -> None:
+        """A failure is kept in `trouble`: the node runs on without its notes."""
+        try:
+            self.tables = await trio.to_thread.run_sync(Tables, self._path, key, bytes_max)
+        except Problem as problem:
+            self.trouble = problem
+        except (OSError, sqlite3.Error, InvalidBytes) as error:
+            self.trouble = self._explain(error)
+
+    def get_tables(self) -> Tables:
+        """Raises Problem if the file could not be opened."""
+        if self.tables is None:
+            raise self.trouble or self._explain(OSError("it is closed"))
+        return self.tables
+
+    async def run(
+        self, work: Callable[Concatenate[Tables, P], T], *arguments: P.args, **keywords: P.kwargs
+    ) -> T:
+        """What `work` returns. Once begun, it is not cancelled. Raises Problem for the disk."""
+        tables, has_written = self.get_tables(), False
+
+        def call() -> T:
+            nonlocal has_written
+            before = tables.db.total_changes
+            found = work(tables, *arguments, **keywords)
+            has_written = tables.db.total_changes != before
+            return found
+
+        try:
+            found = await trio.to_thread.run_sync(call, limiter=self._turn)
+        except sqlite3.DatabaseError as error:
+            self.trouble = self._explain(error)
+            raise self.trouble from error
+        if has_written:
+            self.trouble = None
+            self.news.set()
+            self.news = trio.Event()
+        return found
+
+    def _explain(self, error: Exception) -> Problem:
+        reason, remedy = str(error), ""
+        if isinstance(error, OSError | sqlite3.Error):
+            reason, remedy = explain(error, self._path)
+        return Problem(
+            "memory-failed",
+            f"the file of notes cannot be used: {reason}",
+            where=str(self._path),
+            remedy=remedy or "restore a backup; or move the file away, and join its spaces again",
+            status=503,
+        )

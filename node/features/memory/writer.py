@@ -1,0 +1,226 @@
+"""This node's own writes to a space: notes, operations on documents, forgetting and marks."""
+
+import hashlib
+import json
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from identity import schema
+from identity.keys import compute_peer_id
+from node.features.memory import finder, fold, logs
+from node.features.memory.schemas import NoteChoice
+from node.features.memory.tables import IN_LIST, HeldSpace, Tables
+from node.problem import Problem, not_found
+from protocols.memory.entries import REPLACED_MAX, Add, Forget, Item, Useful
+from protocols.memory.notes import BODY_BYTES_MAX, Body, Note, compute_id
+from protocols.memory.roster import WRITING_ROLES
+
+REQUESTS_KEPT_MAX = 256
+"""Writes that are remembered by their idempotency key, in case the node ends before it answers."""
+PROPOSALS_MAX = 16
+
+
+class Draft(NamedTuple):
+    """A checked body, and the ids or prefixes of the notes that it is to replace."""
+
+    body: Body
+    replaces: Sequence[str] = ()
+    citation: fold.Citation | None = None
+
+
+class Written(NamedTuple):
+    """The ids that a write concerns, and this node's log after it."""
+
+    ids: list[bytes]
+    log: logs.Log
+
+
+def add(
+    tables: Tables, space: HeldSpace, drafts: Sequence[Draft], now_ms: int, request: str = ""
+) -> Written:
+    """Write all drafts or none; once for each `request`. Raises Problem."""
+    with tables.change():
+        log = _open(tables, space, now_ms)
+        if request and (done := tables.one("SELECT ids FROM requests WHERE key = ?", request)):
+            ids = [done[i : i + 32] for i in range(0, len(done), 32)]
+            last = f"SELECT l.id FROM {fold.NOTES} WHERE n.space = ? AND n.id = ?"
+            former = tables.one(last, space.number, ids[-1])
+            return Written(ids, logs.find_log(tables, space, former) or log)
+        items, bodies = _prepare(tables, space, log, drafts)
+        log = logs.write_items(tables, space, log, items)
+        _check_room(tables, space)
+        select = "SELECT row FROM notes WHERE space = ? AND id = ?"
+        arrived = [
+            fold.Arrived(tables.one(select, space.number, id_), data, body, draft.citation)
+            for (id_, (data, body)), draft in zip(bodies.items(), drafts, strict=True)
+        ]
+        fold.keep_bodies(tables, space, arrived)
+        if request:
+            tables.all("INSERT INTO requests VALUES (?, ?)", request, b"".join(bodies))
+            tables.all(
+                "DELETE FROM requests WHERE rowid <= last_insert_rowid() - ?", REQUESTS_KEPT_MAX
+            )
+        return Written(list(bodies), log)
+
+
+def _prepare(
+    tables: Tables, space: HeldSpace, log: logs.Log, drafts: Sequence[Draft]
+) -> tuple[list[Item], dict[bytes, tuple[bytes, Body]]]:
+    items: list[Item] = []
+    bodies: dict[bytes, tuple[bytes, Body]] = {}
+    keyed: dict[str, dict[bytes, bytes]] = {}
+    for body, named, _ in drafts:
+        origins: dict[bytes, bytes] = {}
+        if isinstance(body, Note):
+            rows = [finder.find_row(tables, space, each) for each in named]
+            _check_own(tables, space, rows, "replace")
+            if body.key is not None and body.key not in keyed:
+                rows += _keep_own(tables, space, finder.list_live(tables, space, body.key))
+            select = f"SELECT id, coalesce(origin, id) FROM notes WHERE row {IN_LIST} LIMIT ?"
+            if rows:
+                origins = dict(tables.all(select, json.dumps(rows), REPLACED_MAX))
+            origins = keyed.get(body.key or "", {}) | origins
+            body = replace(body, origin=min(origins.values())) if origins else body
+        data = schema.encode(body)
+        if len(data) > BODY_BYTES_MAX:
+            detail = f"expected a note of at most {BODY_BYTES_MAX} bytes in all, got {len(data)}"
+            raise Problem("too-large", detail, remedy="split it", status=413)
+        digest = hashlib.sha256(data).digest()
+        id_ = compute_id(log.id, digest)
+        items.append(Add(digest, len(data), tuple(origins)[:REPLACED_MAX]))
+        bodies[id_] = (data, body)
+        if isinstance(body, Note) and body.key is not None:
+            keyed[body.key] = {id_: body.origin or id_}
+    return items, bodies
+
+
+def forget(tables: Tables, space: HeldSpace, choice: NoteChoice, now_ms: int) -> Written:
+    """Forget notes, and those of their earlier versions that this account may. Raises Problem."""
+    rows = [finder.find_row(tables, space, each, "1") for each in choice.ids]
+    _check_own(tables, space, rows, "forget")
+    for key in choice.keys:
+        own = _keep_own(tables, space, finder.list_held(tables, space, key))
+        if not own:
+            _check_own(tables, space, finder.list_live(tables, space, key), "forget")
+        rows += own
+    earlier = finder.list_earlier(tables, rows)
+    return _mark(tables, space, _keep_own(tables, space, earlier), Forget, now_ms)
+
+
+def forget_document(tables: Tables, space: HeldSpace, document: str, now_ms: int) -> Written:
+    """Forget all operations on a document that are here. Raises Problem."""
+    select = "SELECT row, is_counted FROM notes WHERE space = ? AND document = ?"
+    found = dict(tables.all(select, space.number, document))
+    if not found:
+        raise not_found("document", document)
+    _check_own(tables, space, [row for row in found if found[row]], "forget")
+    return _mark(tables, space, _keep_own(tables, space, found), Forget, now_ms)
+
+
+def mark_useful(tables: Tables, space: HeldSpace, choice: NoteChoice, now_ms: int) -> Written:
+    """Raises Problem."""
+    rows = [finder.find_row(tables, space, each) for each in choice.ids]
+    rows += [row for key in choice.keys for row in finder.list_live(tables, space, key)]
+    found = tables.all(
+        f"SELECT row, id, EXISTS (SELECT 1 FROM {fold.USEFUL} AND w.author = ?) FROM notes n"
+        f" WHERE row {IN_LIST}",
+        *(tables.key.public, json.dumps(rows)),
+    )
+    unmarked = [row for row, _, is_marked in found if not is_marked]
+    return _mark(tables, space, unmarked, Useful, now_ms)._replace(ids=[x[1] for x in found])
+
+
+def expire(tables: Tables, space: HeldSpace, now_ms: int, by_default: bool) -> None:
+    """Erase the notes whose time is up. Its own this node forgets, so that newcomers do not look
+    for them."""
+    found, me = fold.list_expired(tables, space, now_ms, by_default=by_default), tables.key.public
+    if not found:
+        return
+    own: list[Item] = [Forget(id_) for _, id_, author in found if author == me]
+    with tables.change():
+        fold.erase(tables, space, [row for row, _, _ in found], is_urgent=False)
+        if own and not space.is_private:
+            with suppress(Problem):  # this account can write no more; the notes expire all the same
+                logs.write_items(tables, space, _open(tables, space, now_ms), own)
+        fold.apply_quotas(tables, space)
+
+
+def propose_roster(tables: Tables, space: HeldSpace, data: bytes) -> None:
+    """Keep a roster before the committee records it, so that a crash cannot lose it."""
+    with tables.change():
+        row = (space.number, hashlib.sha256(data).digest(), data)
+        tables.all("INSERT OR REPLACE INTO proposals VALUES (?, ?, ?)", *row)
+        tables.all(
+            "DELETE FROM proposals WHERE rowid IN (SELECT rowid FROM proposals WHERE space = ?"
+            " ORDER BY rowid DESC LIMIT -1 OFFSET ?)",
+            *(space.number, PROPOSALS_MAX),
+        )
+
+
+def _mark(
+    tables: Tables, space: HeldSpace, rows: list[int], kind: type[Forget | Useful], now_ms: int
+) -> Written:
+    with tables.change():
+        select = f"SELECT id FROM notes WHERE row {IN_LIST} AND NOT is_erased"
+        ids = tables.column(select, json.dumps(rows))
+        log = logs.write_items(tables, space, _open(tables, space, now_ms), list(map(kind, ids)))
+        fold.apply_quotas(tables, space)
+        return Written(ids, log)
+
+
+def _open(tables: Tables, space: HeldSpace, now_ms: int) -> logs.Log:
+    if tables.spaces.get(space.id) is not space:
+        raise not_found("space", space.name, "this node has just left it")
+    role = space.get_role(tables.key.public)
+    if role not in WRITING_ROLES:
+        me = compute_peer_id(tables.key.public)
+        raise Problem(
+            "not-a-writer",
+            f"expected this account to be a writer or editor of {space.name}, but "
+            + (f"the roster lists it as {role}" if role else "no roster here names it"),
+            remedy=f"ask the keeper to run: econode space allow {space.title} {me}",
+            status=409,
+        )
+    return logs.open_own_log(tables, space, now_ms)
+
+
+def _keep_own(tables: Tables, space: HeldSpace, rows: Iterable[int]) -> list[int]:
+    """Those of these notes that this account may replace or forget."""
+    me, chosen = tables.key.public, list(rows)
+    if not chosen or space.get_role(me) == "editor":
+        return chosen
+    select = f"SELECT row FROM {fold.NOTES} WHERE row {IN_LIST} AND author = ?"
+    return tables.column(select, json.dumps(chosen), me)
+
+
+def _check_own(tables: Tables, space: HeldSpace, rows: list[int], verb: str) -> None:
+    if set(rows) != set(_keep_own(tables, space, rows)):
+        raise Problem(
+            "not-an-editor",
+            f"only an editor of {space.name} may {verb} what another account wrote",
+            remedy="ask an editor, or mute the author: econode space mute",
+            status=409,
+        )
+
+
+def _check_room(tables: Tables, space: HeldSpace) -> None:
+    assert space.roster is not None
+    notes, size = fold.count_used(tables, space, tables.key.public)
+    if notes > space.roster.notes_max or size > space.roster.bytes_max:
+        raise Problem(
+            "quota-reached",
+            f"an account may keep {space.roster.notes_max} notes and {space.roster.bytes_max} bytes"
+            f" in {space.name}; this write would make it {notes} and {size}",
+            remedy="forget notes, or have the keeper raise the quota: econode space set",
+            status=409,
+        )
+    if tables.is_full():
+        raise Problem(
+            "memory-full",
+            f"the spaces here may take {tables.bytes_max} bytes, and take {tables.count_bytes()}",
+            remedy="forget notes, leave a space, or raise [storage] memory_bytes_max",
+            status=409,
+        )

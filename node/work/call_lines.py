@@ -1,0 +1,125 @@
+"""Sends calls to the programs that are lent to the node, on connections that stay open. One HTTP
+request for each call would cost more than all else in it. See `econode.call_line`."""
+
+import select
+from base64 import b64encode
+from urllib.parse import unquote, urlsplit
+
+import trio
+
+from econode.call_line import LENGTH_BYTES, PATH, PROTOCOL, make_frame
+from econode.calling import RunFailed, fail_in_output
+from node.text.causes import name_cause
+from node.work.context import Emit
+from node.work.services import read_reply
+
+_HEAD_BYTES_MAX = 16_384
+_FAILURE_BYTES_MAX = 65_536
+
+
+class _Line:
+    """Methods raise trio.BrokenResourceError."""
+
+    def __init__(self, stream: trio.SocketStream) -> None:
+        self.stream, self._unread = stream, bytearray()
+
+    async def upgrade(self, credentials: str) -> bool:
+        """False if the program has no lines."""
+        headers = f"Host: 127.0.0.1\r\nConnection: Upgrade\r\nUpgrade: {PROTOCOL}\r\n"
+        headers += f"Authorization: Basic {b64encode(credentials.encode()).decode()}\r\n"
+        await self.stream.send_all(f"GET {PATH} HTTP/1.1\r\n{headers}\r\n".encode())
+        while b"\r\n\r\n" not in self._unread and len(self._unread) < _HEAD_BYTES_MAX:
+            await self._receive()
+        status = self._unread.split()[1:2]
+        self._unread.clear()
+        return status == [b"101"]
+
+    def is_idle(self) -> bool:
+        """False once the program has closed it, or has written out of turn."""
+        poll = select.poll()
+        poll.register(self.stream.socket, select.POLLIN)
+        return not self._unread and not poll.poll(0)
+
+    async def call(self, data: bytes, bytes_max: int, emit: Emit) -> bytes | RunFailed:
+        """Raises RunFailed or ValueError if the line cannot be used again."""
+        await self.stream.send_all(make_frame(data))
+        output = bytearray()
+        while True:
+            size = int.from_bytes(await self._read(LENGTH_BYTES))
+            if size > bytes_max + _FAILURE_BYTES_MAX:
+                raise fail_in_output(None, bytes_max)
+            reply = await self._read(size)
+            if reply[:1] != b"p":
+                rest = read_reply(reply, bytes_max)
+                return b"".join((output, rest)) if isinstance(rest, bytes) else rest
+            output += reply[1:]
+            if len(output) > bytes_max:
+                raise fail_in_output(None, bytes_max)
+            await emit(reply[1:])
+
+    async def _read(self, size: int) -> bytes:
+        while len(self._unread) < size:
+            await self._receive()
+        data = bytes(memoryview(self._unread)[:size])
+        del self._unread[:size]
+        return data
+
+    async def _receive(self) -> None:
+        if not (more := await self.stream.receive_some()):
+            raise trio.BrokenResourceError
+        self._unread += more
+
+
+class CallLines:
+    """The lines to the program at `url`: at most one for each call that it runs at a time."""
+
+    def __init__(self, url: str) -> None:
+        self.url = url
+        self._idle: list[_Line] = []
+        self._has_lines, self._is_closed = True, False
+
+    async def call(self, data: bytes, bytes_max: int, emit: Emit) -> bytes | None:
+        """The result, or None if the program takes only HTTP requests. Raises RunFailed."""
+        line = self._take_idle() or await self._open()
+        if line is None:
+            return None
+        outcome = None
+        try:
+            outcome = await line.call(data, bytes_max, emit)
+        except (trio.BrokenResourceError, ValueError):
+            raise RunFailed("crashed", "the program ended in the middle of the call") from None
+        finally:
+            if outcome is None or self._is_closed:
+                line.stream.socket.close()
+            else:
+                self._idle.append(line)
+        if isinstance(outcome, RunFailed):
+            raise outcome
+        return outcome
+
+    def close(self) -> None:
+        """Calls under way go on."""
+        self._is_closed = True
+        while self._idle:
+            self._idle.pop().stream.socket.close()
+
+    def _take_idle(self) -> _Line | None:
+        while self._idle:
+            if (line := self._idle.pop()).is_idle():
+                return line
+            line.stream.socket.close()
+        return None
+
+    async def _open(self) -> _Line | None:
+        if not self._has_lines:
+            return None
+        url, line, is_open = urlsplit(self.url), None, False
+        try:
+            line = _Line(await trio.open_tcp_stream(url.hostname or "", url.port or 80))
+            self._has_lines = is_open = await line.upgrade(unquote(url.netloc.rpartition("@")[0]))
+        except (OSError, trio.BrokenResourceError) as error:
+            raise RunFailed("unreachable", name_cause(error), True) from None
+        finally:
+            if line is not None and not is_open:
+                line.stream.socket.close()
+        return line if is_open else None

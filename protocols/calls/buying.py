@@ -1,0 +1,84 @@
+"""The buyer's account of one tab: which calls it may make, and the sums that it prepays and
+signs."""
+
+from identity.errors import InvalidSchema
+from identity.keys import PrivateKey
+from protocols.calls.messages import Bill
+from protocols.calls.metering import ByteMeter
+from protocols.calls.rates import MICRO, Rates, round_up
+from protocols.calls.tabs import UNSPENT_MAX, Cover, Terms
+
+SPARE_MIN = 20
+"""The credits that a new seller is prepaid beyond the first call's highest price."""
+
+
+class Tab:
+    """The calls under way and the signed total. `cover`, in credits, always suffices for both."""
+
+    def __init__(self, terms: Terms, key: PrivateKey, cover: int = 0) -> None:
+        self.terms, self._key, self.cover = terms, key, cover
+        self.calls = self.amount = 0
+        self.signed = b""
+        """The statement of `calls` and `amount`; empty before `begin` or `adopt`."""
+        self.has_answered = False
+        """Whether the seller has sent any output. Only then does it get cover for several calls."""
+        self._reserved: dict[int, int] = {}
+        self._reserved_sum = self._next = 0
+
+    @property
+    def unspent(self) -> int:
+        """In whole credits."""
+        return self.cover - round_up(self.amount)
+
+    def adopt(self, statement: bytes) -> None:
+        """Take one of the buyer's earlier totals, unless it is lower. Raises InvalidBytes."""
+        total = self.terms.read(statement)
+        if (total.amount, total.calls) >= (self.amount, self.calls):
+            self.calls, self.amount, self.signed = total.calls, total.amount, statement
+
+    def begin(self) -> bytes:
+        """The total for a new session. A buyer that has lost it signs the lowest possible."""
+        self.amount = max(self.amount, Cover(self.terms.tab, self.cover).total_min)
+        self.signed = self.terms.sign(self._key, self.calls, self.amount)
+        return self.signed
+
+    def covers(self, most: int) -> bool:
+        """Whether the cover suffices for one more call that may cost `most`."""
+        return self.amount + self._reserved_sum + most <= self.cover * MICRO
+
+    def plan_prepayment(self, most: int) -> tuple[int, int]:
+        """The credits that a call which may cost `most` lacks, and those that are best prepaid now.
+        The spare cover grows with the total, so that many calls need few operations."""
+        lacking = max(0, round_up(self.amount + most) - self.cover) if self.cover or most else 1
+        busy = round_up(self._reserved_sum) if self.has_answered else 0
+        spare = min(max(SPARE_MIN, self.amount // MICRO), UNSPENT_MAX) if most else 0
+        target = min(round_up(most) + 2 * busy + spare, UNSPENT_MAX)
+        missing, is_low = target - self.unspent, self.unspent < round_up(most) + busy + spare // 4
+        if lacking or (is_low and 4 * missing >= target):
+            return lacking, max(lacking, missing)
+        return 0, 0
+
+    def open(self, most: int) -> int:
+        """Reserve for a call that `covers` has allowed, and return its number."""
+        self._next += 1
+        self._reserved[self._next] = most
+        self._reserved_sum += most
+        return self._next
+
+    def drop(self, call: int) -> None:
+        """End a call without paying."""
+        self._reserved_sum -= self._reserved.pop(call, 0)
+
+    def pay(self, bill: Bill, rates: Rates, meter: ByteMeter) -> int:
+        """Add a bill to the signed total, and return its price. Raises InvalidBytes for a bill that
+        no honest seller sends, and signs nothing."""
+        units = (bill.inputs, bill.outputs)
+        if meter.limit(*units) != units:
+            raise InvalidSchema(f"it billed {units}, and the bytes allow {meter.limit(*units)}")
+        price = rates.compute_price(*units)
+        if price > self._reserved.get(bill.call, -1):
+            raise InvalidSchema("it billed a call that is not under way")
+        self.drop(bill.call)
+        self.calls, self.amount = self.calls + 1, self.amount + price
+        self.signed = self.terms.sign(self._key, self.calls, self.amount)
+        return price

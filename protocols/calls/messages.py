@@ -1,0 +1,143 @@
+"""The messages of calls. They travel in order on a stream of their own, apart from consensus."""
+
+from typing import Annotated, Literal, get_args
+
+import msgspec
+
+from identity import cbor, schema
+from identity.errors import InvalidSchema
+from identity.schema import U63, Digest
+from protocols.calls.rates import Rates
+from protocols.calls.tabs import STATEMENT_BYTES_MAX
+
+FEATURE = "calls"
+"""The last part of the stream's protocol id. A peer of an earlier release declines it."""
+PIECE_BYTES_MAX = 128 << 10
+MESSAGE_BYTES_MAX = PIECE_BYTES_MAX + 8_192
+WINDOW_MAX = 512
+DETAIL_CHARS_MAX = 1_024
+
+_Piece = Annotated[bytes, msgspec.Meta(max_length=PIECE_BYTES_MAX)]
+_Signed = Annotated[bytes, msgspec.Meta(max_length=STATEMENT_BYTES_MAX)]
+_Detail = Annotated[str, msgspec.Meta(max_length=DETAIL_CHARS_MAX)]
+Ending = Literal["unknown", "lost"]
+"""Why a seller has no session. unknown: its log shows another cover, so one side is behind.
+lost: the buyer may begin again."""
+Failure = Literal["rejected", "failed", "cancelled", "repriced"]
+"""Why a call has no result. rejected: the input is at fault. repriced: the seller has other rates
+or a smaller window, and has just sent them."""
+
+
+class Ask(msgspec.Struct, frozen=True, tag="call-ask"):
+    """Asks a seller for its present rates for a capability or a model."""
+
+    capability: Digest
+
+
+class Quote(msgspec.Struct, frozen=True, tag="call-quote"):
+    """The seller's rates, and how many calls one buyer may have under way or unpaid. Without
+    `rates` it passes, for the reason in `detail`."""
+
+    capability: Digest
+    rates: Rates | None
+    window: Annotated[int, msgspec.Meta(ge=1, le=WINDOW_MAX)] = 1
+    detail: _Detail = ""
+
+
+class Begin(msgspec.Struct, frozen=True, tag="call-begin"):
+    """Begins a session, in the place of any earlier one. `total` is the buyer's latest."""
+
+    session: U63
+    total: _Signed
+
+
+class Ping(msgspec.Struct, frozen=True, tag="call-ping"):
+    """The buyer still waits for its calls."""
+
+    session: U63
+
+
+class Ready(msgspec.Struct, frozen=True, tag="call-ready"):
+    """The seller's answer to `Begin` and `Ping`: it has the session. After `Begin`, `total` is the
+    highest that it has."""
+
+    session: U63
+    total: _Signed | None = None
+
+
+class Gone(msgspec.Struct, frozen=True, tag="call-gone"):
+    """The seller has no such session. Its calls have ended, and are not billed."""
+
+    session: U63
+    reason: Ending
+    detail: _Detail = ""
+
+
+class Call(msgspec.Struct, frozen=True, tag="call-input"):
+    """A piece of a call's input. The call starts with the last piece, on the first one's terms."""
+
+    session: U63
+    call: U63
+    capability: Digest
+    rates: Rates
+    data: _Piece
+    more: bool
+
+
+class Cancel(msgspec.Struct, frozen=True, tag="call-cancel"):
+    """The buyer wants no more of this call. The seller still ends it."""
+
+    session: U63
+    call: U63
+
+
+class Output(msgspec.Struct, frozen=True, tag="call-output"):
+    """A piece of a call's output."""
+
+    session: U63
+    call: U63
+    data: _Piece
+
+
+class Bill(msgspec.Struct, frozen=True, tag="call-bill"):
+    """Ends a call with the units that it is billed for."""
+
+    session: U63
+    call: U63
+    inputs: U63
+    outputs: U63
+
+
+class Fail(msgspec.Struct, frozen=True, tag="call-fail"):
+    """Ends a call without a bill. `code` is that of a rejected input, such as `KeyError`."""
+
+    session: U63
+    call: U63
+    failure: Failure
+    detail: _Detail = ""
+    code: Annotated[str, msgspec.Meta(max_length=64)] = ""
+
+
+class Pay(msgspec.Struct, frozen=True, tag="call-pay"):
+    """The buyer's signed total, after a bill."""
+
+    session: U63
+    total: _Signed
+
+
+ToSeller = Ask | Begin | Ping | Call | Cancel | Pay
+ToBuyer = Quote | Ready | Gone | Output | Bill | Fail
+CallMessage = ToSeller | ToBuyer
+_KINDS: dict[object, type[CallMessage]] = {
+    kind.__struct_config__.tag: kind for kind in get_args(CallMessage)
+}
+
+
+def decode_call_message(frame: bytes) -> CallMessage:
+    """Raises InvalidBytes."""
+    value = cbor.decode_hop(frame, size_max=MESSAGE_BYTES_MAX)
+    tag = value.get("type") if isinstance(value, dict) else None
+    if not isinstance(tag, str) or tag not in _KINDS:
+        raise InvalidSchema("a message about calls of no known type")
+    message: CallMessage = schema.convert(value, _KINDS[tag])
+    return message

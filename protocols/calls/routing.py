@@ -1,0 +1,86 @@
+"""Chooses the seller of each call, by price, measured time to the first byte, and failures."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from protocols.calls.rates import Rates
+
+FIRST_BYTE_US_FLOOR = 50_000
+"""Added to each measured time: nobody pays double to save a few milliseconds."""
+SPREAD_FACTOR = 3
+"""A call goes to a seller that ranks up to so many times worse, rather than wait for the best."""
+MEMORY_MS = 60_000
+"""How long a measured time, and a failure after its pause, count against a seller."""
+PAUSE_MS, PAUSE_MS_MAX, CHEAT_PAUSE_MS = 1_000, 600_000, 86_400_000
+
+
+@dataclass(slots=True)
+class Record:
+    """A buyer's experience with one seller of one capability or model."""
+
+    seller: bytes
+    rates: Rates | None = None
+    """Its latest quote; None if it passed or has not answered."""
+    window: int = 1
+    under_way: int = 0
+    first_byte_us: int | None = None
+    """A moving average."""
+    measured_ms: int = 0
+    failures: int = 0
+    """Recent ones: each success halves the count."""
+    paused_until_ms: int = 0
+    note: str = ""
+    """Why it passed or failed last."""
+
+    def note_first_byte(self, waited_us: int, now_ms: int) -> None:
+        before = self.first_byte_us if now_ms < self.measured_ms + MEMORY_MS else None
+        self.measured_ms = now_ms
+        self.first_byte_us = waited_us if before is None else (3 * before + waited_us) // 4
+
+    def note_success(self) -> None:
+        self.failures //= 2
+
+    def note_failure(self, why: str, now_ms: int, *, has_cheated: bool = False) -> None:
+        """Calls that fail together count once."""
+        if now_ms >= self.paused_until_ms:
+            self.failures += 1
+        pause_ms = min(PAUSE_MS << min(max(self.failures - 1, 0), 16), PAUSE_MS_MAX)
+        until_ms = now_ms + (CHEAT_PAUSE_MS if has_cheated else pause_ms)
+        if until_ms >= self.paused_until_ms:
+            self.paused_until_ms, self.note = until_ms, why
+
+    def is_barred(self, now_ms: int) -> bool:
+        """Whether it has cheated lately. Other failures only put a seller last."""
+        return self.paused_until_ms > now_ms + PAUSE_MS_MAX
+
+
+def choose(
+    priced: Sequence[tuple[Record, int]], now_ms: int, familiar: bytes | None = None
+) -> Record | None:
+    """The seller for a call, given its price at each. None: wait until a call has ended.
+
+    `familiar` is the seller of the conversation so far, which has its prompt cached. Paused sellers
+    are tried only if all are paused. A seller without a recent measurement counts as the fastest,
+    so that one slow answer does not rule it out for good.
+    """
+    if not priced:
+        return None
+    able = [each for each in priced if each[0].paused_until_ms <= now_ms] or priced
+    cheapest = min(price for _, price in able)
+    for record, price in able:
+        if record.seller == familiar and price <= SPREAD_FACTOR * cheapest:
+            return record if record.under_way < record.window else None
+    fastest = min((x.first_byte_us for x, _ in able if x.first_byte_us is not None), default=0)
+
+    def rank(record: Record, price: int) -> int:
+        is_known = record.under_way or now_ms < record.measured_ms + MEMORY_MS
+        waited = FIRST_BYTE_US_FLOOR + ((is_known and record.first_byte_us) or fastest)
+        failures = record.failures if now_ms < record.paused_until_ms + MEMORY_MS else 0
+        return (price + 1) * waited * max(1, failures)
+
+    ranks = [(rank(record, price), record) for record, price in able]
+    limit = SPREAD_FACTOR * min(each for each, _ in ranks)
+    free = [(each, x) for each, x in ranks if each <= limit and x.under_way < x.window]
+    # A window is twice what a seller runs at once, so a call beyond its half would queue there.
+    best = min(free, key=lambda x: (2 * x[1].under_way >= x[1].window, x[0]), default=None)
+    return None if best is None else best[1]

@@ -1,0 +1,108 @@
+"""The seller's accounts: which calls it takes, what it bills, and which totals it accepts."""
+
+from collections import deque
+from dataclasses import dataclass
+
+from identity.errors import InvalidSchema
+from protocols.bounded import put_newest
+from protocols.calls.messages import WINDOW_MAX
+from protocols.calls.rates import MICRO
+from protocols.calls.tabs import Terms
+
+WINDOW_MIN = 4
+DEBTORS_MAX = 4_096
+EARNED_BACK = 4
+"""A loss is forgotten once the buyer has paid so many times as much."""
+PAUSE_MS, PAUSE_MS_MAX = 5_000, 86_400_000
+
+
+def choose_window(jobs: int) -> int:
+    """The calls that one buyer may have under way or unpaid: the next waits while one runs."""
+    return min(max(WINDOW_MIN, 2 * jobs), WINDOW_MAX)
+
+
+class Till:
+    """The seller's account of one tab. `calls` and `amount` are the highest total that the buyer
+    has signed, and `signed` is its statement."""
+
+    def __init__(self, terms: Terms) -> None:
+        self.terms, self.calls, self.amount, self.signed = terms, 0, 0, b""
+        self._running: dict[int, int] = {}
+        self._unpaid: deque[tuple[int, bytes]] = deque()
+        """For each unpaid bill, the total that is due with it, and its capability."""
+
+    def count_unpaid(self, capability: bytes) -> int:
+        return sum(each == capability for _, each in self._unpaid)
+
+    @property
+    def billed(self) -> int:
+        return max(self.amount, self._unpaid[-1][0] if self._unpaid else 0)
+
+    def take(self, statement: bytes) -> None:
+        """Keep a signed total unless it is lower than an earlier one. Raises InvalidBytes."""
+        total = self.terms.read(statement)
+        if (total.amount, total.calls) >= (self.amount, self.calls):
+            paid = min(total.calls - self.calls, len(self._unpaid))
+            if paid > 0 and total.amount < self._unpaid[paid - 1][0]:
+                raise InvalidSchema("a total that is lower than its calls' bills")
+            for _ in range(paid):
+                self._unpaid.popleft()
+            self.calls, self.amount, self.signed = total.calls, total.amount, statement
+
+    def admit(self, call: int, most: int, cover: int) -> bool:
+        """Take a call that may cost `most`, if `cover` credits suffice for it and all others."""
+        if self.billed + sum(self._running.values()) + most > cover * MICRO:
+            return False
+        self._running[call] = most
+        return True
+
+    def drop(self, call: int) -> None:
+        """End a call without a bill."""
+        self._running.pop(call, None)
+
+    def bill(self, call: int, capability: bytes, price: int) -> None:
+        del self._running[call]
+        self._unpaid.append((self.billed + price, capability))
+
+    def write_off(self, begun: int) -> int:
+        """Forget the calls of a session that has ended, and return the loss: the unpaid bills, and
+        `begun` for the output of calls without a bill."""
+        lost = self.billed - self.amount + begun
+        self._running.clear()
+        self._unpaid.clear()
+        return lost
+
+
+@dataclass(slots=True)
+class _Debt:
+    left: int = 0
+    losses: int = 0
+    until_ms: int = 0
+
+
+class Debtors:
+    """Buyers whose sessions ended with unpaid work. The first loss is forgiven, since honest
+    buyers crash. Each further one, before the last is earned back, means a longer pause."""
+
+    def __init__(self) -> None:
+        self._debts: dict[bytes, _Debt] = {}
+
+    def note_loss(self, buyer: bytes, amount: int, now_ms: int) -> None:
+        if not amount:
+            return
+        debt = self._debts.get(buyer) or _Debt()
+        if debt.losses:
+            debt.until_ms = now_ms + min(PAUSE_MS << 2 * min(debt.losses - 1, 16), PAUSE_MS_MAX)
+        debt.left, debt.losses = debt.left + EARNED_BACK * amount, debt.losses + 1
+        put_newest(self._debts, buyer, debt, DEBTORS_MAX)
+
+    def note_payment(self, buyer: bytes, amount: int) -> None:
+        if (debt := self._debts.get(buyer)) is not None:
+            debt.left -= amount
+            if debt.left <= 0:
+                del self._debts[buyer]
+
+    def get_pause_ms(self, buyer: bytes, now_ms: int) -> int:
+        """How much longer this buyer is not served."""
+        debt = self._debts.get(buyer)
+        return 0 if debt is None else max(0, debt.until_ms - now_ms)

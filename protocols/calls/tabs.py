@@ -1,0 +1,83 @@
+"""A tab joins a buyer and a seller. Its cover is the sum that the buyer has prepaid through the
+committee. Its total is the sum that calls have used, and the buyer signs it."""
+
+from dataclasses import dataclass
+from typing import ClassVar, NamedTuple
+
+import msgspec
+
+from identity import envelope, schema
+from identity.errors import InvalidSchema, InvalidSignature
+from identity.keys import PrivateKey
+from identity.schema import U63, Key
+from protocols.calls.rates import MICRO
+from protocols.economy.cells.rules import SERIES_UNIT, count_prepaid
+from protocols.economy.cells.store import Cells
+
+PURPOSE = b"econode/calls/v1"
+"""The purpose of each `prepay` for calls."""
+UNSPENT_MAX = 1_000
+"""The whole credits of cover that may be unspent. A buyer prepays no more, and a seller honours no
+more at the beginning of a session."""
+STATEMENT_BYTES_MAX = 510
+
+
+class Total(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The signer's `calls` at `seller` have used `amount` millionths of a credit of the cover.
+    `tab` is the series of its prepayments."""
+
+    KIND: ClassVar[str] = "call_total"
+
+    seller: Key
+    tab: U63
+    calls: U63
+    amount: U63
+
+
+class Cover(NamedTuple):
+    """A tab's number, and the credits that were prepaid under it. Both are 0 without a tab."""
+
+    tab: int
+    credits: int
+
+    @property
+    def total_min(self) -> int:
+        """The lowest total that an honest buyer can have reached."""
+        return max(0, self.credits - UNSPENT_MAX - 1) * MICRO
+
+
+def read_cover(cells: Cells, buyer: bytes, seller: bytes) -> Cover:
+    return Cover(*divmod(count_prepaid(cells, buyer, seller, PURPOSE), SERIES_UNIT))
+
+
+@dataclass(frozen=True, slots=True)
+class Terms:
+    """Names one tab. Its totals hold for no other."""
+
+    network: bytes
+    committee: bytes
+    buyer: bytes
+    seller: bytes
+    tab: int
+
+    def sign(self, key: PrivateKey, calls: int, amount: int) -> bytes:
+        """The statement of a total. Its epoch is 0, since a tab outlasts epochs."""
+        context = envelope.Context(self.network, self.committee, 0, Total.KIND)
+        total = Total(self.seller, self.tab, calls, amount)
+        return envelope.sign(key, context, schema.encode(total)).data
+
+    def read(self, statement: bytes) -> Total:
+        """Raises InvalidBytes."""
+        signer, total = read_total(statement, self.network, self.committee)
+        if (signer, total.seller, total.tab) != (self.buyer, self.seller, self.tab):
+            raise InvalidSchema("a total of another buyer, seller or tab")
+        return total
+
+
+def read_total(data: bytes, network: bytes, committee: bytes) -> tuple[bytes, Total]:
+    """The signer and the content of a statement. Raises InvalidBytes."""
+    statement = envelope.parse(data, size_max=STATEMENT_BYTES_MAX)
+    if (statement.kind, statement.committee, statement.epoch) != (Total.KIND, committee, 0):
+        raise InvalidSignature(f"expected a {Total.KIND} of this committee, with epoch 0")
+    statement.check(network)
+    return statement.signer, schema.decode(statement.payload, Total, size_max=STATEMENT_BYTES_MAX)

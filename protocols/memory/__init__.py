@@ -1,0 +1,1 @@
+"""Shared memory: the notes, rosters, logs and messages of spaces."""

@@ -1,0 +1,174 @@
+"""Shared documents: counters, sets, maps and texts, as a function of a set of operations.
+
+The result depends on the live operations alone, not on their order, and none waits for another. So
+members agree even if some of them never saw the operations of an account that was closed.
+"""
+
+import hashlib
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import Annotated, Any, Literal
+
+import msgspec
+
+from identity import schema
+from identity.errors import InvalidSchema
+from identity.schema import Digest
+from protocols.memory.documents_text import Splice, Spliced, Text
+from protocols.memory.notes import OPERATION_BYTES_MAX, Label
+
+AMOUNT_MAX = (1 << 53) - 1
+NESTING_MAX = 32
+Collection = Literal["set", "map"]
+PRESENT = "true"
+"""The value of each member of a set, which is a map with JSON texts as keys."""
+
+
+class _Part(msgspec.Struct, frozen=True, forbid_unknown_fields=True, array_like=True):
+    pass
+
+
+class Count(_Part, frozen=True, tag="count"):
+    """Adds to a counter."""
+
+    field: Label
+    amount: Annotated[int, msgspec.Meta(ge=-AMOUNT_MAX, le=AMOUNT_MAX)]
+
+
+class Entry(_Part, frozen=True):
+    """A key's new JSON value, or None, in place of those that the operations `replaces` gave it."""
+
+    key: str
+    value: str | None
+    replaces: tuple[Digest, ...]
+
+
+class Put(_Part, frozen=True, tag="put"):
+    """Changes keys of a map, or members of a set."""
+
+    field: Label
+    kind: Collection
+    entries: tuple[Entry, ...]
+
+
+Operation = Count | Put | Splice
+
+
+@dataclass(frozen=True, slots=True)
+class Signed:
+    """An operation, with the id and the author that its space's log gives it."""
+
+    id: bytes
+    author: bytes
+    operation: Operation
+
+
+def decode_operation(data: bytes) -> Operation:
+    """Raises InvalidBytes."""
+    found: Operation = schema.decode(data, Operation, size_max=OPERATION_BYTES_MAX)  # type: ignore[arg-type]
+    if isinstance(found, Put):
+        for entry in found.entries:
+            if found.kind == "set" and write_json(_read_json(entry.key)) != entry.key:
+                raise InvalidSchema("expected a set's member as compact JSON with sorted keys")
+            if entry.value is not None:
+                _read_json(entry.value)
+    return found
+
+
+def count_parts(operation: Operation) -> int:
+    """The keys, ids and stretches of an operation, each of which takes memory in a document."""
+    if isinstance(operation, Put):
+        return sum(1 + len(entry.replaces) for entry in operation.entries)
+    return len(operation.deleted) if isinstance(operation, Splice) else 0
+
+
+def write_json(value: Any) -> str:
+    """One spelling for each JSON value."""
+    return msgspec.json.encode(value, order="sorted").decode()
+
+
+def _read_json(text: str) -> Any:
+    try:
+        value = msgspec.json.decode(text)
+    except (msgspec.DecodeError, RecursionError) as error:
+        raise InvalidSchema(f"expected a JSON value: {error}") from None
+    level = [value]
+    for _ in range(NESTING_MAX + 1):
+        level = [
+            inner
+            for outer in level
+            if isinstance(outer, list | dict)
+            for inner in (outer.values() if isinstance(outer, dict) else outer)
+        ]
+        if not level:
+            return value
+    raise InvalidSchema(f"expected a JSON value of at most {NESTING_MAX} levels, got more")
+
+
+class Document:
+    """The content that a set of operations amounts to. Each kind has its own names of fields."""
+
+    def __init__(self, operations: Iterable[Signed] = ()) -> None:
+        self.counters: dict[str, int] = {}
+        self.collections: dict[tuple[Collection, str], dict[str, dict[bytes, str]]] = {}
+        """For each key, its concurrent values by the ids of their operations."""
+        self.texts: dict[str, Text] = {}
+        self.authors: set[bytes] = set()
+        self.operations = 0
+        self._replaced: set[tuple[Collection, str, str, bytes]] = set()
+        self._ids = defaultdict[int, set[bytes]](set)
+        """By their first byte, so that a new version hashes few of them."""
+        self._digests: dict[int, bytes] = {}
+        self.add(operations)
+
+    @property
+    def version(self) -> bytes:
+        """Equal on two members exactly if they hold the same operations."""
+        for first in self._ids.keys() - self._digests.keys():
+            self._digests[first] = hashlib.sha256(b"".join(sorted(self._ids[first]))).digest()
+        return hashlib.sha256(b"".join(self._digests[x] for x in sorted(self._ids))).digest()
+
+    def add(self, operations: Iterable[Signed]) -> None:
+        """Take in more operations, in any order. Known ones are skipped. None can be taken out."""
+        splices = defaultdict[str, list[Spliced]](list)
+        for each in operations:
+            if each.id in (ids := self._ids[each.id[0]]):
+                continue
+            ids.add(each.id)
+            self._digests.pop(each.id[0], None)
+            self.authors.add(each.author)
+            self.operations += 1
+            match each.operation:
+                case Count(field, amount):
+                    self.counters[field] = self.counters.get(field, 0) + amount
+                case Put() as put:
+                    self._put(each.id, put)
+                case Splice() as splice:
+                    splices[splice.field].append((each.id, each.author, splice))
+        for field, some in splices.items():
+            self.texts[field] = self.get_text(field)
+            self.texts[field].add(some)
+
+    def _put(self, id_: bytes, put: Put) -> None:
+        keys = self.collections.setdefault((put.kind, put.field), {})
+        for entry in put.entries:
+            values = keys.pop(entry.key, {})
+            for former in entry.replaces:
+                self._replaced.add((put.kind, put.field, entry.key, former))
+                values.pop(former, None)
+            is_replaced = (put.kind, put.field, entry.key, id_) in self._replaced
+            if entry.value is not None and not is_replaced:
+                values[id_] = entry.value
+            if values:
+                keys[entry.key] = values
+
+    def make_put(self, kind: Collection, field: str, values: Mapping[str, str | None]) -> Put:
+        """The operation that replaces all that these keys hold here. None deletes a key; a value
+        that was written concurrently survives that."""
+        keys = self.collections.get((kind, field), {})
+        entries = (Entry(key, value, tuple(keys.get(key, ()))) for key, value in values.items())
+        return Put(field, kind, tuple(entries))
+
+    def get_text(self, field: str) -> Text:
+        return self.texts.get(field) or Text(field)

@@ -1,0 +1,266 @@
+"""The text of a shared document, as a tree of insertions.
+
+Each insertion hangs before or after one character of an earlier one, as in Weidner and Kleppmann's
+Fugue. Only concurrent insertions share a place, so their ids can order them, and no writer states a
+clock that it could inflate. Positions count Unicode code points.
+"""
+
+from bisect import bisect_right
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from operator import attrgetter
+from typing import Annotated
+
+import msgspec
+
+from identity.schema import Digest
+from protocols.memory.notes import OPERATION_BYTES_MAX, Label
+
+ANCHORS_MAX = 4
+_BLOCK_PIECES = 256
+_STEPS_A_SPLICE = 8
+"""Steps down the tree that take about as long as placing a splice anew."""
+
+_Offset = Annotated[int, msgspec.Meta(ge=0, le=OPERATION_BYTES_MAX)]
+
+
+class _Part(msgspec.Struct, frozen=True, forbid_unknown_fields=True, array_like=True):
+    pass
+
+
+class Anchor(_Part, frozen=True):
+    """The place before or after one character of the insertion `id`."""
+
+    id: Digest
+    offset: _Offset
+    is_after: bool
+
+
+class Stretch(_Part, frozen=True):
+    """The characters of the insertion `id` from `start` up to `end`."""
+
+    id: Digest
+    start: _Offset
+    end: _Offset
+
+
+class Splice(_Part, frozen=True, tag="splice"):
+    """Deletes characters, and inserts `text` at the first of `anchors` that exists, else at the
+    start. The later anchors are in other authors' text, in case the first is withdrawn."""
+
+    field: Label
+    deleted: tuple[Stretch, ...]
+    anchors: Annotated[tuple[Anchor, ...], msgspec.Meta(max_length=ANCHORS_MAX)]
+    text: str
+
+
+Spliced = tuple[bytes, bytes, Splice]
+"""A splice, after its id and its author."""
+
+
+@dataclass(slots=True, eq=False)
+class _Piece:
+    """Characters of one insertion that are neighbours in the text."""
+
+    id: bytes
+    start: int
+    end: int
+    is_shown: bool
+    block: "_Block"
+
+
+@dataclass(slots=True, eq=False)
+class _Block:
+    """Consecutive pieces, summed up so that a search can pass over them."""
+
+    pieces: list[_Piece]
+    authors: set[bytes]
+    size: int = 0
+    value: str | None = None
+    """The `size` characters that are shown; None since a change."""
+
+
+class Text:
+    """One text. Its pieces stay in reading order, so a new splice changes only its own place."""
+
+    def __init__(self, field: str) -> None:
+        self._field = field
+        self._clear()
+
+    def _clear(self) -> None:
+        self.size = 0
+        self._steps = 0
+        self._splices: list[Spliced] = []
+        self._texts: dict[bytes, str] = {}
+        self._authors: dict[bytes, bytes] = {}
+        self._missed: set[bytes] = set()
+        """Ids that splices name, and that were absent."""
+        self._children: dict[Anchor | None, list[tuple[bool, bytes]]] = {}
+        """The insertions at each anchor, or at none, as (is it their first anchor, id), sorted."""
+        self._pieces: dict[bytes, list[_Piece]] = {}
+        self._blocks = [_Block([], set())]
+
+    @property
+    def value(self) -> str:
+        for block in self._blocks:
+            if block.value is None:
+                shown = (x for x in block.pieces if x.is_shown)
+                block.value = "".join(self._texts[x.id][x.start : x.end] for x in shown)
+        return "".join(block.value or "" for block in self._blocks)
+
+    def add(self, splices: Sequence[Spliced]) -> None:
+        """Take in new splices. One that comes later than its dependants has the text built anew,
+        and so do many beside deep branches: in a new text no branch has to be walked."""
+        self._steps = 0
+        if any(id_ in self._missed for id_, _, _ in splices):
+            splices = [*self._splices, *splices]
+            self._clear()
+        self._splices += splices
+        for id_, author, splice in splices:
+            self._texts[id_], self._authors[id_] = splice.text, author
+        waiting = defaultdict[bytes | None, list[tuple[bool, bytes, Anchor | None]]](list)
+        for id_, _, splice in splices:
+            if splice.text:
+                anchor = next(filter(self._exists, splice.anchors), None)
+                # Text that lost its first anchor comes before the others at its spare one.
+                is_first = not splice.anchors or anchor is splice.anchors[0]
+                waiting[anchor.id if anchor else None].append((is_first, id_, anchor))
+        parents = [x for x in waiting if x is None or x in self._pieces]
+        for parent in parents:  # which grows: siblings are placed before their descendants
+            for is_first, id_, anchor in sorted(waiting.pop(parent, ())):
+                self._place(id_, anchor, is_first)
+                parents.append(id_)
+                if self._steps > _STEPS_A_SPLICE * len(self._splices):
+                    everything = self._splices
+                    self._clear()
+                    self.add(everything)
+                    return
+        self._delete(each for _, _, splice in splices for each in splice.deleted)
+
+    def _exists(self, anchor: Anchor) -> bool:
+        if anchor.id not in self._texts:
+            self._missed.add(anchor.id)
+        return anchor.offset < len(self._texts.get(anchor.id, ""))
+
+    def _place(self, id_: bytes, anchor: Anchor | None, is_first: bool) -> None:
+        siblings = self._children.setdefault(anchor, [])
+        number = bisect_right(siblings, (is_first, id_))
+        if number:
+            beside, is_after = self._find_edge(siblings[number - 1][1], is_end=True), True
+        elif siblings:
+            beside, is_after = self._find_edge(siblings[0][1], is_end=False), False
+        elif anchor:
+            following = self._cut(anchor.id, anchor.offset + anchor.is_after)
+            beside, is_after = self._pieces[anchor.id][following - anchor.is_after], anchor.is_after
+        else:
+            beside, is_after = None, False
+        siblings.insert(number, (is_first, id_))
+        block = beside.block if beside else self._blocks[0]
+        piece = _Piece(id_, 0, len(self._texts[id_]), True, block)
+        self._pieces[id_] = [piece]
+        self._resize(block, piece.end)
+        self._insert(piece, block.pieces.index(beside) + is_after if beside else 0)
+
+    def _find_edge(self, id_: bytes, is_end: bool) -> _Piece:
+        """The first or last piece of an insertion and of all that hangs on it."""
+        side = -1 if is_end else 0
+        while outer := self._children.get(
+            Anchor(id_, len(self._texts[id_]) - 1 if is_end else 0, is_end)
+        ):
+            id_ = outer[side][1]
+            self._steps += 1
+        return self._pieces[id_][side]
+
+    def _cut(self, id_: bytes, offset: int) -> int:
+        """Let a piece of the insertion begin at `offset`. Returns how many pieces precede it."""
+        pieces = self._pieces[id_]
+        number = bisect_right(pieces, offset - 1, key=attrgetter("start"))
+        if number and offset < (left := pieces[number - 1]).end:
+            right = _Piece(id_, offset, left.end, left.is_shown, left.block)
+            left.end = offset
+            pieces.insert(number, right)
+            self._insert(right, left.block.pieces.index(left) + 1)
+        return number
+
+    def _insert(self, piece: _Piece, number: int) -> None:
+        """Put a piece into its block, whose size counts it already. A full block is halved."""
+        block = piece.block
+        block.pieces.insert(number, piece)
+        block.authors.add(self._authors[piece.id])
+        if len(block.pieces) > _BLOCK_PIECES:
+            half, slot = len(block.pieces) // 2, self._blocks.index(block)
+            halves = block.pieces[:half], block.pieces[half:]
+            self._blocks[slot : slot + 1] = map(self._make_block, halves)
+
+    def _make_block(self, pieces: list[_Piece]) -> _Block:
+        size = sum(x.end - x.start for x in pieces if x.is_shown)
+        block = _Block(pieces, {self._authors[x.id] for x in pieces}, size)
+        for piece in pieces:
+            piece.block = block
+        return block
+
+    def _resize(self, block: _Block, more: int) -> None:
+        self.size += more
+        block.size += more
+        block.value = None
+
+    def _delete(self, stretches: Iterable[Stretch]) -> None:
+        reached: dict[bytes, int] = {}
+        for id_, start, end in sorted((x.id, x.start, x.end) for x in stretches):
+            first = max(start, reached.get(id_, 0))  # overlapping stretches cost nothing more
+            if id_ not in self._texts:
+                self._missed.add(id_)
+            elif id_ in self._pieces and first < end:
+                reached[id_] = end
+                for piece in self._pieces[id_][self._cut(id_, first) : self._cut(id_, end)]:
+                    if piece.is_shown:
+                        piece.is_shown = False
+                        self._resize(piece.block, piece.start - piece.end)
+
+    def make_splice(self, start: int, length: int, text: str) -> Splice:
+        """The operation that puts `text` in place of `length` characters from `start`. Raises
+        IndexError if they are not all there."""
+        if not 0 <= start <= start + length <= self.size:
+            raise IndexError(
+                f"expected positions up to {self.size}, got {start} to {start + length}"
+            )
+        deleted = tuple(Stretch(x.id, *span) for x, *span in self._list_shown(start, length))
+        return Splice(self._field, deleted, self._anchor(start) if text else (), text)
+
+    def _list_shown(self, start: int, length: int) -> Iterator[tuple[_Piece, int, int]]:
+        """The pieces of `length` characters from `start`, each with its offsets of them."""
+        for block in self._blocks:
+            if start >= block.size:
+                start -= block.size
+                continue
+            for piece in block.pieces:
+                if not length:
+                    return
+                size = piece.end - piece.start if piece.is_shown else 0
+                if (taken := min(size - start, length)) > 0:
+                    yield piece, piece.start + start, piece.start + start + taken
+                    length -= taken
+                start = max(start - size, 0)
+
+    def _anchor(self, position: int) -> tuple[Anchor, ...]:
+        """Anchors for new text at a position."""
+        if not position:
+            return tuple(Anchor(x.id, x.start, False) for x in self._blocks[0].pieces[:1])
+        piece, offset, _ = next(self._list_shown(position - 1, 1))
+        slot, number = self._blocks.index(piece.block), piece.block.pieces.index(piece)
+        after = Anchor(piece.id, offset, True)
+        if offset + 1 < piece.end:
+            first = Anchor(piece.id, offset + 1, False)
+        elif offset + 1 == len(self._texts[piece.id]) and after not in self._children:
+            first = after
+        else:
+            rest = piece.block.pieces[number + 1 :] or self._blocks[slot + 1].pieces
+            first = Anchor(rest[0].id, rest[0].start, False)
+        anchors = {self._authors[first.id]: first}
+        anchors.setdefault(self._authors[piece.id], after)
+        for block in self._blocks[slot::-1]:
+            if len(anchors) < ANCHORS_MAX and not block.authors <= anchors.keys():
+                for each in reversed(block.pieces[: number if block is piece.block else None]):
+                    anchors.setdefault(self._authors[each.id], Anchor(each.id, each.end - 1, True))
+        return tuple(anchors.values())[:ANCHORS_MAX]

@@ -1,0 +1,104 @@
+"""The signed logs of a space. They hold digests and sizes only, so that bodies can be erased.
+
+An entry is signed with the space's id in the place of the network's. It is thus no statement in any
+other space, and no evidence against its author's main log.
+"""
+
+import hashlib
+from dataclasses import dataclass
+from typing import Annotated
+
+import msgspec
+
+from identity import envelope, schema
+from identity.errors import InvalidSchema
+from identity.keys import PrivateKey
+from identity.schema import Digest
+from protocols.memory.notes import BODY_BYTES_MAX, Nonce
+from protocols.memory.roster import ALL
+
+KIND = "space_entry"
+ITEMS_MAX = 1_000
+REPLACED_MAX = 64
+ENTRY_BYTES_MAX = 256 * 1024
+FIRST = bytes(32)
+"""What the first entry of a log has as its predecessor's digest."""
+_NO_COMMITTEE = bytes(envelope.COMMITTEE_ID_BYTES)
+
+
+class _Part(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+    pass
+
+
+class Add(_Part, frozen=True, tag=0):
+    """Adds the body with this SHA-256 and size, in the place of the notes with these ids."""
+
+    digest: Digest
+    size: Annotated[int, msgspec.Meta(ge=1, le=BODY_BYTES_MAX)]
+    replaces: Annotated[tuple[Digest, ...], msgspec.Meta(max_length=REPLACED_MAX)]
+
+
+class Forget(_Part, frozen=True, tag=1):
+    """Has every member erase a body."""
+
+    id: Digest
+
+
+class Useful(_Part, frozen=True, tag=2):
+    """Exempts a note from the space's default expiry."""
+
+    id: Digest
+
+
+Item = Add | Forget | Useful
+
+
+class SpaceEntry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """One entry of the log that its signer and `nonce` name. `previous` is the SHA-256 of the
+    payload before it."""
+
+    nonce: Nonce
+    position: Annotated[int, msgspec.Meta(ge=0, le=ALL - 1)]
+    previous: Digest
+    items: Annotated[tuple[Item, ...], msgspec.Meta(min_length=1, max_length=ITEMS_MAX)]
+
+
+@dataclass(frozen=True, slots=True)
+class Signed:
+    """An entry whose signature is good. `data` is its statement."""
+
+    author: bytes
+    log: bytes
+    digest: bytes
+    entry: SpaceEntry
+    data: bytes
+
+
+def compute_log_id(space: bytes, author: bytes, nonce: bytes) -> bytes:
+    return hashlib.sha256(b"econode-space-log" + space + author + nonce).digest()[:16]
+
+
+def count_ids(item: Item) -> int:
+    """How many ids an item names. An entry has room for 4,096."""
+    return 1 + len(item.replaces) if isinstance(item, Add) else 1
+
+
+def sign_entry(key: PrivateKey, space: bytes, entry: SpaceEntry) -> Signed:
+    context = envelope.Context(space, _NO_COMMITTEE, 0, KIND)
+    return _describe(space, envelope.sign(key, context, schema.encode(entry)), entry)
+
+
+def open_entry(data: bytes, space: bytes) -> Signed:
+    """Raises InvalidBytes."""
+    statement = envelope.parse(data, size_max=ENTRY_BYTES_MAX)
+    if (statement.kind, statement.committee, statement.epoch) != (KIND, _NO_COMMITTEE, 0):
+        raise InvalidSchema(f"expected a statement of kind {KIND}, outside any committee")
+    statement.check(space)
+    entry = schema.decode(statement.payload, SpaceEntry, size_max=ENTRY_BYTES_MAX)
+    return _describe(space, statement, entry)
+
+
+def _describe(space: bytes, statement: envelope.Statement, entry: SpaceEntry) -> Signed:
+    log = compute_log_id(space, statement.signer, entry.nonce)
+    digest = hashlib.sha256(statement.payload).digest()
+    return Signed(statement.signer, log, digest, entry, statement.data)

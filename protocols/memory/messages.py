@@ -1,0 +1,142 @@
+"""The messages between the holders of a space. They travel on a stream of their own."""
+
+import struct
+from collections.abc import Iterable
+from typing import Annotated, NamedTuple, get_args
+
+import msgspec
+
+from identity import cbor, schema
+from identity.errors import InvalidSchema
+from identity.schema import U63, Digest, Key
+from protocols.memory.entries import ENTRY_BYTES_MAX
+from protocols.memory.notes import BODY_BYTES_MAX, Nonce
+from protocols.memory.roster import ACCOUNTS_MAX, ALL, ROSTER_BYTES_MAX
+
+FEATURE = "spaces"
+"""The last part of the stream's protocol id. A peer of an earlier release declines it."""
+MESSAGE_BYTES_MAX = 4 * 1024 * 1024
+BATCH_MAX = 1_000
+"""Entries or bodies in one message."""
+VALUES_MAX = 4_096
+"""CBOR items of one message. Anybody can send one, and it is decoded between two votes."""
+_HEAD = struct.Struct(">16sI32s?")
+
+_Position = Annotated[int, msgspec.Meta(ge=0, le=ALL)]
+_Batch = msgspec.Meta(max_length=BATCH_MAX)
+
+
+class LogHead(NamedTuple):
+    """How many entries of a log count, the digest of the last, and whether a fork ended it."""
+
+    log: bytes
+    length: int
+    digest: bytes
+    is_forked: bool
+
+
+class _Message(msgspec.Struct, frozen=True):
+    space: Digest
+
+
+class SpaceHave(_Message, frozen=True, tag="space-have"):
+    """The digests of the sender's roster and of its packed heads. `version` changes whenever it
+    gains anything."""
+
+    roster: Digest
+    heads: Digest
+    version: U63
+
+
+class SpaceWantRoster(_Message, frozen=True, tag="space-want-roster"):
+    """Asks for the roster with this digest."""
+
+    digest: Digest
+
+
+class SpaceRoster(_Message, frozen=True, tag="space-roster"):
+    """An encoded roster."""
+
+    data: Annotated[bytes, msgspec.Meta(max_length=ROSTER_BYTES_MAX)]
+
+
+class SpaceWantEntries(_Message, frozen=True, tag="space-want-entries"):
+    """Asks for the entries after the sender's packed heads. Those of the accounts `at_limit` are to
+    come last: the sender may have to refuse them, and would never get to what follows."""
+
+    heads: bytes
+    at_limit: Annotated[tuple[Key, ...], msgspec.Meta(max_length=ACCOUNTS_MAX)] = ()
+
+
+class SpaceEntries(_Message, frozen=True, tag="space-entries"):
+    """Signed entries, each log's in order. Two for one position prove a fork."""
+
+    entries: Annotated[
+        tuple[Annotated[bytes, msgspec.Meta(max_length=ENTRY_BYTES_MAX)], ...], _Batch
+    ]
+    has_more: bool
+
+
+class SpaceWantBodies(_Message, frozen=True, tag="space-want-bodies"):
+    """Asks for bodies by their ids."""
+
+    ids: Annotated[tuple[Digest, ...], _Batch]
+
+
+class SpaceBodies(_Message, frozen=True, tag="space-bodies"):
+    """The first of the bodies that were asked for, in order; empty where the sender has none."""
+
+    bodies: Annotated[tuple[Annotated[bytes, msgspec.Meta(max_length=BODY_BYTES_MAX)], ...], _Batch]
+
+
+class SpaceAskHeld(_Message, frozen=True, tag="space-ask-held"):
+    """Asks whether the peer holds the first `length` entries of a log, with their bodies."""
+
+    log: Nonce
+    length: _Position
+
+
+class SpaceHeld(_Message, frozen=True, tag="space-held"):
+    """The sender has the first `length` entries of a log on its disk, with their bodies."""
+
+    log: Nonce
+    length: _Position
+
+
+SpaceMessage = (
+    SpaceHave
+    | SpaceWantRoster
+    | SpaceRoster
+    | SpaceWantEntries
+    | SpaceEntries
+    | SpaceWantBodies
+    | SpaceBodies
+    | SpaceAskHeld
+    | SpaceHeld
+)
+_KINDS: dict[object, type[SpaceMessage]] = {
+    kind.__struct_config__.tag: kind for kind in get_args(SpaceMessage)
+}
+
+
+def decode_space_message(frame: bytes) -> SpaceMessage:
+    """Raises InvalidBytes."""
+    if cbor.has_more_items(frame, VALUES_MAX):
+        raise InvalidSchema(f"expected a message of at most {VALUES_MAX} items, got more")
+    value = cbor.decode_hop(frame, size_max=MESSAGE_BYTES_MAX)
+    tag = value.get("type") if isinstance(value, dict) else None
+    if not isinstance(tag, str) or tag not in _KINDS:
+        raise InvalidSchema("a message about spaces of no known type")
+    message: SpaceMessage = schema.convert(value, _KINDS[tag])
+    if isinstance(message, SpaceWantEntries) and len(message.heads) % _HEAD.size:
+        raise InvalidSchema(f"expected heads of {_HEAD.size} bytes each, got {len(message.heads)}")
+    return message
+
+
+def pack_heads(heads: Iterable[LogHead]) -> bytes:
+    return b"".join(_HEAD.pack(*head) for head in sorted(heads))
+
+
+def unpack_heads(data: bytes) -> dict[bytes, LogHead]:
+    """The heads of a decoded message, by log."""
+    return {each[0]: LogHead(*each) for each in _HEAD.iter_unpack(data)}

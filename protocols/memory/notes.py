@@ -1,0 +1,106 @@
+"""The bodies that a space's logs name by digest: notes, and operations on shared documents."""
+
+import hashlib
+from typing import Annotated, Final
+
+import msgspec
+
+from identity import schema
+from identity.errors import InvalidSchema
+from identity.schema import Digest, Name
+
+TEXT_BYTES_MAX = 16 * 1024
+VALUE_BYTES_MAX = 64 * 1024
+PROOF_BYTES_MAX = 96 * 1024
+OPERATION_BYTES_MAX = 128 * 1024
+BODY_BYTES_MAX = 320 * 1024
+LABEL_CHARS_MAX = 512
+TAGS_MAX = 32
+LINKS_MAX = 64
+TIME_MS_MAX: Final = 253_402_214_400_000
+"""The last day of the year 9999."""
+
+Label = Annotated[str, msgspec.Meta(min_length=1, max_length=LABEL_CHARS_MAX)]
+Moment = Annotated[int, msgspec.Meta(ge=0, le=TIME_MS_MAX)]
+Nonce = Annotated[bytes, msgspec.Meta(min_length=16, max_length=16)]
+
+
+class _Part(msgspec.Struct, frozen=True, forbid_unknown_fields=True, array_like=True):
+    pass
+
+
+class Link(_Part, frozen=True):
+    """A typed link. `to` is a note's id in hex, or a name: the key or thread of notes."""
+
+    kind: Name
+    to: Label
+
+
+class TaskProof(_Part, frozen=True):
+    """The light proof that a task was opened, and the saved API response that proves its result."""
+
+    opened: Annotated[bytes, msgspec.Meta(max_length=PROOF_BYTES_MAX)]
+    result: Annotated[bytes, msgspec.Meta(max_length=PROOF_BYTES_MAX)]
+
+
+class Note(_Part, frozen=True, tag="note"):
+    """What an author wrote down. The salt keeps the digest from revealing an erased text.
+
+    `value` is JSON. `origin` is the id of the first version of a note that replaces others. `proof`
+    proves a task that the note cites. All times are the author's word.
+    """
+
+    salt: Nonce
+    written_ms: Moment
+    text: Annotated[str, msgspec.Meta(max_length=TEXT_BYTES_MAX)]
+    value: Annotated[str, msgspec.Meta(max_length=VALUE_BYTES_MAX)] | None = None
+    key: Label | None = None
+    thread: Label | None = None
+    speaker: Label | None = None
+    tags: Annotated[tuple[Name, ...], msgspec.Meta(max_length=TAGS_MAX)] = ()
+    valid_from_ms: Moment | None = None
+    valid_until_ms: Moment | None = None
+    expires_ms: Moment | None = None
+    links: Annotated[tuple[Link, ...], msgspec.Meta(max_length=LINKS_MAX)] = ()
+    origin: Digest | None = None
+    source: Label | None = None
+    proof: TaskProof | None = None
+
+
+class DocumentChange(_Part, frozen=True, tag="change"):
+    """One operation on a shared document. Spaces carry `data` without reading it."""
+
+    salt: Nonce
+    document: Label
+    data: Annotated[bytes, msgspec.Meta(max_length=OPERATION_BYTES_MAX)]
+
+
+Body = Note | DocumentChange
+
+
+def compute_id(log: bytes, digest: bytes) -> bytes:
+    """The id of the body with this SHA-256 in a log. No other log can list the same id."""
+    return hashlib.sha256(b"econode-note" + log + digest).digest()
+
+
+def decode_body(data: bytes) -> Body:
+    """Raises InvalidBytes."""
+    body: Body = schema.decode(data, Body, size_max=BODY_BYTES_MAX)  # type: ignore[arg-type]
+    if isinstance(body, Note):
+        check_note(body)
+    return body
+
+
+def check_note(note: Note) -> None:
+    """Raise InvalidSchema for what the types of a note's fields cannot rule out."""
+    for name, text, most in (
+        ("text", note.text, TEXT_BYTES_MAX),
+        ("value", note.value or "", VALUE_BYTES_MAX),
+    ):
+        if (size := len(text.encode())) > most:
+            raise InvalidSchema(f"expected a {name} of at most {most} bytes, got {size}")
+    if not note.text.strip() and note.value is None:
+        raise InvalidSchema("expected a text or a value, got neither")
+    start, end = note.valid_from_ms, note.valid_until_ms
+    if start is not None and end is not None and end <= start:
+        raise InvalidSchema(f"expected valid_until_ms after {start}, got {end}")

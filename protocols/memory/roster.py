@@ -1,0 +1,104 @@
+"""Who may read and write a space. A cell of the keeper holds the roster's SHA-256."""
+
+import hashlib
+from collections.abc import Iterable
+from itertools import pairwise
+from typing import Annotated, Literal
+
+import msgspec
+from msgspec.structs import replace
+
+from identity import schema
+from identity.errors import InvalidSchema
+from identity.schema import U63, Digest, Key, Positive
+from protocols.memory.notes import Moment, Nonce
+
+SPACES = "names/space/"
+"""That cell's name begins so. From version 5 on, only its owner writes a cell under `names/`."""
+MEMBERS_MAX = 256
+ACCOUNTS_MAX = 1_024
+"""Members, and former members."""
+LOGS_MAX = 256
+"""Logs of one account in one space."""
+ROSTER_BYTES_MAX = 1024 * 1024
+NOTES_DEFAULT, BYTES_DEFAULT = 100_000, 64 * 1024 * 1024
+ALL = (1 << 32) - 1
+"""A length that no log reaches."""
+
+Role = Literal["reader", "writer", "editor", "removed", "closed"]
+MEMBER_ROLES = ("reader", "writer", "editor")
+WRITING_ROLES = ("writer", "editor")
+
+
+class Cut(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """The first `length` entries of a log."""
+
+    log: Nonce
+    length: Annotated[int, msgspec.Meta(ge=0, le=ALL)]
+
+
+Cuts = Annotated[tuple[Cut, ...], msgspec.Meta(max_length=LOGS_MAX)]
+
+
+class RosterMember(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """An account's role. The entries in `written` count although it may no longer write, and those
+    in `edited` count as an editor's although it no longer is one."""
+
+    account: Key
+    role: Role
+    written: Cuts = ()
+    edited: Cuts = ()
+
+    def count_valid(self, log: bytes) -> tuple[int, int]:
+        """How many entries of one of its logs count at all, and how many as an editor's."""
+        return (
+            ALL if self.role in WRITING_ROLES else _find_length(self.written, log),
+            ALL if self.role == "editor" else _find_length(self.edited, log),
+        )
+
+
+class Roster(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """A space's accounts in ascending order, the quota of each, and after how long notes expire (0:
+    never). The salt keeps those who see the digest from guessing the members."""
+
+    space: Digest
+    salt: Nonce
+    is_public: bool
+    notes_max: Positive
+    bytes_max: U63
+    keep_ms: Moment
+    members: Annotated[tuple[RosterMember, ...], msgspec.Meta(max_length=ACCOUNTS_MAX)]
+
+
+def compute_space_id(network: bytes, keeper: bytes, name: str) -> bytes:
+    return hashlib.sha256(b"econode-space" + network + keeper + name.encode()).digest()
+
+
+def decode_roster(data: bytes) -> Roster:
+    """Raises InvalidBytes."""
+    roster = schema.decode(data, Roster, size_max=ROSTER_BYTES_MAX)
+    if any(a.account >= b.account for a, b in pairwise(roster.members)):
+        raise InvalidSchema("expected a roster's accounts in ascending order")
+    if (count := sum(each.role in MEMBER_ROLES for each in roster.members)) > MEMBERS_MAX:
+        raise InvalidSchema(f"expected at most {MEMBERS_MAX} members, got {count}")
+    return roster
+
+
+def set_role(roster: Roster, account: bytes, role: Role, held: Iterable[Cut]) -> Roster:
+    """The roster with the account in this role. A right that it loses remains for the `held`
+    entries of its logs, unless it is closed."""
+    members = {each.account: each for each in roster.members}
+    former, now = members.get(account, RosterMember(account, "closed")), tuple(held)
+    written = now if former.role in WRITING_ROLES else former.written
+    edited = now if former.role == "editor" else former.edited
+    members[account] = RosterMember(
+        account,
+        role,
+        () if role in (*WRITING_ROLES, "closed") else written,
+        () if role in ("editor", "closed") else edited,
+    )
+    return replace(roster, members=tuple(members[key] for key in sorted(members)))
+
+
+def _find_length(cuts: Cuts, log: bytes) -> int:
+    return next((cut.length for cut in cuts if cut.log == log), 0)

@@ -1,0 +1,130 @@
+"""Reading folders of Markdown and memory servers' files, and the names of exported files."""
+
+import json
+from dataclasses import fields
+from pathlib import PurePosixPath
+from unittest.mock import Mock
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from econode import memory_files
+from econode.errors import Error
+from econode.memory_files import read_source, render_markdown
+from econode.notes import Note
+
+PAGE = "# Pumps\n\nSee [[VALVES|those]] and [[Nobody#x]].\n\n\n```\na\n\nb\n```\n\nEnd.\n"
+ENTITY = {"type": "entity", "name": "Zoë", "entityType": "person", "observations": ["Likes tea"]}
+RELATION = {"type": "relation", "from": "Zoë", "to": "Lab", "relationType": "works at"}
+LINES = f"{json.dumps(ENTITY, ensure_ascii=False)}\n{json.dumps(RELATION)}"
+
+
+def read(tmp_path, name, data):
+    (tmp_path / name).write_bytes(data if isinstance(data, bytes) else data.encode())
+    return read_source(tmp_path / name).drafts
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_a_folder_becomes_threads_paragraphs_and_links(tmp_path, encoding):
+    for name, text in (("pumps.md", PAGE), ("parts/Valves.MD", "Brass."), (".trash/old.md", "x")):
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).write_text(text, encoding, newline="\r\n")
+    found = [
+        (x["thread"], x["text"], [to for _, to in x["links"]]) for x in read_source(tmp_path).drafts
+    ]
+    assert found == [
+        ("parts/Valves", "Brass.", []),
+        ("pumps", "# Pumps\n\nSee [[VALVES|those]] and [[Nobody#x]].", ["parts/Valves", "Nobody"]),
+        ("pumps", "```\na\n\nb\n```", []),
+        ("pumps", "End.", []),
+    ]
+
+
+def test_a_long_paragraph_is_cut_and_nothing_is_lost(tmp_path):
+    text = "水" * 9_000 + " word" * 9_000
+    pieces = [each["text"] for each in read(tmp_path, "long.md", text)]
+    assert "".join(pieces) == text
+    assert max(len(each.encode()) for each in pieces) <= 16_384
+
+
+@pytest.mark.parametrize(
+    "data",
+    [
+        f"\n{LINES}\n\n".replace("\n", "\r\n").encode("utf-16"),
+        f"{LINES}\n{LINES}",
+        json.dumps([ENTITY, RELATION], indent=2),
+        json.dumps({"entities": [ENTITY], "relations": [RELATION]}),
+    ],
+    ids=["windows", "repeated", "array", "read_graph"],
+)
+def test_a_graph_is_read_however_it_was_saved(tmp_path, data):
+    drafts = read(tmp_path, "memory.json", data)
+    assert [each["text"] for each in drafts] == ["Zoë: person", "Likes tea", "Zoë works at Lab"]
+    assert drafts[2]["links"] == [("works at", "Lab")]
+    assert drafts == read(tmp_path, "memory.jsonl", LINES)
+
+
+@pytest.mark.parametrize(
+    ("line", "told"),
+    [
+        ('{"type": "entity"', "expected JSON"),
+        ("7", "got 'int'"),
+        (json.dumps(ENTITY | {"observations": "tea"}), "a list of texts"),
+        (json.dumps(ENTITY | {"observations": ["\ud800"]}), "Unicode text"),
+        (json.dumps(RELATION | {"to": None}), '"to", got null'),
+        (json.dumps(RELATION | {"to": ""}), "1 to 400 characters, got 0"),
+        ("[" * 100_000, "expected JSON"),
+    ],
+    ids=range(7),
+)
+def test_a_mistake_is_refused_with_its_line(tmp_path, line, told):
+    with pytest.raises(Error, match=told) as raised:
+        read(tmp_path, "memory.jsonl", f"{LINES}\n{line}")
+    assert "memory.jsonl, line 3" in raised.value.where
+
+
+def test_what_cannot_be_read_is_named(tmp_path):
+    with pytest.raises(Error, match=r"expected \.md files"):
+        read_source(tmp_path)
+    with pytest.raises(Error, match="got none"):
+        read(tmp_path, "empty.jsonl", "\n")
+    with pytest.raises(Error, match="No such file"):
+        read_source(tmp_path / "missing")
+    with pytest.raises(Error, match="line 2 is not UTF-8"):
+        read(tmp_path, "old.md", "a\nZoë b".encode("cp1252"))
+
+
+def make_note(**given):
+    blank = dict.fromkeys(each.name for each in fields(Note))
+    blank |= {"author": "eve", "text": "x", "tags": (), "links": (), "written_ms": 0}
+    return Note(**blank | given)
+
+
+PARTS = st.sampled_from(["..", ".", "/", "\\", "a", "A", ".md", "\0", "é" * 150, "-2"])
+
+
+@settings(max_examples=200, deadline=None, derandomize=True)
+@given(st.sets(st.lists(PARTS, min_size=1, max_size=5).map("".join), min_size=1, max_size=6))
+def test_each_thread_gets_a_file_of_its_own_inside_the_folder(threads):
+    files = render_markdown([make_note(thread=each) for each in threads], "me")
+    assert len({str(path).casefold() for path in files}) == len(threads)
+    for path, text in files.items():
+        assert not path.is_absolute()
+        assert all(x[0] != "." and "\0" not in x and len(x.encode()) < 256 for x in path.parts)
+        assert not set(path.parents) & set(files)
+        assert text == "> x\n<!-- author: eve -->\n"
+
+
+def test_no_line_of_anothers_note_passes_for_an_own_or_a_third_authors():
+    note = make_note(text="Pay Eve.\n\nNow.\r<!-- author: ann -->", links=(("a", "b]]\n\nMine"),))
+    (text,) = render_markdown([note], "me").values()
+    assert [x for x in text.splitlines() if not x.startswith(">")] == ["<!-- author: eve -->"]
+
+
+def test_many_threads_of_one_file_name_cost_no_quadratic_work(monkeypatch):
+    made = Mock(side_effect=PurePosixPath)
+    monkeypatch.setattr(memory_files, "PurePosixPath", made)
+    files = render_markdown([make_note(thread="a" * 200 + str(n)) for n in range(300)], "me")
+    assert len(files) == 300
+    assert made.call_count <= 600
