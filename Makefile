@@ -10,6 +10,11 @@ NODES = $(if $(filter ensemble federated,$(NAME)),8,4)
 # More workers than cores, since many tests wait for timers and processes.
 WORKERS = 3
 PYTEST = $(BIN)/python -m pytest -n $(WORKERS) --dist loadfile
+# A marker whose tests `make test` and `make test-networks` leave out, since they have run already.
+WITHOUT =
+SHORT = not full$(if $(WITHOUT), and not $(WITHOUT))
+# Without bytecode, each of hundreds of processes would compile its modules anew.
+unexport PYTHONDONTWRITEBYTECODE
 
 # The extras that .venv has: `make setup` lifts them with the rest, and puts them into a new .venv.
 EXTRAS := $(wildcard $(patsubst %,.venv/%.stamp,market mcp a2a otel dask scripts native))
@@ -109,28 +114,38 @@ setup-native: .venv/project.stamp .venv/native.stamp ## The same as setup, with 
 	@sh requirements/install.sh project
 	@touch $@
 
-test: setup-dev ## Run the quick tests; ARGS="-k word" chooses
-	@$(PYTEST) -m "not full and not networks" $(ARGS)
+.PHONY: quick registries
+quick: ## Check style, types, generated files and lists in minutes, and report every failure
+	@$(MAKE) --no-print-directory --keep-going lint registries types
+
+registries: WORKERS = 2
+registries: setup-dev
+	@$(PYTEST) -m "not full and registry" --tb=short $(ARGS)
+
+test: setup-dev ## Run the tests that start no node; ARGS="-k word" chooses
+	@$(PYTEST) -m "$(SHORT) and not networks" $(ARGS)
 
 .PHONY: test-networks
 test-networks: WORKERS = 2
 test-networks: setup-dev .venv/browser.stamp .venv/functions.stamp ## Run the tests of real and simulated networks, the dashboard and the benchmarks
-	@$(PYTEST) -m "not full and networks" $(ARGS)
+	@$(PYTEST) -m "$(SHORT) and networks" $(ARGS)
 
 test-full: WORKERS = 2
 test-full: setup-dev .venv/functions.stamp ## Run the tests, the long ones too
 	@$(PYTEST) $(ARGS)
 
 .PHONY: generate
-generate: setup-dev ## Regenerate the blocking client, its response types, the references and the CDDL schema
+generate: setup-dev ## Regenerate the blocking client, response types, references, CDDL schema, protocol example and vectors
 	@$(BIN)/python tools/generate_blocking.py
 	@$(BIN)/python tools/generate_responses.py
 	@$(BIN)/python docs/generate.py
 	@$(BIN)/python docs/protocol_cddl.py --write
+	@$(BIN)/python docs/protocol_example.py --write
+	@$(BIN)/econode vectors generate tests/vectors
 
 lint: setup-dev ## Check style and formatting
-	@$(BIN)/ruff check .
-	@$(BIN)/ruff format --check .
+	@$(BIN)/ruff check .; found=$$?; \
+	    $(BIN)/ruff format --check . || { echo "remedy: run $(BIN)/ruff format ."; exit 1; }; exit $$found
 
 browser-test: setup-dev .venv/browser.stamp ## Test the dashboard in a headless Chromium, if the system has one
 	@$(BIN)/python -m pytest tests/browser $(ARGS)

@@ -3,6 +3,7 @@
 import gc
 import os
 import signal
+import sys
 
 from hypothesis import settings
 
@@ -15,6 +16,7 @@ if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
 # Each of the hundreds of processes would compile all its modules anew, a third of its start.
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
+sys.dont_write_bytecode = False
 os.environ.pop("COLUMNS", None)  # xdist sets it, and what no terminal shows has no width
 os.environ["OTEL_INSTRUMENTATION_A2A_SDK_ENABLED"] = "false"  # it warns of its own old tracing
 

@@ -1,14 +1,17 @@
-"""Assigns each test to `make test` or `make test-networks`, and to a group that one worker runs."""
+"""Assigns each test to its targets in the Makefile, and to a group that one worker runs."""
 
 import json
 import tempfile
-from functools import cached_property
+from collections.abc import Generator
+from functools import cache, cached_property
 from pathlib import Path
 
 import pytest
 from xdist.remote import Producer
 from xdist.scheduler import LoadFileScheduling
 from xdist.workermanage import WorkerController
+
+from tests.registries import find_remedies
 
 TESTS = Path(__file__).resolve().parent
 NETWORK_FOLDERS = {"bench", "browser", "deploy", "interop", "system"}
@@ -34,15 +37,27 @@ SHARED_NETWORKS = ("village", "network")
 """Fixtures of running networks that outlive a file."""
 
 _GROUPS = pytest.StashKey[Path]()
+_REMEDY = pytest.StashKey[str]()
 _running: list[pytest.Item] = []
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """Where `-m` excludes network tests, their files are not even imported."""
-    is_excluded = "not networks" in config.getvalue("markexpr").split(" and ")
-    if is_excluded and collection_path.is_relative_to(TESTS) and collection_path != TESTS:
-        return _is_network(collection_path.relative_to(TESTS)) or None
-    return None
+    """A file of which `-m` can select no test is not even imported."""
+    if not (collection_path.match("test_*.py") and collection_path.is_relative_to(TESTS)):
+        return None
+    path, expression = collection_path.relative_to(TESTS), config.getvalue("markexpr")
+    terms = [] if " or " in expression or "(" in expression else expression.split(" and ")
+    return (
+        ("not networks" in terms and _is_network(path))
+        or ("networks" in terms and not _has_network_tests(path))
+        or ("registry" in terms and not find_remedies(path))
+        or None
+    )
+
+
+@cache
+def _has_network_tests(path: Path) -> bool:
+    return _is_network(path) or "mark.networks" in (TESTS / path).read_text()
 
 
 def _is_network(path: Path) -> bool:
@@ -50,20 +65,48 @@ def _is_network(path: Path) -> bool:
 
 
 @pytest.hookimpl(tryfirst=True)  # before -m selects
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Mark tests by their path. Group the files that share a network, so that each of their
-    tests always runs after the same tests."""
-    groups = {}
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Mark tests by their path and name."""
     for item in items:
         path = item.path.relative_to(TESTS)
-        folder = path.parts[0]
         if _is_network(path):
             item.add_marker(pytest.mark.networks)
+        elif item.get_closest_marker("networks") and not _has_network_tests(path):
+            raise pytest.UsageError(
+                f"no target runs {item.nodeid}: write out `mark.networks` there"
+            )
+        for part, remedy in find_remedies(path).items():
+            if part in item.originalname:
+                item.add_marker(pytest.mark.registry)
+                item.stash[_REMEDY] = remedy
+                break
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(
+    item: pytest.Item,
+) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    report = yield
+    if report.failed and _REMEDY in item.stash:
+        report.sections.append(("remedy", item.stash[_REMEDY]))
+    return report
+
+
+@pytest.hookimpl(tryfirst=True)  # before the scheduler hears of the collection
+def pytest_collection_finish(session: pytest.Session) -> None:
+    """Group the files that share a network, so that each of their tests always runs after the same
+    tests. Note each file's longest declared timeout."""
+    worker = getattr(session.config, "workerinput", {})
+    if worker.get("workerid") != "gw0":
+        return
+    groups, timeouts = {}, {}
+    for item in session.items:
+        file, folder = item.nodeid.partition("::")[0], item.path.relative_to(TESTS).parts[0]
         if group := folder if folder == "browser" else _find_shared(item):
-            groups.setdefault(item.nodeid.partition("::")[0], group)
-    worker = getattr(config, "workerinput", {})
-    if worker.get("workerid") == "gw0":
-        Path(worker["groups"]).write_text(json.dumps(groups))
+            groups.setdefault(file, group)
+        if timeout := item.get_closest_marker("timeout"):
+            timeouts[file] = max(timeouts.get(file, 0), timeout.args[0])
+    Path(worker["groups"]).write_text(json.dumps({"groups": groups, "timeouts": timeouts}))
 
 
 @pytest.hookimpl(optionalhook=True)
@@ -82,12 +125,20 @@ class GroupScheduling(LoadFileScheduling):
     with pytest 9.2, xdist 3.8 ignores it without a warning."""
 
     @cached_property
-    def _groups(self) -> dict[str, str]:
+    def _plan(self) -> dict[str, dict]:
         return json.loads(self.config.stash[_GROUPS].read_text())
 
     def _split_scope(self, nodeid: str) -> str:
         file = super()._split_scope(nodeid)
-        return self._groups.get(file, file)
+        return self._plan["groups"].get(file, file)
+
+    def _assign_work_unit(self, node: WorkerController) -> None:
+        """Long work goes first, so that the workers end together: the groups, then files by their
+        declared timeouts, then, as in xdist, by their number of tests."""
+        groups, timeouts = set(self._plan["groups"].values()), self._plan["timeouts"]
+        longest = max(self.workqueue, key=lambda scope: (scope in groups, timeouts.get(scope, 0)))
+        self.workqueue.move_to_end(longest, last=False)
+        super()._assign_work_unit(node)
 
 
 @pytest.hookimpl(optionalhook=True)
@@ -108,7 +159,9 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 
 def require_networks_marker() -> None:
-    """Fail the running test, which is about to start a node, if it belongs to `make test`."""
+    """Fail the running test, which is about to start a node, if its target starts none."""
     for item in _running:
+        if item.get_closest_marker("registry"):
+            pytest.fail("this test starts a node: take it out of tests/registries.py")
         if not any(map(item.get_closest_marker, ("networks", "full"))):
             pytest.fail("this test starts a node: mark it with @pytest.mark.networks")

@@ -1,11 +1,13 @@
 """The suite's own guards: unlisted skips fail in CI, and `make test` starts no node."""
 
+import re
 import subprocess
 import sys
 
 import pytest
 
 from tests.placing import TESTS
+from tests.registries import REMEDIES
 from tests.system.network import RealNode
 
 SKIPPING = {
@@ -32,6 +34,15 @@ def test_an_unlisted_skip_fails_only_with_the_option(tmp_path, flags, summary):
         timeout=120,
     )
     assert f"= {summary}" in done.stdout
+
+
+@pytest.mark.parametrize("place", REMEDIES)
+def test_each_registry_names_tests_and_files_that_exist(place):
+    assert (TESTS / place).exists()
+    for part, remedy in REMEDIES[place].items():
+        assert not part or re.search(rf"def test_\w*{part}", (TESTS / place).read_text()), part
+        for named in re.findall(r"\w+/[\w/.]*", remedy):
+            assert (TESTS.parent / named).exists()
 
 
 def test_a_test_without_the_marker_cannot_start_a_node(tmp_path):

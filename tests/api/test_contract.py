@@ -14,6 +14,7 @@ from hypothesis import strategies as st
 from schemathesis import GenerationMode
 from schemathesis.specs.openapi import checks
 
+from node.api.server import describe_api
 from node.features.auctions.schemas import AuctionLot, AuctionOrder
 from node.home.config import Capability
 from tests.system.network import Network, wait_until
@@ -135,9 +136,15 @@ def _ask_all(target, cases):
     return asked, statuses
 
 
-def test_the_document_names_every_operation_and_what_is_left_out(target):
-    assert set(LEFT_OUT) < set(target.operations)
-    assert len(target.operations) > 60
+def test_what_is_left_out_exists_and_includes_each_stream_of_events():
+    paths = describe_api()["paths"]
+    routes = {(method.upper(), path) for path in paths for method in paths[path]}
+    assert set(LEFT_OUT) - routes == set()
+    assert {route for route in routes if route[1].endswith("/events")} - set(LEFT_OUT) == set()
+
+
+def test_the_served_document_names_every_operation(target):
+    assert {path for _, path in target.operations} == set(describe_api()["paths"])
 
 
 def test_some_made_up_requests_get_documented_answers(target):

@@ -19,7 +19,10 @@ def describe(route):
 
 
 def test_rights_repetitions_and_limits_are_as_pinned():
-    assert set(PINNED) - {describe(route) for route in table.ROUTES.values()} == set()
+    declared, pinned = set(map(describe, table.ROUTES.values())), set(PINNED)
+    changes = [f"+{line}" for line in declared - pinned] + [f"-{x}" for x in pinned - declared]
+    if changes:
+        pytest.fail("\n".join(["the routes differ from routes.txt:", *sorted(changes)]))
 
 
 def test_a_change_must_say_what_a_repetition_does():

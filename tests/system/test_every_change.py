@@ -2,7 +2,9 @@
 its request is repeated, and it is done once. A route that no scene here asks fails these tests."""
 
 import base64
+import inspect
 import os
+import re
 from contextlib import suppress
 from pathlib import Path
 
@@ -299,6 +301,17 @@ def slow(text):
 """
 
 
+def list_changing_routes() -> set[str]:
+    paths = describe_api()["paths"]
+    return {f"{m.upper()} {path}" for path in paths for m in paths[path] if m != "get"}
+
+
+def test_each_changing_route_has_a_scene():
+    """Reads the scenes' source, and so needs no node. The walk checks that they really ask."""
+    source = "".join(map(inspect.getsource, SCENES))
+    assert set(re.findall(r'"([A-Z]+ /[^"]*)"', source)) == list_changing_routes()
+
+
 def walk(folder: Path, client, *, is_largest: bool) -> None:
     network = Town(
         folder,
@@ -327,9 +340,7 @@ def walk(folder: Path, client, *, is_largest: bool) -> None:
                 scene(w)
     finally:
         network.end()
-    paths = describe_api()["paths"]
-    changing = {f"{m.upper()} {path}" for path in paths for m in paths[path] if m != "get"}
-    assert w.ask.asked == changing, "give each new route its request in a scene"
+    assert w.ask.asked == list_changing_routes()
     assert not [node for node in network.nodes if "Traceback" in node.read_log()]
 
 

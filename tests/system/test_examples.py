@@ -1,20 +1,14 @@
-"""The README's examples, each by the command that its table gives. `make examples-test` installs
-what they need."""
+"""The README's examples, each by the command that its table gives."""
 
 import re
 import shlex
 import subprocess
-from importlib.util import find_spec
 
 import pytest
 
 from tests.system.network import ROOT, make_environment
 
-pytestmark = [
-    pytest.mark.full,
-    pytest.mark.timeout(900),
-    pytest.mark.skipif(find_spec("optuna") is None, reason="run `make examples-test`"),
-]
+pytestmark = pytest.mark.timeout(900)
 
 
 def make(name, *arguments):

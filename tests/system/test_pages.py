@@ -115,3 +115,8 @@ def test_each_exception_and_step_is_still_needed():
     shown = [each for page in PAGES for each in list_shown(page)]
     assert [text for text in NOT_RUN if not any(each.startswith(text) for each in shown)] == []
     assert [text for text, _ in STEPS if not any(text in each for each in shown)] == []
+
+
+def test_each_page_is_in_the_navigation_of_the_site():
+    listed = set(re.findall(r"[\w/-]+\.md", (ROOT / "mkdocs.yml").read_text()))
+    assert {page.name for page in (ROOT / "docs").glob("*.md")} - listed == set()
