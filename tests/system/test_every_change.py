@@ -228,13 +228,13 @@ def call(w: Walk) -> None:
         offer = {"url": server.url, "models": [{"name": "m", "id": "m"}]}
         asked = {"messages": [{"role": "user", "content": w.text(100_000)}]}
         for path, body in (
-            ("chat/completions", asked),
-            ("completions", {"prompt": w.text(100_000)}),
-            ("responses", {"input": w.text(100_000)}),
-            ("embeddings", {"input": w.text(100_000)}),
+            ("POST /openai/v1/chat/completions", asked),
+            ("POST /openai/v1/completions", {"prompt": w.text(100_000)}),
+            ("POST /openai/v1/responses", {"input": w.text(100_000)}),
+            ("POST /openai/v1/embeddings", {"input": w.text(100_000)}),
         ):  # the node's own model is free; as in the OpenAI API, a repetition is answered anew
             w.ask("POST /v1/models", offer)
-            w.ask(f"POST /openai/v1/{path}", body | {"model": "m"})
+            w.ask(path, body | {"model": "m"})
 
 
 def strike(w: Walk) -> None:
