@@ -17,6 +17,7 @@ from identity import cbor, envelope, keys, schema
 from identity.errors import EconodeError, InvalidBytes, InvalidKey, InvalidSchema
 from node.links.framing import FrameSplitter, FrameViolation
 from protocols.economy.operations.operation import RECEIPT_KIND, StorageReceipt
+from protocols.files.messages import decode_file_message
 from protocols.messages import (
     NEW_VIEW_KIND,
     VIEW_CHANGE_KIND,
@@ -112,6 +113,10 @@ def check_hop(setting: Setting, data: bytes) -> object:
     return decode_frame(data)
 
 
+def _check_file_message(setting: Setting, data: bytes) -> object:
+    return decode_file_message(data)
+
+
 def check_frames(setting: Setting, data: bytes) -> None:
     """A stream of frames; an incomplete frame at its end is an error."""
     splitter = FrameSplitter()
@@ -137,6 +142,7 @@ CHECKS: dict[str, Check] = {
     "cbor_hop": check_cbor_hop,
     "peer_id": check_peer_id,
     "hop": check_hop,
+    "file_message": _check_file_message,
     "frames": check_frames,
     "fact": check_fact,
     "item": check_item,

@@ -1,4 +1,4 @@
-"""Vectors of data that is not signed by itself: keys, CBOR, frames, hop messages, facts, items."""
+"""Vectors of data that is not signed by itself: keys, CBOR, frames, messages, facts, items."""
 
 from collections.abc import Iterator
 from typing import Any, get_args
@@ -18,6 +18,8 @@ from devnet.vectors.spelling import misspell
 from devnet.vectors.statements import PAYLOAD_FAULTS
 from identity import cbor, keys
 from node.links.framing import FRAME_BYTES_MAX as LENGTH_MAX
+from protocols.files.messages import MESSAGE_BYTES_MAX, FileMessage
+from protocols.files.tree import FILE_BYTES_MAX
 from protocols.messages import FRAME_BYTES_MAX
 from protocols.router import AnyHop
 
@@ -44,6 +46,24 @@ def make_files() -> Iterator[VectorFile]:
             setting = Setting(rule=name_rule(struct), size_max=size_max)
             drafts = _list_plain(struct, name == "hop")
             yield make_file(f"{name}-{tag}", name, about, setting, drafts, cell_max)
+    for struct in get_args(FileMessage):
+        tag = str(struct.__struct_config__.tag)
+        setting = Setting(rule=name_rule(struct), size_max=MESSAGE_BYTES_MAX)
+        drafts = _list_file_message(struct)
+        yield make_file(tag, "file_message", describe(struct), setting, drafts, UNION_TESTS_MAX)
+
+
+def _list_file_message(struct: type[msgspec.Struct]) -> Iterator[Draft]:
+    """The bound of a file's size is not in its type, so its edges are made here."""
+    value = Sampler(name_rule(struct)).make(struct, "most")
+    assert isinstance(value, dict)
+    root, _ = value["file"]
+    yield plain("EdgeOfBounds", "the largest file", value | {"file": [root, FILE_BYTES_MAX]})
+    beyond = cbor.encode(value | {"file": [root, FILE_BYTES_MAX + 1]})
+    yield Draft("OutOfBounds", "a file of one byte more than 64 GiB", beyond, "schema")
+    for draft in _list_plain(struct, is_open=True):
+        if "EdgeOfBounds" not in draft.all_flags:
+            yield draft
 
 
 def _list_peer_ids() -> Iterator[Draft]:

@@ -51,7 +51,9 @@ def has_own_defaults(kind: type[msgspec.Struct]) -> bool:
 
 @pytest.mark.parametrize("kind", KINDS)
 def test_kind_is_told(kind):
-    assert any(f"`{kind}`" in cell for cell in FIRST_CELLS)
+    assert any(f"`{kind}`" in cell for cell in FIRST_CELLS), (
+        f"give `{kind}` a row in a table of docs/protocol*.md"
+    )
 
 
 @pytest.mark.parametrize("name", TABLES)

@@ -3,56 +3,33 @@
 import importlib
 import inspect
 from pathlib import Path
+from typing import get_args
 
 import msgspec
 from msgspec import inspect as types
 
+from devnet.vectors.cddl import CHOICES
+
 ROOT = Path(__file__).resolve().parent.parent.parent
 DOCUMENTS = sorted((ROOT / "docs").glob("protocol*.md"))
-MODULES = (
-    "protocols.genesis",
-    "protocols.messages",
-    "protocols.economy.operations.operation",
-    "protocols.economy.operations.auctions",
-    "protocols.economy.operations.variables",
-    "protocols.economy.operations.tasks",
-    "protocols.economy.operations.solutions",
-    "protocols.economy.operations.upgrades",
-    "protocols.economy.operations.votes",
-    "protocols.economy.operations.cells",
-    "protocols.blob_messages",
-    "protocols.task_logs",
-    "protocols.files.messages",
-    "protocols.actors.messages",
-    "crdt.facts",
-    "crdt.facts.committees",
-    "crdt.facts.auctions",
-    "crdt.facts.fees",
-    "crdt.facts.market",
-    "crdt.facts.tasks",
-    "crdt.facts.solutions",
-    "crdt.facts.upgrades",
-    "crdt.facts.votes",
-    "crdt.moves",
-    "crdt.log",
-    "crdt.exchange",
-    "crdt.items",
-    "protocols.evidence",
-    "protocols.archive",
+KINDS = [kind for _, union, _ in CHOICES for kind in get_args(union)]
+"""Every message, operation, fact, item and record of the grammar."""
+MODULES = sorted(
+    {kind.__module__ for kind in KINDS}
+    | {"protocols.genesis", "protocols.evidence", "crdt.moves", "crdt.log"}
 )
 U63_MAX = (1 << 63) - 1
 
 
 def list_structs() -> dict[str, type[msgspec.Struct]]:
     """Every struct of the wire by name, but for bases of others that nobody sends."""
-    found = {}
+    found = {kind.__name__: kind for kind in KINDS}
     for name in MODULES:
         module = importlib.import_module(name)
         for label, kind in vars(module).items():
             is_struct = inspect.isclass(kind) and issubclass(kind, msgspec.Struct)
             if is_struct and kind.__module__ == name and not kind.__subclasses__():
-                assert label not in found, f"two structs are called {label}"
-                found[label] = kind
+                assert found.setdefault(label, kind) is kind, f"two structs are called {label}"
     return found
 
 

@@ -13,16 +13,15 @@ import msgspec
 import pytest
 from jsonschema import Draft202012Validator
 
-from crdt.facts import AnyFact
 from crdt.facts.auctions import AuctionKind
+from devnet.vectors.cddl import CHOICES
 from devnet.vectors.coverage import count_cells, render_cells
 from devnet.vectors.flags import FLAGS
 from devnet.vectors.form import CELL_TESTS_MAX, InvalidVectors, decode_file
 from devnet.vectors.generate import MANIFEST, README, SCHEMA, find_folder, write
-from devnet.vectors.kinds import list_kinds
+from devnet.vectors.kinds import list_kinds, name_rule
 from devnet.vectors.verify import find_vector, read_folder, read_traces, replay, verify
 from node.cli import run
-from protocols.router import AnyHop
 
 FOLDER = Path(__file__).resolve().parent.parent / "vectors"
 NEEDED = {
@@ -72,11 +71,20 @@ def test_every_statement_has_every_flag_that_makes_sense(files):
 
 
 def test_every_message_and_fact_has_a_file(files):
-    names = {file.kind for file in files}
-    for prefix, union in (("hop", AnyHop), ("fact", AnyFact)):
-        for kind in get_args(union):
-            tag = str(kind.__struct_config__.tag).replace("_", "-")
-            assert f"{prefix}-{tag}" in names
+    """Any choice that the grammar gains must have vectors. Operations are statements, which the
+    test above covers, and the records of an export never pass between peers."""
+    covered = {file.setting.rule for file in files if any(t.verdict == "valid" for t in file.tests)}
+    missing = [
+        kind.__name__
+        for name, union, _ in CHOICES
+        if name not in ("operation-body", "archive-record")
+        for kind in get_args(union)
+        if name_rule(kind) not in covered
+    ]
+    assert not missing, (
+        f"{missing} have no vector: run `make generate`. "
+        "A new family of messages must first join devnet/vectors/plain.py"
+    )
 
 
 def test_cells_ids_and_flags(files):
