@@ -129,6 +129,12 @@ class Report:
         return self.problems == 0 and self.is_conserved
 
     @property
+    def has_other_rules(self) -> bool:
+        """Whether the replay departs from rows whose hashes and signatures are sound. Those are
+        checked first at each position, and later findings may only follow from the first."""
+        return bool(self.findings) and self.findings[0].problem.startswith("the replay ")
+
+    @property
     def is_conserved(self) -> bool:
         is_complete = bool(self.parts) != self.without_committees
         return is_complete and all(part.is_conserved for part in self.parts)

@@ -301,7 +301,7 @@ class CommitteeCheck:
         self, position: int, outcome: log.Entry, entry: Row | None, items: list[bytes]
     ) -> None:
         if len(outcome.items) != len(items):
-            problem = f"{len(items)} records, the replay gives {len(outcome.items)}"
+            problem = f"the replay gives {len(outcome.items)} records, not {len(items)}"
             self._add("records", f"{position}", problem)
         for item, (stored, replayed) in enumerate(zip(items, outcome.items, strict=False)):
             if stored != replayed:

@@ -68,11 +68,15 @@ class StateCheck:
             return None
         try:
             checkpoint, data = self._check(state)
+        except EconodeError as error:
+            self._add("snapshots", f"{position}", str(error))
+            return None
+        try:
             application.load_state(data, position, checkpoint.head)
         except UnsupportedSemantics:
             raise
         except EconodeError as error:
-            self._add("snapshots", f"{position}", str(error))
+            self._add("snapshots", f"{position}", f"the replay cannot read this state: {error}")
             return None
         self.heads[position] = checkpoint.head
         return checkpoint

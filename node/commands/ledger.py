@@ -28,6 +28,7 @@ from node.commands.trust import read_trusted
 from node.problem import Problem
 
 if TYPE_CHECKING:
+    from node.audit.verify import Report
     from node.schemas.log import Gap, LogPage
 
 ENTRIES_MAX = 256
@@ -273,12 +274,7 @@ def _verify_file(file: Path, genesis: Path | None, home: Path | None, json: bool
 
     found = open_home(home).load_genesis() if genesis is None else read_genesis(genesis)
     report = verify_archive(file, found)
-    document = report.describe()
-    show(document, json, lambda: _render_report(document))
-    if not report.is_valid:
-        hint("error: this file failed verification", json)
-        hint("  remedy: export it again, or from another node", json)
-        raise typer.Exit(1)
+    _show_report(report, "export it again, or from another node", json)
 
 
 def _verify_ledger(home: Path | None, json: bool) -> None:
@@ -292,12 +288,23 @@ def _verify_ledger(home: Path | None, json: bool) -> None:
 
         raise no_ledger(node_home.ledger_path)
     report = verify_ledger(node_home.ledger_path, genesis)
+    _show_report(report, "move it away and start: the node fetches it again from its peers", json)
+
+
+def _show_report(report: "Report", damage_remedy: str, json: bool) -> None:
+    from node.ledger.replay import OTHER_RULES_REMEDY
+
     document = report.describe()
     show(document, json, lambda: _render_report(document))
-    if not report.is_valid:
+    if report.is_valid:
+        return
+    if report.has_other_rules:
+        hint("error: this file failed verification: it follows other rules than this program", json)
+        hint(f"  remedy: {OTHER_RULES_REMEDY}", json)
+    else:
         hint("error: this file failed verification", json)
-        hint("  remedy: move it away and start: the node fetches it again from its peers", json)
-        raise typer.Exit(1)
+        hint(f"  remedy: {damage_remedy}", json)
+    raise typer.Exit(1)
 
 
 def _describe_part(part: dict[str, Any]) -> str:

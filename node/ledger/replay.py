@@ -19,6 +19,10 @@ logger = logging.getLogger("econode.replay")
 
 REPLAY_BATCHES = 256
 REPLAY_BYTES = 16 * 1024 * 1024
+OTHER_RULES_REMEDY = (
+    "keep the file, run the release that wrote it, and report both versions as a bug"
+)
+"""Peers hold the same log, so fetching it again cannot help, and may lose its last copy."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +36,7 @@ class Replayed:
 async def replay(ledger: Ledger, path: Path, chain: Chain) -> Replayed:
     """Bring `chain`, which stands at its genesis, to the end of what `ledger`, the file at `path`,
     holds of the committee; a ledger without the committee gets the genesis. Raises EconodeError
-    for a damaged ledger."""
+    for a ledger that is damaged, or that this program executes differently."""
     if ledger.is_light:
         raise EconodeError(
             f"{path} is the ledger of a light node, and holds only its own account and tasks. Set"
@@ -63,8 +67,8 @@ async def replay(ledger: Ledger, path: Path, chain: Chain) -> Replayed:
     if chain.get_head() != last[1]:
         raise EconodeError(
             f"{path}: replaying the ledger's operations gives a different final hash than the"
-            " recorded one. The file is damaged: `econode ledger verify` shows where; restore it"
-            " from another member or remove it to fetch it again."
+            " recorded one. Run `econode ledger verify`. If it finds that this program's rules"
+            f" differ, {OTHER_RULES_REMEDY}."
         )
     return Replayed(start, tuple(trail.passed))
 
@@ -74,14 +78,22 @@ async def _load_newest(ledger: Ledger, path: Path, chain: Chain) -> StoredState 
     is one that batches begin behind."""
     genesis, committee = (chain.dump_state(), 0, chain.get_head()), chain.get_committee()
     for state in await ledger.read_snapshots(committee.id):
+        is_unreadable = False
         try:
             data = state.join(await ledger.read_chunks(committee.id, state.position))
             head = read_checkpoint(state.certificate).head
+            is_unreadable = True  # the bytes match their hash, so a failure here is no damage
             chain.load_state(data, state.position, head)
+            is_unreadable = False
             state.check(chain.find_committee(state.read_epoch()))
         except UnsupportedSemantics:
             raise
         except (InvalidBytes, LedgerError) as error:
+            if state.kind == "begin" and is_unreadable:
+                raise EconodeError(
+                    f"{path}: this program cannot read the snapshot of the state at"
+                    f" {state.position}: {error}. It matches its hash, so {OTHER_RULES_REMEDY}."
+                ) from None
             if state.kind == "begin":
                 raise EconodeError(
                     f"{path}: the snapshot of the state at {state.position}, from which the log"
@@ -89,7 +101,7 @@ async def _load_newest(ledger: Ledger, path: Path, chain: Chain) -> StoredState 
                     " away: the node fetches it again from its peers."
                 ) from None
             logger.warning(
-                "the snapshot of the state at %d in the ledger is damaged: %s",
+                "the snapshot of the state at %d in the ledger cannot be used: %s",
                 state.position,
                 error,
                 extra=about("state_damaged", position=state.position),
