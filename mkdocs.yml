@@ -88,6 +88,7 @@ nav:
           - consensus-transitions.md
   - Explanation:
       - concepts.md
+      - checks.md
       - threat-model.md
       - collusion.md
       - testing.md

@@ -275,7 +275,8 @@ class VerifiersDrawn(RoundFact, frozen=True, tag="verifiers_drawn"):
     """Records which nodes were drawn at random to check a task's result, by running it again,
     scoring it or voting on it.
 
-    Verifiers and judges are members; voters are agents. `seed` is the digest that decided the draw.
+    Verifiers are members, except in spot checks by workers and checks within a tolerance. Judges
+    and voters can be any agents. `seed` is the digest that decided the draw.
     """
 
     seed: Digest

@@ -72,8 +72,8 @@ VERSIONS = (
         "of which verifiers may check a sample. Results may be compared within a tolerance. "
         "Writers of cells can no longer end actors. "
         "A dutch auction goes to the earliest price that was accepted, in whatever order. "
-        "This version is a draft: later releases may change it "
-        "and may not open its ledgers",
+        "Tasks may name and return large files, ask for memory, cores, GPUs and labels, "
+        "and avoid accounts",
     ),
 )
 ADDED: tuple[Added, ...] = (
