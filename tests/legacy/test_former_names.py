@@ -27,7 +27,7 @@ def take(module, name):
 def test_every_recorded_name_and_parameter_is_still_there(commit):
     losses = {each for package in record.PACKAGES for each in compare.list_losses(commit, package)}
     left = [each for explained in LEFT.get(commit, {}).values() for each in explained]
-    assert sorted(losses) == sorted(left)
+    assert sorted(losses) == sorted(left), "restore the name, or enter it in identity/legacy/"
 
 
 @pytest.mark.parametrize(
