@@ -18,6 +18,7 @@ from identity.errors import EconodeError, InvalidBytes, InvalidKey, InvalidSchem
 from node.links.framing import FrameSplitter, FrameViolation
 from protocols.calls.tabs import read_total
 from protocols.economy.operations.operation import RECEIPT_KIND, StorageReceipt
+from protocols.files.messages import decode_file_message
 from protocols.memory.entries import open_entry
 from protocols.memory.notes import decode_body
 from protocols.memory.roster import decode_roster
@@ -128,6 +129,10 @@ def check_hop(setting: Setting, data: bytes) -> object:
     return decode_frame(data)
 
 
+def _check_file_message(setting: Setting, data: bytes) -> object:
+    return decode_file_message(data)
+
+
 def check_frames(setting: Setting, data: bytes) -> None:
     """A stream of frames; an incomplete frame at its end is an error."""
     splitter = FrameSplitter()
@@ -157,6 +162,7 @@ CHECKS: dict[str, Check] = {
     "cbor_hop": check_cbor_hop,
     "peer_id": check_peer_id,
     "hop": check_hop,
+    "file_message": _check_file_message,
     "frames": check_frames,
     "fact": check_fact,
     "item": check_item,
