@@ -21,6 +21,7 @@ from devnet.vectors.sample import U63_MAX
 from protocols.archive import AnyRecord
 from protocols.auction.result_file import ResultFile
 from protocols.briefs.content import Brief, HistoryPage, MemberAnswer
+from protocols.calls.messages import CallMessage
 from protocols.economy.operations.operation import AnyBody
 from protocols.evidence import EvidenceFile
 from protocols.files.messages import FileMessage
@@ -90,6 +91,7 @@ uint63 = 0..9223372036854775807
 CHOICES: tuple[tuple[str, Any, str], ...] = (
     ("hop-message", AnyHop, "what a frame holds"),
     ("file-message", FileMessage, "what a frame of the stream for files holds"),
+    ("call-message", CallMessage, "what a frame of the stream for calls holds"),
     ("space-message", SpaceMessage, "what a frame of the stream for spaces holds"),
     ("space-body", Body, "what an entry of a space lists by its digest"),
     ("operation-body", AnyBody, "what a client may ask for"),

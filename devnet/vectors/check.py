@@ -16,10 +16,12 @@ from devnet.vectors.form import InvalidVectors, Layer, Setting
 from identity import cbor, envelope, keys, schema
 from identity.errors import EconodeError, InvalidBytes, InvalidKey, InvalidSchema, InvalidSignature
 from node.links.framing import FrameSplitter, FrameViolation
+from protocols.calls.messages import decode_call_message
 from protocols.calls.tabs import read_total
 from protocols.economy.operations.operation import RECEIPT_KIND, StorageReceipt
 from protocols.files.messages import decode_file_message
 from protocols.memory.entries import open_entry
+from protocols.memory.messages import decode_space_message
 from protocols.memory.notes import decode_body
 from protocols.memory.roster import decode_roster
 from protocols.messages import (
@@ -163,6 +165,8 @@ CHECKS: dict[str, Check] = {
     "peer_id": check_peer_id,
     "hop": check_hop,
     "file_message": _check_file_message,
+    "call_message": lambda _, data: decode_call_message(data),
+    "space_message": lambda _, data: decode_space_message(data),
     "frames": check_frames,
     "fact": check_fact,
     "item": check_item,

@@ -13,13 +13,15 @@ from devnet.vectors.faults import list_faults
 from devnet.vectors.form import CELL_TESTS_MAX, Layer, Setting, VectorFile
 from devnet.vectors.kinds import describe, name_rule
 from devnet.vectors.places import CLIENT, COMMITTEE, MEMBER_KEYS, STRANGER
-from devnet.vectors.sample import Sampler
+from devnet.vectors.sample import Sampler, Size
 from devnet.vectors.spelling import misspell
 from devnet.vectors.statements import PAYLOAD_FAULTS
 from identity import cbor, keys
 from node.links.framing import FRAME_BYTES_MAX as LENGTH_MAX
+from protocols.calls import messages as calls
 from protocols.files.messages import MESSAGE_BYTES_MAX, FileMessage
 from protocols.files.tree import FILE_BYTES_MAX
+from protocols.memory import messages as spaces
 from protocols.messages import FRAME_BYTES_MAX
 from protocols.router import AnyHop
 
@@ -46,11 +48,24 @@ def make_files() -> Iterator[VectorFile]:
             setting = Setting(rule=name_rule(struct), size_max=size_max)
             drafts = _list_plain(struct, name == "hop")
             yield make_file(f"{name}-{tag}", name, about, setting, drafts, cell_max)
-    for struct in get_args(FileMessage):
-        tag = str(struct.__struct_config__.tag)
-        setting = Setting(rule=name_rule(struct), size_max=MESSAGE_BYTES_MAX)
-        drafts = _list_file_message(struct)
-        yield make_file(tag, "file_message", describe(struct), setting, drafts, UNION_TESTS_MAX)
+    for check, family, size_max, list_drafts in (
+        ("file_message", FileMessage, MESSAGE_BYTES_MAX, _list_file_message),
+        ("call_message", calls.CallMessage, calls.MESSAGE_BYTES_MAX, _list_side_message),
+        ("space_message", spaces.SpaceMessage, spaces.MESSAGE_BYTES_MAX, _list_side_message),
+    ):
+        for struct in get_args(family):
+            tag = str(struct.__struct_config__.tag).replace("space-", "space-message-")
+            setting, drafts = (
+                Setting(rule=name_rule(struct), size_max=size_max),
+                list_drafts(struct),
+            )
+            yield make_file(tag, check, describe(struct), setting, drafts, UNION_TESTS_MAX)
+
+
+def _list_side_message(struct: type[msgspec.Struct]) -> Iterator[Draft]:
+    """The form of packed heads is not in their type."""
+    heads = spaces.pack_heads([spaces.LogHead(bytes(16), 3, bytes(32), False)])
+    return _list_plain(struct, True, {"heads": heads} if struct is spaces.SpaceWantEntries else {})
 
 
 def _list_file_message(struct: type[msgspec.Struct]) -> Iterator[Draft]:
@@ -164,14 +179,21 @@ def _list_frames() -> Iterator[Draft]:
     yield Draft("UnknownType", "a frame with an empty map", frame(b"\xa0"), "schema")
 
 
-def _list_plain(struct: type[msgspec.Struct], is_open: bool) -> Iterator[Draft]:
+def _list_plain(
+    struct: type[msgspec.Struct], is_open: bool, fixed: dict[str, Any] | None = None
+) -> Iterator[Draft]:
     sampler = Sampler(name_rule(struct))
+
+    def make(size: Size) -> dict[str, Any]:
+        made = sampler.make(struct, size)
+        assert isinstance(made, dict)
+        return made | (fixed or {})
+
     for _ in range(CELL_TESTS_MAX):
-        yield plain("Valid", "as an honest peer writes it", sampler.make(struct, "usual"))
-    yield plain("EdgeOfBounds", "the least that the fields may hold", sampler.make(struct, "least"))
-    yield plain("EdgeOfBounds", "the most that the fields may hold", sampler.make(struct, "most"))
-    value = sampler.make(struct, "usual")
-    assert isinstance(value, dict)
+        yield plain("Valid", "as an honest peer writes it", make("usual"))
+    yield plain("EdgeOfBounds", "the least that the fields may hold", make("least"))
+    yield plain("EdgeOfBounds", "the most that the fields may hold", make("most"))
+    value = make("usual")
     if is_open:
         newer = {**value, "zz_newer": [1, b"x"]}
         yield plain("UnknownField", "a field of a newer version, to be ignored", newer)

@@ -40,11 +40,11 @@ class Quote(msgspec.Struct, frozen=True, tag="call-quote"):
 
     capability: Digest
     rates: Rates | None
-    window: Annotated[int, msgspec.Meta(ge=1, le=WINDOW_MAX)] = 1
+    window: Annotated[int, msgspec.Meta(ge=1, le=WINDOW_MAX)]
     detail: _Detail = ""
 
 
-class Begin(msgspec.Struct, frozen=True, tag="call-begin"):
+class BeginSession(msgspec.Struct, frozen=True, tag="call-begin"):
     """Begins a session, in the place of any earlier one. `total` is the buyer's latest."""
 
     session: U63
@@ -58,8 +58,8 @@ class Ping(msgspec.Struct, frozen=True, tag="call-ping"):
 
 
 class Ready(msgspec.Struct, frozen=True, tag="call-ready"):
-    """The seller's answer to `Begin` and `Ping`: it has the session. After `Begin`, `total` is the
-    highest that it has."""
+    """The seller has the session. In answer to its beginning, `total` is the highest that the
+    seller has."""
 
     session: U63
     total: _Signed | None = None
@@ -125,7 +125,7 @@ class Pay(msgspec.Struct, frozen=True, tag="call-pay"):
     total: _Signed
 
 
-ToSeller = Ask | Begin | Ping | Call | Cancel | Pay
+ToSeller = Ask | BeginSession | Ping | Call | Cancel | Pay
 ToBuyer = Quote | Ready | Gone | Output | Bill | Fail
 CallMessage = ToSeller | ToBuyer
 _KINDS: dict[object, type[CallMessage]] = {

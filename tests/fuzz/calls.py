@@ -24,7 +24,7 @@ _SELLER = PrivateKey(bytes(32)).public
 def make_messages():
     made = (
         messages.Quote(bytes(32), Rates(1, 2, 3), 4),
-        messages.Begin(1, b"total"),
+        messages.BeginSession(1, b"total"),
         messages.Call(1, 2, bytes(32), Rates(1, 2, 3), b"input", False),
         messages.Bill(1, 2, 3, 4),
         messages.Fail(1, 2, "rejected", "no", "KeyError"),

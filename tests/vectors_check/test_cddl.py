@@ -37,7 +37,9 @@ def test_every_struct_of_the_wire_has_a_rule():
     assert missing == []
 
 
-@pytest.mark.parametrize("check", [*ENVELOPES, "hop", "file_message", "fact", "item"])
+@pytest.mark.parametrize(
+    "check", [*ENVELOPES, "hop", "file_message", "call_message", "space_message", "fact", "item"]
+)
 def test_it_judges_every_vector_like_the_program(schema, check):
     seen = 0
     for file in read_folder(FOLDER):

@@ -77,7 +77,7 @@ def test_every_message_and_fact_has_a_file(files):
     missing = [
         kind.__name__
         for name, union, _ in CHOICES
-        if name not in ("operation-body", "archive-record")
+        if name not in ("operation-body", "archive-record") and name not in covered
         for kind in get_args(union)
         if name_rule(kind) not in covered
     ]

@@ -122,7 +122,7 @@ class Deals:
         tab = deal.tab
         if deal.session == session and not deal.is_ready:
             self._totals.put(tab.terms, tab.begin())
-            self._wire.send(tab.terms.seller, messages.Begin(session, tab.signed))
+            self._wire.send(tab.terms.seller, messages.BeginSession(session, tab.signed))
 
     async def _begin_later(self, deal: Deal, session: int) -> None:
         await trio.sleep(_RETRY_SECONDS)

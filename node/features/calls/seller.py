@@ -92,7 +92,7 @@ class Seller:
     def handle(self, peer: bytes, message: messages.ToSeller) -> None:
         if isinstance(message, messages.Ask):
             self._wire.send(peer, self._quote(peer, message.capability))
-        elif isinstance(message, messages.Begin):
+        elif isinstance(message, messages.BeginSession):
             self._begin(peer, message)
         elif (sale := self.sales.get(peer)) is None or sale.session != message.session:
             self._wire.send(peer, messages.Gone(message.session, "lost"))
@@ -124,10 +124,10 @@ class Seller:
     def _quote(self, buyer: bytes, capability: bytes) -> messages.Quote:
         ware = self._offer(buyer, capability)
         if isinstance(ware, str):
-            return messages.Quote(capability, None, detail=ware)
+            return messages.Quote(capability, None, 1, ware)
         return messages.Quote(capability, ware.rates, choose_window(ware.jobs))
 
-    def _begin(self, buyer: bytes, begin: messages.Begin) -> None:
+    def _begin(self, buyer: bytes, begin: messages.BeginSession) -> None:
         node, totals = self._node, self._totals
         cover = totals.read_cover(buyer, node.key.public)
         total = read_total(begin.total, node.network, node.main_id)[1]

@@ -263,7 +263,7 @@ class Simulation:
             return schema.encode(replace(message, outputs=40))
         if self.fault == "unsigned" and isinstance(message, messages.Pay):
             return None
-        if self.fault == "unsigned" and isinstance(message, messages.Begin):
+        if self.fault == "unsigned" and isinstance(message, messages.BeginSession):
             return schema.encode(replace(message, total=self.read_tab("m1")[1]))
         return frame
 
