@@ -50,8 +50,11 @@ class WarmProcess:
         environment: Mapping[str, str],
         out: IO[bytes],
         error: IO[bytes],
+        cwd: Path | None = None,
     ) -> None:
         request = {"arguments": list(arguments), "environment": dict(environment)}
+        if cwd is not None:
+            request["cwd"] = str(cwd.resolve(strict=True))
         self.pid: int = _get_parent().ask(request, out.fileno(), error.fileno())
         self.returncode: int | None = None
 
@@ -133,6 +136,8 @@ def _serve(requests: socket.socket) -> list[str]:
             _become(parent, files, request["environment"], request["arguments"])
             requests.send(json.dumps([number, os.getpid()]).encode())  # it has its group now
             requests.close()
+            if "cwd" in request:
+                os.chdir(request["cwd"])
             arguments: list[str] = request["arguments"]
             return arguments
 

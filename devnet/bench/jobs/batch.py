@@ -53,10 +53,15 @@ def run_batch(full: bool, directory: Path | None, progress: Progress) -> Iterato
     """Raises Problem where the network does not come up."""
     progress("founding a network of four")
     with open_lab(NAMES, directory) as lab:
-        sell_naps(lab)
-        for name, items in _make_parts(full).items():
-            progress(f"batch, {name}: {len(items)} tasks")
-            yield map_items(lab, name, items, TIME_RATIO_MAX if full else None)
+        yield from map_batches(lab, full, progress)
+
+
+def map_batches(lab: Lab, full: bool, progress: Progress) -> Iterator[Part]:
+    """The job `batch` on a running network where nothing is sold yet."""
+    sell_naps(lab)
+    for name, items in _make_parts(full).items():
+        progress(f"batch, {name}: {len(items)} tasks")
+        yield map_items(lab, name, items, TIME_RATIO_MAX if full else None)
 
 
 def run_takeover(full: bool, directory: Path | None, progress: Progress) -> Iterator[Part]:

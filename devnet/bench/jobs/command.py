@@ -43,12 +43,25 @@ def jobs(
     runs = {"batch": batch.run_batch, "takeover": batch.run_takeover, "crowd": crowd.run_crowd}
     runs |= {"data": functions.run_data, "search": functions.run_search, "media": media.run_media}
     recorder = Recorder("jobs", {})
+    chosen, skipped = [name] if name else list(NAMES), []
+    if name is None and not media.has_ffmpeg():
+        chosen.remove("media")
+        skipped.append("media: it needs ffmpeg")
+    for first, second, both in (
+        ("batch", "media", media.run_media_and_batch),
+        ("data", "search", functions.run_data_and_search),
+    ):
+        if not full and {first, second} <= set(chosen):  # a full job is timed on a fresh network
+            runs[first] = both
+            chosen.remove(second)
     parts = [
         part
-        for each in ([name] if name else NAMES)
+        for each in chosen
         for part in runs[each](full, directory, lambda text: hint(f"... {text}", json))
     ]
-    report = JobsReport(full=full, machine=recorder.finish().machine, parts=tuple(parts))
+    report = JobsReport(
+        full=full, machine=recorder.finish().machine, parts=tuple(parts), skipped=tuple(skipped)
+    )
     show(report, json, lambda: render(report))
     if report.list_faults():
         raise typer.Exit(1)

@@ -34,18 +34,22 @@ def station_mean(table: Path, station: int) -> Any:
 def run_data(full: bool, directory: Path | None, progress: Progress) -> Iterator[Part]:
     """Raises Problem where the network does not come up."""
     with _open_lab(directory, progress, "pandas", "pyarrow") as lab:
-        stations, size = (200, 500_000_000) if full else (40, 20_000_000)
-        progress(f"data: writing {size // 1_000_000} MB, and running {stations} calls here alone")
-        path = _write_readings(lab.folder / "readings.parquet", stations, size)
-        expected, alone_s = _time(lambda: [station_mean(path, each) for each in range(stations)])
+        yield from _run_data(lab, full, progress)
 
-        def on_network(pool: econode.Executor) -> list[Any]:
-            table = pool.share(path)
-            return list(pool.map(station_mean, [table] * stations, range(stations)))
 
-        progress(f"data: {stations} calls")
-        yield from _run_twice(lab, "data", on_network, expected, alone_s, packages=["pandas"])
-        yield from _run_short(lab, full, progress)
+def _run_data(lab: Lab, full: bool, progress: Progress) -> Iterator[Part]:
+    stations, size = (200, 500_000_000) if full else (40, 20_000_000)
+    progress(f"data: writing {size // 1_000_000} MB, and running {stations} calls here alone")
+    path = _write_readings(lab.folder / "readings.parquet", stations, size)
+    expected, alone_s = _time(lambda: [station_mean(path, each) for each in range(stations)])
+
+    def on_network(pool: econode.Executor) -> list[Any]:
+        table = pool.share(path)
+        return list(pool.map(station_mean, [table] * stations, range(stations)))
+
+    progress(f"data: {stations} calls")
+    yield from _run_twice(lab, "data", on_network, expected, alone_s, packages=["pandas"])
+    yield from _run_short(lab, full, progress)
 
 
 def _run_short(lab: Lab, full: bool, progress: Progress) -> Iterator[Part]:
@@ -70,23 +74,34 @@ def _run_short(lab: Lab, full: bool, progress: Progress) -> Iterator[Part]:
 def run_search(full: bool, directory: Path | None, progress: Progress) -> Iterator[Part]:
     """Raises Problem where the network does not come up."""
     with _open_lab(directory, progress, "sklearn") as lab:
-        digits = importlib.import_module("sklearn.datasets").load_digits(return_X_y=True)
-        steps = 8 if full else 2
-        grid = {"C": [2.0**n for n in range(steps)], "gamma": [4.0**-n / 200 for n in range(steps)]}
+        yield from _run_search(lab, full, progress)
 
-        def search(n_jobs: int | None) -> list[Any]:
-            model = importlib.import_module("sklearn.svm").SVC()
-            selection = importlib.import_module("sklearn.model_selection")
-            found = selection.GridSearchCV(model, grid, n_jobs=n_jobs).fit(*digits).cv_results_
-            return [score for fold in range(5) for score in found[f"split{fold}_test_score"]]
 
-        def on_network(pool: econode.Executor) -> list[Any]:
-            with pool.joblib():
-                return search(-1)
+def _run_search(lab: Lab, full: bool, progress: Progress) -> Iterator[Part]:
+    digits = importlib.import_module("sklearn.datasets").load_digits(return_X_y=True)
+    steps = 8 if full else 2
+    grid = {"C": [2.0**n for n in range(steps)], "gamma": [4.0**-n / 200 for n in range(steps)]}
 
-        progress(f"search: {5 * steps**2} fits, here alone and then on the network")
-        expected, alone_s = _time(lambda: search(None))
-        yield from _run_twice(lab, "search", on_network, expected, alone_s)
+    def search(n_jobs: int | None) -> list[Any]:
+        model = importlib.import_module("sklearn.svm").SVC()
+        selection = importlib.import_module("sklearn.model_selection")
+        found = selection.GridSearchCV(model, grid, n_jobs=n_jobs).fit(*digits).cv_results_
+        return [score for fold in range(5) for score in found[f"split{fold}_test_score"]]
+
+    def on_network(pool: econode.Executor) -> list[Any]:
+        with pool.joblib():
+            return search(-1)
+
+    progress(f"search: {5 * steps**2} fits, here alone and then on the network")
+    expected, alone_s = _time(lambda: search(None))
+    yield from _run_twice(lab, "search", on_network, expected, alone_s)
+
+
+def run_data_and_search(full: bool, directory: Path | None, progress: Progress) -> Iterator[Part]:
+    """Both jobs on one network. Raises Problem where it does not come up."""
+    with _open_lab(directory, progress, "pandas", "pyarrow", "sklearn") as lab:
+        yield from _run_data(lab, full, progress)
+        yield from _run_search(lab, full, progress)
 
 
 @contextmanager

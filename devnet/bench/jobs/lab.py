@@ -14,6 +14,7 @@ from typing import Any
 import econode
 from devnet.manifest import choose_ports
 from devnet.processes import NodeProcess, build_environment, stop_all
+from devnet.warm import WarmProcess, can_start
 from econode.connection import Connection
 from econode.node import Node
 from node.machine.installation import make_command
@@ -61,17 +62,27 @@ class Lab:
 
     def type(self, name: str, *words: str) -> Any:
         """Run a command in a home; the JSON document that it prints. Raises Problem."""
-        done = subprocess.run(
-            [*self._make_command(name, *words), "--json"],
-            capture_output=True,
-            text=True,
-            cwd=self.folder,
-            env=build_environment(environ) | self.environment,
-        )
-        if done.returncode:
-            said = " ".join((done.stdout + done.stderr).split())[-400:]
-            raise Problem("bench-jobs", f"econode {' '.join(words)} failed: {said}", where=name)
-        return json.loads(done.stdout)
+        program = make_command("node.cli")
+        command = [*self._make_command(name, *words), "--json"]
+        environment = build_environment(environ) | self.environment
+        with tempfile.TemporaryFile() as out, tempfile.TemporaryFile() as error:
+            process = (
+                WarmProcess(command[len(program) :], environment, out, error, self.folder)
+                if can_start(self.environment)
+                else subprocess.Popen(
+                    command, stdout=out, stderr=error, cwd=self.folder, env=environment
+                )
+            )
+            try:
+                code = process.wait()
+            finally:
+                process.kill()  # if Ctrl-C ended the wait
+            out.seek(0)
+            error.seek(0)
+            if code == 0:
+                return json.load(out)
+            said = " ".join((out.read() + error.read()).decode(errors="replace").split())[-400:]
+        raise Problem("bench-jobs", f"econode {' '.join(words)} failed: {said}", where=name)
 
     def start(self, name: str) -> None:
         self.nodes[name] = self._start(name, f"{name}.log", "start")

@@ -8,8 +8,8 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from devnet.bench.jobs.batch import NAMES, RUNS, SELLERS, Progress, read_free
-from devnet.bench.jobs.lab import open_lab
+from devnet.bench.jobs.batch import NAMES, RUNS, SELLERS, Progress, map_batches, read_free
+from devnet.bench.jobs.lab import Lab, open_lab
 from devnet.bench.jobs.result import Part
 from node.problem import Problem
 
@@ -19,45 +19,62 @@ _COMMAND = (
 )
 
 
+def has_ffmpeg() -> bool:
+    return shutil.which("ffmpeg") is not None
+
+
 def run_media(full: bool, directory: Path | None, progress: Progress) -> Iterator[Part]:
     """Raises Problem without ffmpeg, or where the network does not come up."""
-    if shutil.which("ffmpeg") is None:
+    if not has_ffmpeg():
         raise Problem("bench-jobs", "the job media needs ffmpeg", remedy="install it")
     progress("founding a network of four")
     with open_lab(NAMES, directory) as lab:
-        (folder := lab.folder / "clips").mkdir()
-        clips = [_film(folder / f"{n}.y4m", n, 5 if full else 1) for n in range(20 if full else 3)]
-        sample = _film(lab.folder / "sample.y4m", 0, 0.1)
-        offer = ("--command", _COMMAND, "--name", "shrink", "--param", "height=240:16..2160")
-        lab.sell(SELLERS, *offer, "--verification", "exact", "--sample", str(sample))
-        progress(f"media: {len(clips)} clips")
-        with lab.connect() as node:
-            free, began_s = read_free(lab, node), time.monotonic()
-            wanted = ("--capability", "shrink", "--dir", "clips", "--param", "height=120")
-            tasks = lab.type(NAMES[0], "task", "submit", *wanted, "--out", "small")["tasks"]
-            seconds, cost = time.monotonic() - began_s, free - read_free(lab, node)
-        began_s, faults = time.monotonic(), []
-        for clip in clips:
-            local = lab.folder / f"local-{clip.stem}"
-            words = [x.format(input=clip, output=local, height=120) for x in shlex.split(_COMMAND)]
-            subprocess.run(words, check=True, stdin=subprocess.DEVNULL)
-            if Path(words[-1]).read_bytes() != (lab.folder / f"small/{clip.stem}.mkv").read_bytes():
-                faults.append(f"the result for {clip.name} differs from that of a local run")
-        least_s = (time.monotonic() - began_s) * RUNS / len(SELLERS)
-        burned = lab.count_burned()
-        yield Part(
-            job="media",
-            name="clips",
-            tasks=len(clips),
-            seconds=seconds,
-            least_s=least_s,
-            cost=cost,
-            price_max=max(task["price"] for task in tasks),
-            rejected=0,
-            failed=len(faults),
-            burned=burned,
-            faults=(*faults, *[f"{burned} credits burned"] * bool(burned)),
-        )
+        yield from _convert(lab, full, progress)
+
+
+def run_media_and_batch(full: bool, directory: Path | None, progress: Progress) -> Iterator[Part]:
+    """Both jobs on one network; needs ffmpeg. Raises Problem where the network does not come up."""
+    progress("founding a network of four")
+    with open_lab(NAMES, directory) as lab:
+        yield from _convert(lab, full, progress)
+        lab.stop_selling()
+        yield from map_batches(lab, full, progress)
+
+
+def _convert(lab: Lab, full: bool, progress: Progress) -> Iterator[Part]:
+    (folder := lab.folder / "clips").mkdir()
+    clips = [_film(folder / f"{n}.y4m", n, 5 if full else 1) for n in range(20 if full else 3)]
+    sample = _film(lab.folder / "sample.y4m", 0, 0.1)
+    offer = ("--command", _COMMAND, "--name", "shrink", "--param", "height=240:16..2160")
+    lab.sell(SELLERS, *offer, "--verification", "exact", "--sample", str(sample))
+    progress(f"media: {len(clips)} clips")
+    with lab.connect() as node:
+        free, began_s = read_free(lab, node), time.monotonic()
+        wanted = ("--capability", "shrink", "--dir", "clips", "--param", "height=120")
+        tasks = lab.type(NAMES[0], "task", "submit", *wanted, "--out", "small")["tasks"]
+        seconds, cost = time.monotonic() - began_s, free - read_free(lab, node)
+    began_s, faults = time.monotonic(), []
+    for clip in clips:
+        local = lab.folder / f"local-{clip.stem}"
+        words = [x.format(input=clip, output=local, height=120) for x in shlex.split(_COMMAND)]
+        subprocess.run(words, check=True, stdin=subprocess.DEVNULL)
+        if Path(words[-1]).read_bytes() != (lab.folder / f"small/{clip.stem}.mkv").read_bytes():
+            faults.append(f"the result for {clip.name} differs from that of a local run")
+    least_s = (time.monotonic() - began_s) * RUNS / len(SELLERS)
+    burned = lab.count_burned()
+    yield Part(
+        job="media",
+        name="clips",
+        tasks=len(clips),
+        seconds=seconds,
+        least_s=least_s,
+        cost=cost,
+        price_max=max(task["price"] for task in tasks),
+        rejected=0,
+        failed=len(faults),
+        burned=burned,
+        faults=(*faults, *[f"{burned} credits burned"] * bool(burned)),
+    )
 
 
 def _film(path: Path, number: int, seconds: float) -> Path:

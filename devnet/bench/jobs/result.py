@@ -35,6 +35,8 @@ class JobsReport(msgspec.Struct, frozen=True, kw_only=True):
     full: bool
     machine: Machine
     parts: tuple[Part, ...]
+    skipped: tuple[str, ...] = ()
+    """Each job that this machine cannot run, with the reason."""
 
     def list_faults(self) -> list[str]:
         return [f"{each.job}, {each.name}: {fault}" for each in self.parts for fault in each.faults]
@@ -57,5 +59,6 @@ def render(report: JobsReport) -> list[str]:
         )
         for part in report.parts
     ]
-    faults = [f"FAILED: {fault}" for fault in report.list_faults()]
-    return [*render_table(head, rows), "", *render_pairs(describe_machine(report.machine)), *faults]
+    notes = [f"SKIPPED: {job}" for job in report.skipped]
+    notes += [f"FAILED: {fault}" for fault in report.list_faults()]
+    return [*render_table(head, rows), "", *render_pairs(describe_machine(report.machine)), *notes]

@@ -1,0 +1,26 @@
+"""`econode bench jobs` on a machine without ffmpeg, and the commands that its networks type."""
+
+import pytest
+
+from devnet.bench.jobs import command
+from devnet.bench.jobs.lab import Lab
+from node.problem import Problem
+
+
+def test_without_ffmpeg_media_is_skipped_unless_it_is_asked_for(tmp_path, monkeypatch, capsys):
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setattr(command, "NAMES", ("media",))
+    command.jobs()
+    assert "SKIPPED: media: it needs ffmpeg" in capsys.readouterr().out
+    with pytest.raises(Problem, match="needs ffmpeg"):
+        command.jobs("media")
+
+
+@pytest.mark.parametrize("environment", [{}, {"PYTHONHASHSEED": "1"}], ids=["forked", "cold"])
+def test_a_command_runs_in_the_folder_and_its_failure_is_reported(tmp_path, environment):
+    lab = Lab(tmp_path, ["ann", "bob"], environment)
+    lab.type("ann", "init", "--listen", "/ip4/127.0.0.1/tcp/4710")
+    lab.type("ann", "genesis", "new", "labs")
+    with pytest.raises(Problem, match=r"failed: .*absent\.json"):
+        lab.type("bob", "init", "--genesis", "absent.json")
+    assert lab.type("bob", "init", "--genesis", "ann/genesis.json")["peer_id"]
