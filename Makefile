@@ -110,6 +110,17 @@ setup-native: .venv/project.stamp .venv/native.stamp ## The same as setup, with 
 	@sh requirements/install.sh fuzz
 	@touch $@
 
+LISTS = $(filter-out fuzz guest,$(patsubst requirements/requirements-%.lock,%,$(wildcard requirements/requirements-*.lock)))
+
+.PHONY: setup-all
+setup-all: .venv/all.stamp ## Install every extra and all that .ci/run needs, in one step
+	@:
+
+.venv/all.stamp: .venv/project.stamp $(LISTS:%=requirements/requirements-%.lock)
+	@sh requirements/install.sh together $(LISTS)
+	@$(BIN)/python -m node.scripts.prepare
+	@touch $@ && touch -r $@ $(LISTS:%=.venv/%.stamp)
+
 .venv/project.stamp: .venv/run.stamp pyproject.toml
 	@sh requirements/install.sh project
 	@touch $@
@@ -130,6 +141,7 @@ test-networks: WORKERS = 2
 test-networks: setup-dev .venv/browser.stamp .venv/functions.stamp ## Run the tests of real and simulated networks, the dashboard and the benchmarks
 	@$(PYTEST) -m "$(SHORT) and networks" $(ARGS)
 
+test-networks test-full: .venv/examples.stamp
 test-full: WORKERS = 2
 test-full: setup-dev .venv/functions.stamp ## Run the tests, the long ones too
 	@$(PYTEST) $(ARGS)

@@ -1,6 +1,7 @@
 #!/bin/sh
 # Make .venv from the locked lists: `install.sh run` (anew), then `install.sh` with dev, market, mcp,
 # a2a, otel, dask, scripts, native, functions, examples, browser, docs, fuzz or project.
+# `install.sh together NAME...` installs several of these lists at once, which is faster.
 # `install.sh check` says "whole" of a .venv that works.
 # Only pip and venv are used, nothing is compiled, and nothing without a locked hash is installed.
 # The Makefile stamps each step after it ended well, so an interrupted one starts over.
@@ -35,6 +36,11 @@ install_locked() {
     install --require-hashes --only-binary :all: --no-binary varint --no-binary python-baseconv "$@"
 }
 
+remove_trio_stubs() {
+    # trio-typing brings stubs of an old trio that would hide trio's own types from mypy.
+    rm -rf .venv/lib/python3.*/site-packages/trio-stubs
+}
+
 case "${1:-}" in
 check)
     # After an upgrade of Python .venv/bin/python leads nowhere, or to one without our packages; its
@@ -59,8 +65,20 @@ run)
 dev)
     echo "setup: tools for tests and checks"
     install_locked --no-binary pysyncobj -r requirements/requirements-dev.lock
-    # trio-typing brings stubs of an old trio that would hide trio's own types from mypy.
-    rm -rf .venv/lib/python3.*/site-packages/trio-stubs
+    remove_trio_stubs
+    ;;
+together)
+    shift
+    echo "setup: $*"
+    for name; do
+        shift
+        set -- "$@" -r "requirements/requirements-$name.lock"
+    done
+    install_locked --no-binary pysyncobj --no-compile "$@"
+    remove_trio_stubs
+    # pip would write bytecode on one core, and for the packages' own tests too. Like pip, this
+    # passes over files that are not valid in this version of Python.
+    .venv/bin/python -W ignore -m compileall -qq -j 0 -x /tests/ .venv/lib || :
     ;;
 market)
     echo "setup: the extra solver"

@@ -30,4 +30,5 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: ${{ matrix.python }}
+      - run: sudo REQUIRE_ALL=1 .ci/programs
       - run: .ci/run

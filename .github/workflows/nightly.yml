@@ -1,0 +1,31 @@
+# Runs the long tests, marked `full`, which .ci/run leaves out.
+name: Nightly
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  full:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 360
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [tests/system, tests/sim, --ignore=tests/system --ignore=tests/sim]
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11"
+      - run: sudo REQUIRE_ALL=1 .ci/programs
+      - run: sudo apt-get install -y --no-install-recommends qemu-user
+      - run: make setup-all
+      - run: make test-full ARGS="-m full --strict-skips --durations=25 ${{ matrix.part }}"
