@@ -70,7 +70,7 @@ REMEDIES: dict[str, dict[str, str]] = {
     "system/test_examples.py": {"has_a_test": "add the test to tests/system/test_examples.py"},
     "system/test_pages.py": {
         "navigation": "add the page to `nav` in mkdocs.yml",
-        "still_needed": "remove it from tests/system/page_steps.py or tests/system/test_pages.py"
+        "still_needed": "remove it from tests/system/page_steps.py or tests/system/test_pages.py",
     },
     "vectors_check/test_cddl.py": {
         "what_the_program_says": _GENERATE,

@@ -19,6 +19,7 @@ ALLOWED = {
     "there is no qemu-x86_64": "Debian 12 has version 10 only as a backport",
     "no git": "a source archive can be tested without it",
     "Node.js is not installed": "only the verifier and the peer in JavaScript need it",
+    "the history of this checkout lacks": "a shallow clone has no earlier release to run",
     "npm ": "the packages of those two come from a registry, which may be out of reach",
 }
 """The start of each reason for which CI may skip a test, with the explanation."""

@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 import econode
 from devnet.manifest import choose_ports
 from node.home.config import Capability
+from tests.system.dask_cluster import Dask
 from tests.system.network import ROOT, wait_reached, wait_until
 from tests.system.own_service import OwnService
 from tests.system.pages import list_shown
@@ -252,6 +253,17 @@ def partners_state_their_machines(desk, town):
         wait_until(lambda node=node: node.count_connected() >= 4, "the partner linked")
     desk.write("data.csv", "a,b\n")
     wait_until(lambda: count_sellers(town, "train") == 4, "the partners' offers")
+
+
+@before("model:train --dask")
+def run_a_cluster(desk, _):
+    desk.write("model.py", "def train(data):\n    return data\n")
+    cluster = Dask(desk.folder)
+    desk.stack.callback(cluster.end)
+    desk.stand_ins["tcp://scheduler.example:8786"] = cluster.address
+    cluster.start_scheduler()
+    cluster.start_worker(1)
+    wait_until(lambda: "Registered to" in (desk.folder / "dask.log").read_text(), "a worker", 90)
 
 
 @before("econode graph show")

@@ -26,6 +26,13 @@ PROGRAMS = (
 REMARK = re.compile(r"\s+#.*|(?<=\S)\s{3,}.*")
 PRELUDE = "import econode\nfrom pathlib import Path\n"
 S_MAX = 120
+HOST = re.compile(r"(?:://|/ip[46]/|/dns[46]?/)([\w.-]+|[\[:][\w:\]]+)|([\w.-]+\.example)\b")
+
+
+def list_foreign_hosts(command: str) -> list[str]:
+    """The hosts other than loopback in a command's URLs, multiaddresses and example names."""
+    hosts = map("".join, HOST.findall(command))
+    return [host for host in hosts if host not in ("127.0.0.1", "localhost")]
 
 
 def list_shown(page: Path) -> list[str]:
@@ -72,6 +79,8 @@ class Desk:
             shown = re.sub(
                 re.escape(old), lambda _, new=new, v=values: next(v) if v else new, shown
             )
+        if hosts := list_foreign_hosts(shown):
+            raise ValueError(f"give {hosts} a stand-in in tests/system/page_steps.py:\n{shown}")
         if shown.startswith("# python"):
             self.write("shown.py", self._complete(shown))
             shown = "python shown.py"

@@ -33,12 +33,14 @@ def test_each_one_in_the_table_has_a_test():
     assert {f"test_{name}" for name in names} <= set(globals())
 
 
+@pytest.mark.full
 def test_best_answer():
     notice, *ranked = run("best_answer").splitlines()
     assert "scripted stand-in" in notice
     assert [line.split(":")[0] for line in ranked] == [" 81 thorough", " 19 curt", "  9 vain"]
 
 
+@pytest.mark.full
 def test_tuning():
     told = run("tuning")
     first, *_, last = map(int, re.findall(r"(\d+) mistakes", told))
@@ -46,6 +48,7 @@ def test_tuning():
     assert last <= min(first, 20)
 
 
+@pytest.mark.full
 def test_federated():
     plain, trimmed = read_shares(run("federated"))
     assert plain < 50 < 80 < trimmed
@@ -70,6 +73,7 @@ def test_digits():
     assert all(by_skill > alone for alone, _, by_skill in (none, two, three))
 
 
+@pytest.mark.full
 def test_ensemble():
     alone, voted, stacked = read_shares(run("ensemble"))
     assert 70 < alone < voted < stacked

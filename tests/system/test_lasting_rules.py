@@ -9,7 +9,7 @@ from node.schemas.service import TaskRequest
 from tests.system.conftest import FAST
 from tests.system.network import BOND, FREE, Network, wait_until
 
-pytestmark = [pytest.mark.full, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.timeout(300)
 CAPABILITY = Capability(name="count", kind="command", target=["wc", "-c"])
 
 

@@ -8,15 +8,14 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from devnet.bench.compare import unpack
 from devnet.manifest import choose_ports
 from node.home.config_file import load_config
-from node.problem import Problem
 from node.schemas.service import TaskRequest
 from tests.system.fixtures.make_old_homes import OFFER
 from tests.system.network import Network, RealNode, read_place, wait_until
+from tests.system.releases import unpack_release
 
-pytestmark = [pytest.mark.full, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.timeout(300)
 HOMES = Path(__file__).parent / "fixtures" / "old-homes.tar.xz"
 NODES = 4
 OLD_COMMIT = "a0f79c0"
@@ -87,11 +86,7 @@ def test_a_network_that_a_halt_had_ended_goes_on(nodes):
 @pytest.fixture
 def mixed(tmp_path):
     """The first two primaries are an old and a new program."""
-    (program := tmp_path / "program").mkdir()
-    try:
-        unpack(OLD_COMMIT, program)
-    except Problem:
-        pytest.skip(f"this is no clone with the commit {OLD_COMMIT}")
+    program = unpack_release(OLD_COMMIT, tmp_path)
     network = Network(tmp_path, NODES, semantics=msgspec.UNSET)
     for node in network.nodes[::2]:
         node.root = program

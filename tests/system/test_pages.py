@@ -15,7 +15,7 @@ from node.home.built_in import BUILT_IN
 from node.home.config import Capability
 from tests.system.network import ROOT, wait_until
 from tests.system.page_steps import EXAMPLES, STEPS, lay_out
-from tests.system.pages import BLOCK, PAGES, Desk, list_shown
+from tests.system.pages import BLOCK, PAGES, Desk, list_foreign_hosts, list_shown
 from tests.system.town import Town
 
 NOT_RUN = {
@@ -40,8 +40,10 @@ NOT_RUN = {
     "python -m devnet.experiments": "it takes minutes",
 }
 """By the beginning of a command."""
-QUICK = ("pool.md", "programs.md", "packs.md", "scripts.md", "graphs.md", "integrations.md")
-"""The pages that `make test-networks` follows beside the README; `make test-full` takes all."""
+QUICK = ("pool.md",)
+"""The pages that `make test-networks` follows on a network each; `make test-full` takes all."""
+SHARING = ("programs.md", "packs.md", "scripts.md", "graphs.md", "integrations.md", "selling.md")
+"""It follows these too. They restart no node and change no member, so they share one network."""
 MOOD = Capability(
     name="mood", kind="python", target="mood:find", verification="votes", answers="glad,sad,angry"
 )
@@ -53,6 +55,15 @@ def list_run(page):
 
 @pytest.fixture
 def town(tmp_path):
+    yield from run_town(tmp_path)
+
+
+@pytest.fixture(scope="module")
+def shared_town(tmp_path_factory):
+    yield from run_town(tmp_path_factory.mktemp("pages"))
+
+
+def run_town(tmp_path):
     """Five members and one more account; all but the first, the reader's, sell what pages name."""
     town = Town(tmp_path / "town", 5, 1)
     for node in (*town.nodes[1:], *town.outside):
@@ -75,10 +86,19 @@ def town(tmp_path):
     [
         pytest.param(page, id=page.name, marks=() if page.name in QUICK else pytest.mark.full)
         for page in PAGES
-        if list_run(page) and page.name != "README.md"
+        if list_run(page) and page.name not in ("README.md", *SHARING)
     ],
 )
 def test_a_page(page, town, tmp_path):
+    follow(page, town, tmp_path)
+
+
+@pytest.mark.parametrize("name", SHARING)
+def test_a_page_on_the_shared_network(name, shared_town, tmp_path):
+    follow(ROOT / "docs" / name, shared_town, tmp_path)
+
+
+def follow(page, town, tmp_path):
     (tmp_path / "desk").mkdir()
     with ExitStack() as stack:
         desk = Desk(tmp_path / "desk", stack)
@@ -111,6 +131,18 @@ def test_the_graph_that_is_shown_is_the_one_that_is_run():
     assert tomllib.loads(shown) == tomllib.loads((EXAMPLES / "words.toml").read_text())
 
 
+@pytest.mark.parametrize(
+    ("text", "hosts"),
+    [
+        ("--dask tcp://scheduler.example:8786", ["scheduler.example"]),
+        ("12D3@/ip4/192.0.2.7/tcp/4710 node.example", ["192.0.2.7", "node.example"]),
+        ("http://127.0.0.1:$PORT/ /ip4/127.0.0.1/tcp/4710 docs/examples/words.toml", []),
+    ],
+)
+def test_a_host_that_needs_a_stand_in_is_recognised(text, hosts):
+    assert list_foreign_hosts(text) == hosts
+
+
 def test_each_exception_and_step_is_still_needed():
     shown = [each for page in PAGES for each in list_shown(page)]
     assert [text for text in NOT_RUN if not any(each.startswith(text) for each in shown)] == []
@@ -118,5 +150,6 @@ def test_each_exception_and_step_is_still_needed():
 
 
 def test_each_page_is_in_the_navigation_of_the_site():
-    listed = set(re.findall(r"[\w/-]+\.md", (ROOT / "mkdocs.yml").read_text()))
+    patterns = re.findall(r"\w[\w/*-]*\.md", (ROOT / "mkdocs.yml").read_text())
+    listed = {page.name for pattern in patterns for page in (ROOT / "docs").glob(pattern)}
     assert {page.name for page in (ROOT / "docs").glob("*.md")} - listed == set()

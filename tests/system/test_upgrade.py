@@ -14,7 +14,7 @@ from tests.system.conftest import ACCOUNT, FAST
 from tests.system.network import Network, RealNode, econode, wait_until
 from tests.system.newer import NEXT, RELEASE, make_newer
 
-pytestmark = [pytest.mark.full, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.timeout(300)
 CAPABILITY = Capability(name="count", kind="command", target=["wc", "-c"])
 
 

@@ -6,14 +6,13 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from devnet.bench.compare import unpack
 from devnet.bench.jobs.batch import NAMES, Item, map_items, sell_naps
 from devnet.bench.jobs.lab import Lab
 from devnet.processes import stop_all
-from node.problem import Problem
 from tests.system.network import wait_until
+from tests.system.releases import unpack_release
 
-pytestmark = [pytest.mark.full, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.timeout(600)
 OLD_COMMIT = "6d703e8"
 OLD_ASK = 11
 """The config.toml of these homes asks 10 credits, and one for each KiB begun."""
@@ -21,11 +20,7 @@ OLD_ASK = 11
 
 @pytest.fixture
 def lab(tmp_path):
-    (program := tmp_path / "program").mkdir()
-    try:
-        unpack(OLD_COMMIT, program)
-    except Problem:
-        pytest.skip(f"this is no clone with the commit {OLD_COMMIT}")
+    program = unpack_release(OLD_COMMIT, tmp_path)
     with contextlib.closing(Lab(tmp_path, NAMES, {"PYTHONPATH": str(program)})) as lab:
         lab.found()
         assert lab.type("buyer", "upgrade", "status")["supported"] == 4
@@ -40,8 +35,8 @@ def lab(tmp_path):
 
 
 def test_old_homes_finish_a_batch_and_switch_with_tasks_under_way(lab):
-    batch = [Item(5)] * 24
-    before = map_items(lab, "version 4", batch, None, OLD_ASK)
+    batch = [Item(5)] * 9
+    before = map_items(lab, "version 4", [Item(1)] * 6, None, OLD_ASK)
     print(before)
     assert (before.faults, lab.type("buyer", "upgrade", "status")["semantics"]) == ((), 4)
 

@@ -1,0 +1,16 @@
+"""Gives tests the source of an earlier release."""
+
+import pytest
+
+from devnet.bench.compare import unpack
+from node.problem import Problem
+
+
+def unpack_release(commit, tmp_path):
+    """A folder with the source at `commit`. Skips the test if git's history lacks that commit."""
+    (program := tmp_path / "program").mkdir()
+    try:
+        unpack(commit, program)
+    except Problem:
+        pytest.skip(f"the history of this checkout lacks the commit {commit}")
+    return program
