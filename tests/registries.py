@@ -60,6 +60,7 @@ REMEDIES: dict[str, dict[str, str]] = {
     "legacy/test_former_names.py": {
         "every_recorded_name": "restore the name or parameter, or enter a move in identity/legacy/"
     },
+    "legacy/test_kept_homes.py": {"": "undo the change: it needs a new version of the rules"},
     "node/test_log_lines.py": {"every_line_of": "give the log call named above its event"},
     "node/test_telemetry.py": {"": "correct the Metric, docs/alerts.yml or docs/alerts.test.yml"},
     "sim/test_defects.py": {"defect_fits": f"{_DEFECT}devnet/sim/"},

@@ -15,7 +15,7 @@ from tests.system.fixtures.make_old_homes import OFFER
 from tests.system.network import Network, RealNode, read_place, wait_until
 from tests.system.releases import unpack_release
 
-pytestmark = [pytest.mark.full, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.timeout(300)
 HOMES = Path(__file__).parent / "fixtures" / "old-homes.tar.xz"
 NODES = 4
 OLD_COMMIT = "a0f79c0"

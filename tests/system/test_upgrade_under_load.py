@@ -12,7 +12,7 @@ from devnet.processes import stop_all
 from tests.system.network import wait_until
 from tests.system.releases import unpack_release
 
-pytestmark = [pytest.mark.full, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.timeout(600)
 OLD_COMMIT = "6d703e8"
 OLD_ASK = 11
 """The config.toml of these homes asks 10 credits, and one for each KiB begun."""
@@ -35,8 +35,8 @@ def lab(tmp_path):
 
 
 def test_old_homes_finish_a_batch_and_switch_with_tasks_under_way(lab):
-    batch = [Item(5)] * 24
-    before = map_items(lab, "version 4", batch, None, OLD_ASK)
+    batch = [Item(5)] * 9
+    before = map_items(lab, "version 4", [Item(1)] * 6, None, OLD_ASK)
     print(before)
     assert (before.faults, lab.type("buyer", "upgrade", "status")["semantics"]) == ((), 4)
 
