@@ -363,7 +363,7 @@ async def _listen(
                     opened.price = sum(seat["paid"] for seat in fact["seats"])
                     opened.sure_ppm, opened.is_checked = fact["sure_ppm"], True
                     opened.checks = "votes"
-                case "output_held" if fact["deadline_ms"] is not None:
+                case "output_held" if fact["deadline_ms"] is not None and not opened.is_answered:
                     await opened.answer(caller, accept)
                 case "task_ended":
                     del under_way[opened.task]
