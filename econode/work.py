@@ -269,6 +269,8 @@ async def wait(caller: Caller, task: str, accept: Accept | None) -> Result:
     if found["state"] in FINAL_STATES:
         return await opened.end(caller)
     if found["state"] == "delivered":
+        # The delivery may lie after `start`, and must not be answered again.
+        start = (await caller.ask_json("GET", "/v1/status"))["position"]
         await opened.answer(caller, accept)
     async with aclosing(_follow(caller, {opened.task: opened}, {"": start}, accept)) as ended:
         return await (await anext(ended)).end(caller)
@@ -363,7 +365,7 @@ async def _listen(
                     opened.price = sum(seat["paid"] for seat in fact["seats"])
                     opened.sure_ppm, opened.is_checked = fact["sure_ppm"], True
                     opened.checks = "votes"
-                case "output_held" if fact["deadline_ms"] is not None and not opened.is_answered:
+                case "output_held" if fact["deadline_ms"] is not None:
                     await opened.answer(caller, accept)
                 case "task_ended":
                     del under_way[opened.task]

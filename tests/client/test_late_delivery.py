@@ -1,0 +1,33 @@
+"""A result that is delivered between the first two requests of `wait` is answered once."""
+
+from types import SimpleNamespace
+
+from econode import work
+from econode.transport import finish
+
+
+class Node:
+    def __init__(self):
+        self.log, self.answers = [], 0
+
+    async def ask_json(self, _, path, body=None):
+        if path == "/v1/status":
+            return {"position": len(self.log)}
+        if path.endswith("/answer"):
+            self.answers += 1
+            return self.log.append({"kind": "task_ended", "outcome": "settled"})
+        self.log.append({"kind": "output_held", "deadline_ms": 1})
+        unknown = dict.fromkeys(("executor", "price", "verifiers"))
+        return {"id": "ab", "state": "delivered", "verification": "accepted", **unknown}
+
+    async def follow(self, _, params, queues):
+        for fact in self.log[params["from"] - 1 :]:
+            yield "event", {"id": "ab", "fact": fact}
+
+    async def send(self, *_):
+        return SimpleNamespace(content=b"result")
+
+
+def test_it_is_answered_once():
+    node = Node()
+    assert (finish(work.wait(node, "ab", None)), node.answers) == (b"result", 1)
