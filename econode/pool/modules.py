@@ -2,15 +2,19 @@
 user's own files, which must travel with the function."""
 
 import json
+import os
 import re
 import site
 import sys
 import sysconfig
-from collections.abc import Iterable, Iterator
-from functools import cache
-from importlib import metadata
+from collections.abc import Iterable
+from contextlib import suppress
+from functools import cache, cached_property, lru_cache
+from importlib.machinery import PathFinder
 from types import ModuleType
 
+_REMEMBERED = 1 << 14
+_METADATA = (".dist-info", ".egg-info")
 _READERS = {".parquet": "pyarrow", ".feather": "pyarrow", ".xlsx": "openpyxl"}
 """The packages that pandas imports only when it reads such a file."""
 
@@ -32,20 +36,137 @@ def _is_own(module: ModuleType) -> bool:
     path = vars(module).get("__file__") or next(iter(vars(module).get("__path__", ())), None)
     if not isinstance(path, str) or path.endswith(".so"):
         return False
-    return not path.startswith(_list_installed_folders())
+    return is_own(path)
+
+
+class _Package:
+    """An installed package. `importlib.metadata` takes many times as long to read as much."""
+
+    def __init__(self, path: str) -> None:
+        self._path = path
+        head = self._read("METADATA", 4096) or self._read("PKG-INFO", 4096) or self._read("", 4096)
+        fields = dict(reversed(re.findall(r"\n(Name|Version): *(\S+)", f"\n{head}")))
+        name, version, *_ = *os.path.basename(path).rpartition(".")[0].split("-"), ""
+        self.name = normalize(fields.get("Name", name))
+        self.version: str = fields.get("Version", version)
+
+    def _read(self, name: str, size: int = -1) -> str:
+        with suppress(OSError), open(f"{self._path}/{name}".rstrip("/"), "rb") as file:
+            return file.read(size).decode(errors="replace")
+        return ""
+
+    @cached_property
+    def is_own(self) -> bool:
+        """Whether it came from a folder or a repository. conda's packages name their build's."""
+        with suppress(ValueError, TypeError):
+            if {"dir_info", "vcs_info"}.intersection(json.loads(self._read("direct_url.json"))):
+                return self._read("INSTALLER").strip() not in ("conda", "rpm", "debian")
+        return False
+
+    def list_tops(self) -> set[str]:
+        """List the names, up to the first dot, that the package put into its folder."""
+        listed = self._read("RECORD") or self._read("top_level.txt") or self.name.replace("-", "_")
+        return set(re.findall(r"\n([^/.,\s]+)", f"\n{listed}")) - {"__pycache__"}
+
+    def has(self, relative: str) -> bool:
+        record = f"\n{self._read('RECORD')}"
+        return f"\n{relative}," in record or f"\n{relative}/" in record
+
+
+class _Folder:
+    """A folder of `sys.path`, with the packages that are installed in it."""
+
+    def __init__(self, path: str, entries: Iterable[tuple[str, int]]) -> None:
+        self.path = path
+        self.packages = [_Package(f"{path}/{name}") for name, _ in entries]
+
+    @cached_property
+    def by_top(self) -> dict[str, list[_Package]]:
+        found: dict[str, list[_Package]] = {}
+        for package in self.packages:
+            for top in package.list_tops():
+                found.setdefault(top, []).append(package)
+        return found
+
+    def is_installed(self, relative: str) -> bool:
+        """Whether a path in the folder belongs to a package that an index may have."""
+        first = relative.partition("/")[0]
+        packages = self.by_top.get(first.partition(".")[0], [])
+        if not packages:  # a module that was copied here is the user's; installers' hooks are not
+            return _is_site(self.path) and (first[:1] in "_." or first.endswith(_METADATA))
+        if all(each.is_own for each in packages):
+            return False
+        return not any(each.is_own and each.has(relative) for each in packages)
+
+
+_open_folder = lru_cache(256)(_Folder)
+
+
+def _is_site(path: str) -> bool:
+    return path.endswith(("/site-packages", "/dist-packages")) or path in site.getsitepackages()
+
+
+@lru_cache(256)
+def _scan(path: str, *stamp: int) -> _Folder:
+    """An egg-info outside the folders for packages is left over from building a project."""
+    ends = _METADATA if _is_site(path) else _METADATA[:1]
+    names = sorted(name for name in os.listdir(path) if name.endswith(ends))
+    return _open_folder(path, tuple((x, os.lstat(f"{path}/{x}").st_mtime_ns) for x in names))
+
+
+def _list_folders() -> tuple[_Folder, ...]:
+    """The result stays equal until `sys.path` changes, or a package is installed or removed."""
+    folders = []
+    for entry in sys.path:
+        with suppress(OSError):  # absent, or an archive
+            status = os.stat(path := os.path.abspath(entry))
+            folders.append(_scan(path, status.st_mtime_ns, status.st_nlink))
+    return tuple(folders)
 
 
 @cache
-def _list_installed_folders() -> tuple[str, ...]:
-    folders = (*site.getsitepackages(), site.getusersitepackages(), sysconfig.get_path("stdlib"))
-    return tuple(f"{each}/" for each in folders)
+def _list_standard_folders() -> tuple[str, ...]:
+    folders = {sysconfig.get_path("stdlib"), os.path.dirname(os.__file__)}
+    folders.update(each for each in map(str, sys.path) if each.endswith("/lib-dynload"))
+    return tuple(f"{each}/" for each in {*folders, *map(os.path.realpath, folders)})
+
+
+def is_own(path: str) -> bool:
+    """Whether a file or folder is the user's own, and not part of the standard library or of an
+    installed package that an index may have."""
+    return _is_own_path(path if path.startswith("/") else os.path.abspath(path))
+
+
+_resolve = lru_cache(256)(os.path.realpath)
+
+
+@lru_cache(_REMEMBERED)
+def _is_own_path(path: str) -> bool:
+    path, is_in_site = f"{os.path.normpath(path)}/", False
+    for folder in _list_folders():
+        for start in {f"{folder.path}/", f"{_resolve(folder.path)}/"}:
+            if path.startswith(start):
+                if folder.is_installed(path[len(start) : -1]):
+                    return False
+                is_in_site |= _is_site(folder.path)
+    return is_in_site or not path.startswith(_list_standard_folders())
 
 
 def name_packages(modules: Iterable[str]) -> set[str]:
-    """Name the installed packages that have these modules."""
-    tops = {name.partition(".")[0] for name in modules} - sys.stdlib_module_names - {"econode"}
-    found = (_map_packages().get(top, ()) for top in tops)
-    return {normalize(name) for names in found for name in names}.intersection(list_versions())
+    """Name the installed packages that have these modules. Unknown names are passed over."""
+    tops = {name.partition(".")[0] for name in modules} - sys.stdlib_module_names
+    tops -= {"econode", "__main__"}
+    folders = _list_folders() if tops else ()
+    return {name for top in tops for name in _name_providers(top, folders)}
+
+
+@lru_cache(_REMEMBERED)
+def _name_providers(top: str, folders: tuple[_Folder, ...]) -> frozenset[str]:
+    packages = [each for folder in folders for each in folder.by_top.get(top, ())]
+    spec = PathFinder.find_spec(top) if packages else None
+    if spec and spec.origin and is_own(spec.origin):  # the user's module hides the package's
+        return frozenset()
+    return frozenset(each.name for each in packages).intersection(_map_versions(folders))
 
 
 def name_readers(packages: Iterable[str], files: Iterable[str]) -> set[str]:
@@ -57,22 +178,15 @@ def name_readers(packages: Iterable[str], files: Iterable[str]) -> set[str]:
     return readers | {"pyarrow"}.intersection(list_versions())
 
 
-@cache
-def _map_packages() -> dict[str, list[str]]:
-    return dict(metadata.packages_distributions())
-
-
-@cache
 def list_versions() -> dict[str, str]:
-    """Return the versions of the installed packages by name, except those from a folder or URL."""
-    return dict(reversed(list(_iterate_versions())))
+    """Return the versions of the installed packages by name, except the user's own."""
+    return _map_versions(_list_folders())
 
 
-def _iterate_versions() -> Iterator[tuple[str, str]]:
-    for each in metadata.distributions():
-        origin, about = json.loads(each.read_text("direct_url.json") or "{}"), each.metadata
-        if about["Name"] and not {"dir_info", "vcs_info"}.intersection(origin):
-            yield normalize(about["Name"]), about["Version"]
+@lru_cache(1)
+def _map_versions(folders: tuple[_Folder, ...]) -> dict[str, str]:
+    first = {each.name: each for folder in reversed(folders) for each in folder.packages}
+    return {name: each.version for name, each in first.items() if not each.is_own}
 
 
 def read_name(requirement: str) -> str:

@@ -8,7 +8,7 @@ library, since it also runs inside the sandbox.
 from econode.values.closeness import compare_numbers, find_difference
 from econode.values.reading import decode
 from econode.values.tree import LABEL, InvalidValue, Unchecked, Unsendable
-from econode.values.writing import encode
+from econode.values.writing import describe, encode
 
 __all__ = [
     "LABEL",
@@ -17,6 +17,7 @@ __all__ = [
     "Unsendable",
     "compare_numbers",
     "decode",
+    "describe",
     "encode",
     "find_difference",
 ]

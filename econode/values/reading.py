@@ -6,10 +6,11 @@ import fractions
 import re
 import zoneinfo
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from importlib import import_module
 from typing import Any
 
+from econode.values.classes import build_instance, find_member
 from econode.values.tree import DTYPE, InvalidValue, Tree, read_tree
 
 _KEYS_PER_HASH_MAX = 64
@@ -19,12 +20,19 @@ _FACTOR_BITS_MAX = 1 << 17
 _FREQUENCY = re.compile(r"-?[0-9]{0,9}[A-Za-z]{1,5}(-[0-9A-Z]{1,4})?")
 
 
-def decode(data: bytes, files: Sequence[Any] = ()) -> Any:
+def decode(
+    data: bytes, files: Sequence[Any] = (), classes: Mapping[str, type] | None = None
+) -> Any:
     """Turn bytes into a value. `files` stand in for the files that it names, by their numbers.
 
     Raises InvalidValue, or ImportError if the value needs numpy or pandas and that is missing.
     """
     tree, kinds = read_tree(data), {**_KINDS, "file": lambda at: files[_expect(at, int)]}
+    own = classes or {}
+    kinds["member"] = lambda name, key: find_member(own[name], key)
+    kinds["instance"] = lambda name, items, attributes: build_instance(
+        own[name], _expect(items, tuple), _expect(attributes, dict)
+    )
 
     def build(node: Tree) -> Any:
         if type(node) is list:

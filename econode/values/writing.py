@@ -1,39 +1,52 @@
 """Turns a Python value into bytes; see `tree.py`. Equal values of equal types give equal bytes."""
 
-import dataclasses
 import datetime
 import decimal
+import enum
 import fractions
 import sys
 import zoneinfo
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from pathlib import PurePath
 from typing import Any
 
+from econode.values.classes import is_simple, may_set, name_class, read_attributes
 from econode.values.tree import DTYPE, Tree, Unchecked, Unsendable, write_tree
 
 _PLAIN = frozenset({type(None), bool, float, str})
 _SMALL = 1 << 63
 
 
-def encode(value: Any, attach: Callable[[PurePath], int] | None = None) -> bytes:
-    """Turn a value into bytes. `attach` numbers each file whose path is in the value.
+def encode(
+    value: Any, attach: Callable[[PurePath], int] | None = None, classes: Collection[str] = ()
+) -> bytes:
+    """Turn a value into bytes, from which it comes back whole. Raises Unsendable.
 
-    A dataclass becomes a dict, and a subclass of a builtin becomes that builtin. Raises Unsendable.
+    `attach` numbers each file whose path is in the value. `classes` names the reader's own classes,
+    each as `module:qualname`.
     """
+    return write_tree(describe(value, attach, classes))
+
+
+def describe(
+    value: Any, attach: Callable[[PurePath], int] | None = None, classes: Collection[str] = ()
+) -> Tree:
+    """Return the tree that `encode` writes. Raises Unsendable."""
     try:
-        return write_tree(_Writer(attach).describe(value))
+        return _Writer(attach, classes).describe(value)
     except RecursionError:
         raise Unsendable("the value contains itself, or is nested too deeply") from None
 
 
 class _Writer:
-    def __init__(self, attach: Callable[[PurePath], int] | None) -> None:
-        self._attach = attach
+    def __init__(self, attach: Callable[[PurePath], int] | None, classes: Collection[str]) -> None:
+        self._attach, self._classes = attach, classes
 
     def describe(self, value: Any) -> Tree:
         if type(value) in _PLAIN or (type(value) is int and -_SMALL <= value < _SMALL):
             return value
+        if name_class(type(value)) in self._classes:
+            return self._describe_own(value)
         numpy, pandas = sys.modules.get("numpy"), sys.modules.get("pandas")
         if numpy and isinstance(value, numpy.ndarray | numpy.generic):
             return self._describe_numpy(numpy, value)
@@ -42,6 +55,16 @@ class _Writer:
         if tree := self._describe_container(value) or _describe_time(value):
             return tree
         return self._describe_other(value)
+
+    def _describe_own(self, value: Any) -> Tree:
+        kind = type(value)
+        if isinstance(value, enum.Enum):
+            key = value._value_ if isinstance(value, enum.Flag) else value._name_
+            return self._node("member", name_class(kind), key)
+        if not is_simple(kind) or not all(may_set(kind, x) for x in read_attributes(value)):
+            raise _refuse(value)
+        items = tuple(value) if isinstance(value, tuple) else ()
+        return self._node("instance", name_class(kind), items, read_attributes(value))
 
     def _node(self, kind: str, *parts: Any) -> Tree:
         return [kind, *map(self.describe, parts)]
@@ -56,9 +79,6 @@ class _Writer:
             return [kind, *sorted(map(self.describe, value), key=write_tree)]
         if isinstance(value, Unchecked):
             return self._node("unchecked", value.value)
-        if dataclasses.is_dataclass(value) and not isinstance(value, type):
-            names = (field.name for field in dataclasses.fields(value))
-            return self.describe({name: getattr(value, name) for name in names})
         return None
 
     def _describe_other(self, value: Any) -> Tree:

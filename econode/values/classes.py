@@ -1,0 +1,86 @@
+"""Takes instances of the buyer's own classes apart, and builds them without their constructors.
+
+Writer and reader apply the same checks, so that the writer refuses whatever the reader would.
+"""
+
+import dataclasses
+import enum
+import functools
+import types
+from abc import ABC
+from contextlib import suppress
+from typing import Any, Generic, Protocol
+
+_EMPTY_BASES = (object, ABC, Generic, Protocol)
+_HOOKS = frozenset(
+    {"__reduce__", "__reduce_ex__", "__getstate__", "__setstate__", "__del__"}
+    | {"__new__", "__getnewargs__", "__getnewargs_ex__"}
+)
+_GENERATED = ("_dataclass_getstate", "_dataclass_setstate")
+"""The hooks of a frozen dataclass with slots, which only copy its fields."""
+
+
+def name_class(kind: type) -> str:
+    return f"{kind.__module__}:{kind.__qualname__}"
+
+
+def is_simple(kind: type) -> bool:
+    """Whether attributes, and a named tuple's items, are all that an instance consists of."""
+    for base in kind.__mro__:
+        if base in _EMPTY_BASES or (base is tuple and hasattr(kind, "_fields")):
+            continue
+        hooks = _HOOKS.intersection(vars(base))
+        if tuple in base.__bases__ and "_make" in vars(base):
+            hooks -= {"__new__", "__getnewargs__"}
+        if any(getattr(vars(base)[hook], "__name__", "") not in _GENERATED for hook in hooks):
+            return False
+    return True
+
+
+def read_attributes(value: Any) -> dict[str, Any]:
+    """Return an instance's attributes, with those of its slots that are set."""
+    state: Any = object.__getstate__(value)
+    attributes, slots = state if isinstance(state, tuple) else (state, {})
+    return {**(attributes or {}), **dict(sorted(slots.items()))}
+
+
+def may_set(kind: type, name: object) -> bool:
+    """Whether an attribute of this name hides no method, and is no hook of Python's."""
+    if type(name) is not str or (name.startswith("__") and name.endswith("__")):
+        return False
+    found = _look_up(kind, name)
+    if isinstance(found, types.MemberDescriptorType | functools.cached_property):
+        return True
+    if dataclasses.is_dataclass(kind) and name in kind.__dataclass_fields__:
+        return not callable(found)
+    return not (callable(found) or hasattr(found, "__get__")) or hasattr(found, "__set__")
+
+
+def _look_up(kind: type, name: str) -> Any:
+    return next((vars(base)[name] for base in kind.__mro__ if name in vars(base)), None)
+
+
+def build_instance(kind: Any, items: tuple[Any, ...], attributes: dict[str, Any]) -> Any:
+    """Build an instance from a stranger's parts. Raises TypeError or AttributeError."""
+    is_tuple = issubclass(kind, tuple)
+    if not is_simple(kind) or len(items) != (len(kind._fields) if is_tuple else 0):
+        raise TypeError(f"a {name_class(kind)} cannot be built from these parts")
+    value = tuple.__new__(kind, items) if is_tuple else object.__new__(kind)
+    for name, part in attributes.items():
+        if not may_set(kind, name):
+            raise TypeError(f"a {name_class(kind)} may not have the attribute {name!r}")
+        if isinstance(slot := _look_up(kind, name), types.MemberDescriptorType):
+            slot.__set__(value, part)
+        else:
+            object.__getattribute__(value, "__dict__")[name] = part
+    return value
+
+
+def find_member(kind: Any, key: str | int) -> Any:
+    """Return an enum's member by its name, or flags by their number. Raises TypeError."""
+    if issubclass(kind, enum.Flag) and type(key) is int and key.bit_length() <= 1024:
+        return kind(key)
+    if issubclass(kind, enum.Enum) and type(key) is str:
+        with suppress(KeyError):
+            return kind[key]
+    raise TypeError(f"{name_class(kind)} has no such member")
