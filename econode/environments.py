@@ -23,7 +23,7 @@ from econode import package_index
 from econode.cache_folder import find_cache
 from econode.errors import Error
 
-CAPABILITY_VERSION = f"{package_index.PYTHON}-{package_index.MACHINE}-1"
+CAPABILITY_VERSION = f"{package_index.PYTHON}-{package_index.MACHINE}-2"
 """The version of the capability `native` that runs this Python's pickles and locks. Raise its last
 number with each change of the numeric profile, or of the formats of input and result."""
 LOCK_BYTES_MAX = 1 << 20

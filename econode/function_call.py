@@ -6,13 +6,15 @@ the keyword arguments. The function finds each file at `locate(file)`, below its
 
 The result is a list of the files that the function returned. Its body is a value of
 `econode.values`: `(RETURNED, value)` or `(RAISED, type, builtin base type, message, traceback)`.
+An Executor's function is a `Runner`, with arguments of its own (`econode.runtime.job`). It may also
+give `(PICKLED, why the value cannot travel safely, its pickle or None)`.
 The module needs only the standard library.
 """
 
 import errno
 import pickle
 import traceback
-from collections.abc import Callable
+from abc import ABC, abstractmethod
 from pathlib import Path, PurePath
 from typing import Any
 
@@ -22,7 +24,7 @@ from econode.file_list import FILES_MAX, NamedFile, check_name
 CAPABILITY = "native"
 TOLERANCE = 1e-9
 """The default share by which the floats of two runs may differ."""
-RETURNED, RAISED = "returned", "raised"
+RETURNED, RAISED, PICKLED = "returned", "raised", "pickled"
 SHARED_FOLDER = ".shared"
 TEXT_CHARS_MAX = 20_000
 NO_GPUS = "the sandbox of native functions has no GPUs"
@@ -54,42 +56,58 @@ def locate(file: NamedFile) -> Path:
     return Path(SHARED_FOLDER, file.root.hex()[:32], file.name)
 
 
+class Runner(ABC):
+    """A pickled function that makes its calls' results itself."""
+
+    @abstractmethod
+    def run(self, arguments: bytes) -> tuple[bytes, list[Path]]:
+        """As `Function.call`."""
+
+
+class Attachments:
+    """Numbers the `files` that a result names, which lie in the present working folder."""
+
+    def __init__(self) -> None:
+        self.folder, self.files = Path.cwd(), list[Path]()
+
+    def __call__(self, path: PurePath) -> int:
+        found = Path(path).resolve()
+        if (
+            not found.is_relative_to(self.folder)
+            or not found.is_file()
+            or len(self.files) == FILES_MAX
+        ):
+            raise values.Unsendable(
+                f"the path {str(path)!r} cannot be returned: a result may hold the paths of up to"
+                f" {FILES_MAX} files that the function wrote; for a mere name return a str"
+            )
+        check_name(found.name)
+        self.files.append(found.relative_to(self.folder))
+        return len(self.files) - 1
+
+
 class Function:
-    """A pickled function, which is unpickled once and called often. Unpickling runs its code."""
+    """A pickled function. Each call gets a copy of its own. Unpickling runs its code."""
 
     def __init__(self, pickled: bytes) -> None:
-        self._function: Callable[..., Any] | None = None
-        self._failure = b""
+        self._pickled = pickled
+        self._runner: Runner | None = None
+
+    def call(self, arguments: bytes, *options: Any) -> tuple[bytes, list[Path]]:
+        """Call the function in the present working folder; a `Runner` gets the `options`. Returns
+        the body of the result, and the files that it names, relative to that folder. Raises only
+        as `raise_shortage` does."""
         try:
-            self._function = pickle.loads(pickled)
+            function = self._runner or pickle.loads(self._pickled)
+            if isinstance(function, Runner):
+                self._runner = function
+                return function.run(arguments, *options)
+            attach, (positional, keywords) = Attachments(), pickle.loads(arguments)
+            return values.encode(
+                (RETURNED, function(*positional, **keywords)), attach
+            ), attach.files
         except BaseException as error:  # whatever the buyer's code raises is its result
-            raise_shortage(error)
-            self._failure = _encode_error(error)
-
-    def call(self, arguments: bytes) -> tuple[bytes, list[Path]]:
-        """Call the function in the present working folder. Returns the body of the result, and the
-        files that it names, relative to that folder. Raises only as `raise_shortage` does."""
-        if self._function is None:
-            return self._failure, []
-        folder, files = Path.cwd(), list[Path]()
-
-        def attach(path: PurePath) -> int:
-            found = Path(path).resolve()
-            if not found.is_relative_to(folder) or not found.is_file() or len(files) == FILES_MAX:
-                raise values.Unsendable(
-                    f"a result may hold the paths of up to {FILES_MAX} files that the function"
-                    f" wrote in its working folder, got {str(path)!r}; for a mere name return a str"
-                )
-            check_name(found.name)
-            files.append(found.relative_to(folder))
-            return len(files) - 1
-
-        try:
-            positional, keywords = pickle.loads(arguments)
-            return values.encode((RETURNED, self._function(*positional, **keywords)), attach), files
-        except BaseException as error:  # whatever the buyer's code raises is its result
-            raise_shortage(error)
-            return _encode_error(error), []
+            return values.encode(describe_failure(error)), []
 
 
 def _tell(error: BaseException) -> str:
@@ -99,10 +117,12 @@ def _tell(error: BaseException) -> str:
         return ""
 
 
-def _encode_error(error: BaseException) -> bytes:
-    """Messages and tracebacks may hold a machine's paths and addresses, so checks skip them."""
+def describe_failure(error: BaseException) -> tuple[Any, ...]:
+    """Messages and tracebacks may hold a machine's paths and addresses, so checks skip them.
+    Raises as `raise_shortage` does."""
+    raise_shortage(error)
     kind, frames = type(error), error.__traceback__
     lines = traceback.format_exception(kind, error, frames and frames.tb_next)
     texts = _tell(error)[:TEXT_CHARS_MAX], "".join(lines)[-TEXT_CHARS_MAX:]
     base = next(each.__name__ for each in kind.__mro__ if each.__module__ == "builtins")
-    return values.encode((RAISED, kind.__name__, base, *map(values.Unchecked, texts)))
+    return RAISED, kind.__name__, base, *map(values.Unchecked, texts)

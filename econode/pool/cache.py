@@ -1,9 +1,5 @@
-"""Keeps this user's earlier results of functions, and the tasks that are still working on some.
+"""Keeps this user's earlier results of functions, and the tasks that are still working on some."""
 
-The key of a call is the digest of its input, which names the environment, the code and the files.
-"""
-
-import hashlib
 import json
 import shutil
 import sqlite3
@@ -19,7 +15,7 @@ from econode.pool.calls import OWN, Call, Outcome
 from econode.pool.progress import warn
 
 UNUSED_SECONDS_MAX = 30 * 86_400
-STRENGTHS = {"spot": 1, "all": 2, OWN: 3}
+STRENGTHS = {"none": 1, "spot": 2, "all": 3, OWN: 4}
 """A result is used again only if its checks were at least as strong as those that are asked for."""
 _SCHEMA = """
 PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL;
@@ -68,7 +64,7 @@ class Cache:
     def find(self, call: Call) -> Outcome | Placed | None:
         """Return the call's earlier outcome, or else the task that was opened for it. The files of
         the outcome are the cache's own."""
-        key = _make_key(call)
+        key = call.key
         columns = "checks, tolerance, task, number, count, executor, files, body"
         rows = self._ask(f"SELECT {columns} FROM calls WHERE key = ?", key)
         for checks, tolerance, task, number, count, executor, names, body in rows:
@@ -83,7 +79,7 @@ class Cache:
             if all(each.is_file() for each in files):
                 with self._writing():
                     self._ask("UPDATE calls SET used_s = ? WHERE key = ?", int(time.time()), key)
-                return Outcome(body, files, checks, task)
+                return Outcome(body, files, checks, task, executor or "")
         return None
 
     def note_placed(self, call: Call, placed: Placed) -> None:
@@ -98,9 +94,9 @@ class Cache:
         result = outcome.executor, names, outcome.body
         with self._writing():
             if outcome.files:  # an earlier row must not name copies that are half written
-                self._ask("DELETE FROM calls WHERE key = ? AND body NOT NULL", _make_key(call))
+                self._ask("DELETE FROM calls WHERE key = ? AND body NOT NULL", call.key)
             for number, path in enumerate(outcome.files):
-                copy = self._locate(_make_key(call), number, path.name)
+                copy = self._locate(call.key, number, path.name)
                 copy.parent.mkdir(parents=True, exist_ok=True)
                 shutil.copyfile(path, copy)
             self._write(call, checks, Placed(outcome.task, 0, 0), result)
@@ -108,12 +104,12 @@ class Cache:
     def forget(self, call: Call) -> None:
         """Drop all that is known of a call."""
         with self._writing():
-            self._ask("DELETE FROM calls WHERE key = ?", _make_key(call))
-            shutil.rmtree(self._folder / _make_key(call).hex(), ignore_errors=True)
+            self._ask("DELETE FROM calls WHERE key = ?", call.key)
+            shutil.rmtree(self._folder / call.key.hex(), ignore_errors=True)
 
     def forget_worker(self, executor: str) -> None:
         """Stop using the results of this agent that had only spot checks."""
-        query = "UPDATE calls SET checks = '' WHERE executor = ? AND checks = 'spot'"
+        query = "UPDATE calls SET checks = '' WHERE executor = ? AND checks IN ('spot', 'none')"
         with self._writing():
             self._ask(query, executor)
 
@@ -132,7 +128,7 @@ class Cache:
                 warn(f"{told}; a further run may pay again")
 
     def _write(self, call: Call, checks: str, placed: Placed, result: tuple[object, ...]) -> None:
-        row = (_make_key(call), checks, self._tolerance, int(time.time()), *placed, *result)
+        row = (call.key, checks, self._tolerance, int(time.time()), *placed, *result)
         self._ask("INSERT OR REPLACE INTO calls VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", *row)
 
     def _locate(self, key: bytes, number: int, name: str) -> Path:
@@ -141,7 +137,3 @@ class Cache:
     def _ask(self, query: str, *parameters: object) -> list[sqlite3.Row]:
         with self._lock:
             return self._db.execute(query, parameters).fetchall()
-
-
-def _make_key(call: Call) -> bytes:
-    return hashlib.sha256(call.data).digest()

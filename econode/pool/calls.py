@@ -1,6 +1,8 @@
 """The calls of an Executor's functions, and the queue from which the own machine and the network
 take them."""
 
+import os
+import sys
 import threading
 import time
 from collections import deque
@@ -12,17 +14,14 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from econode.file_list import NamedFile
+from econode.pool.shared_copies import SharedCopy
 
 OWN = "own"
 """Stands for the checks of a result that this machine computed."""
+TRIAL_SECONDS = 20.0
+"""A new function has one task at most, until one of its calls has ended or so long has passed."""
 ALONE_SECONDS = 2.0
 """Work that the own machine does in so long is not worth a task."""
-
-
-def read_stamp(path: Path) -> tuple[int, ...]:
-    """Return numbers that change when a file is written or replaced. Raises OSError."""
-    found = path.stat()
-    return found.st_ino, found.st_size, found.st_mtime_ns
 
 
 class Source(NamedTuple):
@@ -33,7 +32,19 @@ class Source(NamedTuple):
     file: str
 
 
-@dataclass(frozen=True, slots=True, eq=False)
+class Context(NamedTuple):
+    """The program's folder, `sys.path` and environment at a submission. They never travel."""
+
+    folder: str
+    path: list[str]
+    variables: dict[str, str]
+
+
+def read_context() -> Context:
+    return Context(os.getcwd(), [*map(os.path.abspath, sys.path)], dict(os.environ))
+
+
+@dataclass(slots=True, eq=False)
 class Program:
     """A pickled function with its environment. `runs_here`: this machine has its packages.
     `sources` are the places of its code."""
@@ -42,6 +53,15 @@ class Program:
     code: NamedFile
     runs_here: bool
     sources: frozenset[Source]
+    name: str = "the function"
+    is_pinned: bool = False
+    """Only the own machine gets its calls."""
+    reads_here: bool = False
+    """Its results may depend on something that only the own machine has."""
+    is_tried: bool = False
+    has_worked: bool = False
+    avoid: set[str] = field(default_factory=set)
+    """Workers whose pickles of its results were not accepted."""
 
 
 @dataclass(slots=True, eq=False)
@@ -52,8 +72,15 @@ class Call:
     program: Program
     data: bytes
     paths: Mapping[NamedFile, Path]
-    stamps: Mapping[Path, tuple[int, ...]] = field(default_factory=dict)
-    """`read_stamp` of each of the user's files, from before it was shared."""
+    copies: Mapping[NamedFile, SharedCopy] = field(default_factory=dict)
+    context: Context = field(default_factory=read_context)
+    classes: Mapping[str, type] = field(default_factory=dict)
+    """The user's classes that its result may hold."""
+    key: bytes = b""
+    """Its name in the cache: a digest of all that travels, except its seed."""
+    origin: Program | None = None
+    """Its first program, after it was sent home; `failure` says how it failed in a sandbox."""
+    failure: str = ""
     future: "Future[Any]" = field(default_factory=Future)
     doubts: int = 0
     """How often its task has ended as not reproducible."""
@@ -76,6 +103,8 @@ class Outcome:
     checks: str = OWN
     task: str = ""
     executor: str = ""
+    left: Mapping[str, Path] = field(default_factory=dict)
+    """The files that a call on this machine wrote and did not return."""
 
 
 class Queue:
@@ -107,7 +136,7 @@ class Queue:
     def count_spare(self, program: Program) -> int:
         """Count the program's calls that the own machine will not do in a moment."""
         with self.changed:
-            count = len(self._waiting.get(program, ()))
+            count = 0 if program.is_pinned else len(self._waiting.get(program, ()))
             if not (count and program.runs_here):
                 return count
             is_new = time.monotonic() < self._first_s[program] + ALONE_SECONDS
@@ -133,11 +162,14 @@ class Queue:
                     return call
             return None
 
+    def is_for_own(self, program: Program) -> bool:
+        return program.runs_here
+
     def await_own(self) -> Call | None:
         """Wait for a call that this machine can run; None after `end`."""
         with self.changed:
             while True:
-                for program in [each for each in self._waiting if each.runs_here]:
+                for program in [*filter(self.is_for_own, self._waiting)]:
                     if call := self.take(program):
                         return call
                 if self._has_ended:

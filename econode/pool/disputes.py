@@ -17,6 +17,7 @@ from econode.pool.calls import Call, Outcome, Queue
 from econode.pool.endings import Endings
 from econode.pool.own_machine import OwnWorker
 from econode.pool.progress import warn
+from econode.pool.results import read_result
 from econode.values import find_difference
 
 _DOUBTS_MAX = 2
@@ -83,6 +84,8 @@ class Disputes:
                 call.doubts += 1
                 if again and not error.disputed and call.doubts < _DOUBTS_MAX:
                     self._queue.put(call)
+                elif again:
+                    self._endings.placement.send_home(call)
                 else:
                     self._endings.fail(call, error)
             with self._queue.changed:
@@ -97,9 +100,10 @@ class Disputes:
             return False
         if self._differ(first.body, second.body) or not _have_equal_files(first, second):
             return False
-        if self._is_contradicted(first, error.output):
+        self._endings.placement.review(call, second, read_result(call, second))
+        if not call.program.reads_here and self._is_contradicted(second, error.output):
             self.note_wrong(error.executor)
-        self._endings.end(call, partial(self._endings.copy_out, first))
+        self._endings.end(call, partial(self._endings.copy_out, second))
         return True
 
     def _make_path(self, name: str) -> Path:

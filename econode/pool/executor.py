@@ -7,10 +7,11 @@ import shutil
 import tempfile
 import threading
 import time
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import AbstractContextManager, ExitStack
+from dataclasses import replace
 from functools import partial
 from itertools import compress, islice, repeat
 from pathlib import Path
@@ -19,17 +20,19 @@ from typing import Any, Literal, ParamSpec, TypeVar
 from econode.cache_folder import find_cache
 from econode.connection import Connection
 from econode.function_call import TOLERANCE
-from econode.pool import setup
+from econode.pool import setup, travelling
 from econode.pool.cache import Cache, Placed
-from econode.pool.calls import Call, Queue
+from econode.pool.calls import Call, Outcome, Program, Queue
 from econode.pool.disputes import Disputes
 from econode.pool.endings import Endings
 from econode.pool.network import Network
 from econode.pool.own_machine import OwnWorker
 from econode.pool.pickling import Seen, Shared
-from econode.pool.programs import Programs
-from econode.pool.progress import Progress, is_watched
+from econode.pool.placement import Placement
+from econode.pool.programs import Options, Programs
+from econode.pool.progress import Progress, Warner, is_watched
 from econode.pool.purse import Purse
+from econode.pool.results import read_result
 from econode.transport import finish
 from econode.work import Terms
 
@@ -43,9 +46,9 @@ class Executor(concurrent.futures.Executor):
     """Runs your functions in other nodes' sandboxes, and on this machine. It is a
     `concurrent.futures.Executor`, and needs the extra `native`.
 
-    Functions and arguments are pickled. Results are never unpickled: they may hold builtins, times,
-    numpy arrays, pandas tables, and the paths of files that the function wrote. A dataclass comes
-    back as a dict. If the `with` block ends by an exception, all calls are cancelled.
+    A call gives what it gives under `ProcessPoolExecutor`, or warns. Calls that need this machine's
+    files, or whose results a stranger cannot send safely, run on this machine. If the `with` block
+    ends by an exception, all calls are cancelled.
 
     Args:
         packages: The packages that the functions need, such as `["pandas>=3"]`, or the path of a
@@ -56,7 +59,7 @@ class Executor(concurrent.futures.Executor):
         budget: The most credits for all calls together, including checks and fees. Default: no
             limit.
         checks: Whether other nodes run a `"spot"` sample of the calls again, or `"all"` of them.
-            Default: `"spot"`.
+            With `"none"` no values are compared, for work that cannot repeat. Default: `"spot"`.
         tolerance: How far floats may differ between two runs, as a share of the largest in their
             array. Default: 1e-9.
         cache: Whether to use this user's earlier results of the same calls, and to save new ones.
@@ -70,6 +73,9 @@ class Executor(concurrent.futures.Executor):
             notebook.
         folder: The folder for the files that functions return. Default: `econode-results`.
         node: The node to buy through, from `econode.connect`. Default: `econode.connect()`.
+        env: The names of the environment variables that travel with each call. Default: none.
+        trust: The PeerIds of partners whose pickled results are accepted, unchecked. **A pickle can
+            run any code on this machine.** Default: none.
 
     Raises:
         Error: Too few nodes offer to run such calls, or the requirements cannot be read.
@@ -82,7 +88,7 @@ class Executor(concurrent.futures.Executor):
         needs: Mapping[str, Any] | None = None,
         avoid: Sequence[str] = (),
         budget: int | None = None,
-        checks: Literal["spot", "all"] = "spot",
+        checks: Literal["spot", "all", "none"] = "spot",
         tolerance: float = TOLERANCE,
         cache: bool = False,
         local: int | None = None,
@@ -91,15 +97,23 @@ class Executor(concurrent.futures.Executor):
         progress: bool | None = None,
         folder: str | os.PathLike[str] = "econode-results",
         node: Connection | None = None,
+        env: Sequence[str] = (),
+        trust: Sequence[str] = (),
     ) -> None:
-        checks = "all" if sealed else checks
-        terms = Terms(checks=checks, tolerance=tolerance, sealed=sealed, seconds=seconds)
+        checks = "all" if sealed and checks == "spot" else checks
+        terms = Terms(
+            checks=("all" if sealed else "spot") if checks == "none" else checks,
+            tolerance=tolerance,
+            sealed=sealed,
+            seconds=seconds,
+        )
         terms.update({"needs": needs or {}, "avoid": avoid})
         setup.check_counts(budget=budget, local=local)
+        setup.check_names(env=env, trust=trust)
         with ExitStack() as stack:
             client = stack.enter_context((node or Connection(None, None, None, None)).copy())
             caller = client._caller
-            finish(setup.check_market(caller, terms))
+            self._sellers = finish(setup.check_market(caller, terms))
             requirements = setup.read_packages(packages)
             scratch = Path(tempfile.mkdtemp(prefix="econode-pool-"))
             stack.callback(shutil.rmtree, scratch, ignore_errors=True)
@@ -109,16 +123,19 @@ class Executor(concurrent.futures.Executor):
             self._cleanup = stack.pop_all()
         count = setup.count_own_workers(needs) if local is None else local
         put = partial(client.files.put, sealed=sealed)
-        self._programs = Programs(requirements, put, scratch, works_along=count > 0)
+        self._is_checked, self._repeats, warn = checks != "none", Counter[bytes](), Warner()
+        options = Options(requirements, sorted(env), count > 0, bool(trust), self._is_checked)
+        self._programs = Programs(options, put, scratch, warn)
         self._queue, self._purse = Queue(count), Purse(budget)
-        self._endings = Endings(Path(folder).absolute(), kept)
+        placement = Placement(self._queue, warn, env, frozenset(trust))
+        self._endings = Endings(Path(folder).absolute(), kept, placement)
         is_shown = is_watched() if progress is None else progress
         self._progress = Progress((lambda: f"{self.spent} credits") if is_shown else None)
         self._disputes = Disputes(self._queue, self._endings, scratch, tolerance, sealed)
         self._network = Network(
-            caller, terms, self._queue, self._endings, self._purse, self._disputes
+            caller, terms, self._queue, self._endings, self._purse, self._disputes, self._is_checked
         )
-        self._workers = [OwnWorker(scratch) for _ in range(count)]
+        self._workers = [OwnWorker(scratch, self._endings.speaker.repeat) for _ in range(count)]
         self._max_workers = _DASK_TASKS
         self._closing = threading.Thread(target=self._work, name="econode-pool", daemon=True)
         self._closing.start()
@@ -153,10 +170,11 @@ class Executor(concurrent.futures.Executor):
             **kwargs: Its keyword arguments.
 
         Returns:
-            The future of the result. An exception of the function is raised again as its nearest
-            builtin type, or as `FunctionFailed`, with the traceback as its `__cause__`.
+            The future of the result. An exception of the function is raised again, with the
+            traceback as its `__cause__`.
         """
-        return self._submit(fn, args, kwargs, {})
+        self._check_open()
+        return self._begin(self._programs.bind(fn, {})(args, kwargs))
 
     def map(
         self,
@@ -199,7 +217,8 @@ class Executor(concurrent.futures.Executor):
 
         from econode.pool.joblib_backend import Backend
 
-        config: AbstractContextManager[Any] = parallel_config(Backend(self._submit))
+        backend = Backend(self._bind_batches, len(self._workers) + self._sellers)
+        config: AbstractContextManager[Any] = parallel_config(backend)
         return config
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
@@ -235,19 +254,37 @@ class Executor(concurrent.futures.Executor):
         if self._queue.is_closed:
             raise RuntimeError("cannot schedule new futures after shutdown")
 
-    def _submit(
-        self,
-        function: Callable[..., Any],
-        args: tuple[Any, ...],
-        kwargs: dict[str, Any],
-        seen: Seen,
-    ) -> Future[Any]:
-        self._check_open()
-        return self._begin(self._programs.bind(function, seen)(args, kwargs))
+    def _bind_batches(self, name: str, seen: Seen) -> Callable[[Any], Future[Any]]:
+        make_call, own = self._programs.bind(travelling.run_batch, seen), dict[Program, Program]()
+
+        def submit(batch: Any) -> Future[Any]:
+            self._check_open()
+            call = make_call((batch,), {})
+            call.program = own.setdefault(
+                call.program, replace(call.program, name=name, avoid=set())
+            )
+            return self._begin(call)
+
+        return submit
+
+    def _find_cached(self, cache: Cache, call: Call) -> Outcome | Placed | None:
+        """Equal calls share a result only if it is known not to be random."""
+        with self._queue.changed:
+            number = self._repeats[call.key]
+            self._repeats[call.key] += 1
+        found = cache.find(call)
+        if not number or (
+            isinstance(found, Outcome)
+            and self._is_checked
+            and not read_result(call, found).notes.drew
+        ):
+            return found
+        call.key += number.to_bytes(8)
+        return cache.find(call)
 
     def _begin(self, call: Call) -> Future[Any]:
         cache = self._endings.cache
-        found = cache and cache.find(call)
+        found = cache and self._find_cached(cache, call)
         with self._queue.changed:
             self._check_open()
             self._progress.note_submitted()

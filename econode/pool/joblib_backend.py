@@ -1,43 +1,59 @@
 """A backend through which joblib, and so scikit-learn, runs its calls in an Executor."""
 
 from collections.abc import Callable
-from concurrent.futures import Future
+from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any
 
 from joblib.parallel import ParallelBackendBase, SequentialBackend
 
-from econode.pool import travelling
 from econode.pool.pickling import Seen
 
-JOBS = 256
-"""The number of jobs for `n_jobs=-1`. joblib submits twice as many calls, which fills packs."""
+AHEAD = 512
+"""The calls that joblib submits ahead for `n_jobs=-1`, which fill packs."""
 
-Submit = Callable[[Callable[..., Any], tuple[Any, ...], dict[str, Any], Seen], "Future[Any]"]
+Bind = Callable[[str, Seen], Callable[[Any], "Future[Any]"]]
 
 
 class Backend(ParallelBackendBase):  # type: ignore[misc]
-    """Submits each of joblib's calls. Large arguments are shared once for each `Parallel` call."""
+    """`bind` takes the name of a `Parallel` call's function, and returns what submits its batches.
+    So each such call shares its large arguments once, and is placed by its own results."""
 
     supports_retrieve_callback = True
 
-    def __init__(self, submit: Submit) -> None:
+    def __init__(self, bind: Bind, workers: int = 2) -> None:
         super().__init__(nesting_level=0)
-        self._submit = submit
-        self._seen: Seen = {}
+        self._bind, self._workers = bind, workers
+        self._submit: Callable[[Any], Future[Any]] | None = None
         self._futures: set[Future[Any]] = set()
+        # A callback submits the next call. In a future's own callback that would recurse for
+        # cached calls, and hold up the thread that ends the others.
+        self._callbacks = ThreadPoolExecutor(1, "econode-joblib")
 
     def effective_n_jobs(self, n_jobs: int | None) -> int:
         if n_jobs == 0:
             raise ValueError("expected a number of jobs other than 0")
-        return 1 if n_jobs is None else JOBS if n_jobs < 0 else n_jobs
+        return 1 if n_jobs is None else max(1, self._workers + 1 + n_jobs) if n_jobs < 0 else n_jobs
+
+    def configure(self, n_jobs: int = 1, parallel: Any = None, **_: Any) -> int:
+        if n_jobs == -1 and str(parallel.pre_dispatch).replace(" ", "") == "2*n_jobs":
+            parallel.pre_dispatch = AHEAD
+        return self.effective_n_jobs(n_jobs)
 
     def submit(self, func: Any, callback: Callable[[Any], None] | None = None) -> "Future[Any]":
-        future = self._submit(travelling.run_batch, (func,), {}, self._seen)
+        try:
+            name = getattr(func.items[0][0], "__name__", "joblib's function")
+            self._submit = submit = self._submit or self._bind(name, {})
+            future = submit(func)
+        except Exception as error:  # raised in a callback, it would leave joblib waiting for good
+            future = Future()
+            future.set_exception(error)
         self._futures.add(future)
         future.add_done_callback(self._futures.discard)
         if callback is not None:
-            future.add_done_callback(callback)
+            future.add_done_callback(lambda done: self._callbacks.submit(callback, done))
         return future
+
+    apply_async = submit  # its name before joblib 1.5
 
     def retrieve_result_callback(self, future: "Future[Any]") -> Any:
         return future.result()
@@ -46,7 +62,7 @@ class Backend(ParallelBackendBase):  # type: ignore[misc]
         return SequentialBackend(nesting_level=1), None
 
     def stop_call(self) -> None:
-        self._seen = {}
+        self._submit = None
 
     def abort_everything(self, ensure_ready: bool = True) -> None:
         for future in list(self._futures):

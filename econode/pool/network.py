@@ -3,10 +3,11 @@ calls' futures. One thread does all of it."""
 
 import time
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import CancelledError
 from contextlib import suppress
 from functools import partial
+from math import inf
 from typing import Any
 
 from econode import work
@@ -19,7 +20,7 @@ from econode.node import Node
 from econode.outcomes import OpenTask, Result
 from econode.packing import LIKE_MAX, SIZE_PATH, Room
 from econode.pool.cache import Placed
-from econode.pool.calls import Call, Outcome, Program, Queue
+from econode.pool.calls import TRIAL_SECONDS, Call, Outcome, Program, Queue
 from econode.pool.disputes import Disputes
 from econode.pool.endings import Endings
 from econode.pool.progress import warn
@@ -47,6 +48,7 @@ class _Lane:
         """The calls that were taken, and are in no open task."""
         self.like: deque[str] = deque(maxlen=LIKE_MAX)
         self.allowed, self.paused_s = 0, 0.0
+        self.trial_ends_s, self.avoided = inf, 0
         self.feeder = make_feeder(self)
 
     def __iter__(self) -> Iterator[Call]:
@@ -71,7 +73,9 @@ class Network:
         endings: Endings,
         purse: Purse,
         disputes: Disputes,
+        is_checked: bool = True,
     ) -> None:
+        self._is_checked = is_checked
         self._caller, self._queue, self._endings, self._purse = caller, queue, endings, purse
         self._terms, self._disputes, self._wrong_known = terms, disputes, 0
         self._watcher = Watcher(caller, queue.changed)
@@ -81,8 +85,10 @@ class Network:
         self._slots = FIRST_TASKS
         self._is_stopped = self._has_warned = False
 
-    def _make_feeder(self, lane: Iterable[Any]) -> Feeder[Any]:
-        return work.make_feeder(self._caller, NATIVE, lane, self._terms, None)
+    def _make_feeder(self, lane: Any) -> Feeder[Any]:
+        terms = self._terms.copy()
+        terms["avoid"] = list(dict.fromkeys([*terms.get("avoid", ()), *lane.program.avoid]))
+        return work.make_feeder(self._caller, NATIVE, lane, terms, None)
 
     def adopt(self, call: Call, placed: Placed) -> None:
         """From another thread: wait for a task that an earlier program opened for the call."""
@@ -140,7 +146,11 @@ class Network:
 
     async def _feed(self, lane: _Lane) -> bool:
         """Open further tasks for the lane's calls. Returns whether that got on."""
-        spare = self._queue.count_spare(lane.program)
+        program = lane.program
+        if (program.is_pinned and lane.held) or len(program.avoid) > lane.avoided:
+            lane.avoided = len(program.avoid)
+            self._reset(lane)
+        spare = self._queue.count_spare(program)
         if not (spare or lane.held) or not self._has_room() or time.monotonic() < lane.paused_s:
             return False
         try:
@@ -162,6 +172,8 @@ class Network:
         return parcels is not None
 
     async def _find_room(self, lane: _Lane, spare: int) -> Room | None:
+        if not lane.program.is_tried and time.monotonic() < lane.trial_ends_s:
+            return None if any(each is lane for _, each in self._open.values()) else Room(1, 1)
         items = 1
         if lane.like:
             params = {"like": ",".join(lane.like), "left": spare + len(lane.held)}
@@ -177,6 +189,7 @@ class Network:
     def _note_opened(self, lane: _Lane, parcels: list[Parcel[Call]]) -> None:
         opened, cache = [each for each in parcels if each.fault is None], self._endings.cache
         if opened:
+            lane.trial_ends_s = min(lane.trial_ends_s, time.monotonic() + TRIAL_SECONDS)
             done, items = lane.feeder.opened, sum(len(each.inputs) for each in opened)
             self._purse.note_opened(done["tasks"], done["reserved"], done["fees"], items)
         for parcel in parcels:
@@ -286,7 +299,16 @@ class Network:
     def _end_calls(self, outcomes: list[tuple[Any, Result | Error]]) -> None:
         doubted = []
         for call, each in outcomes:
-            if isinstance(each, NotReproducible):
+            if (
+                isinstance(each, NotReproducible)
+                and not self._is_checked
+                and call.program.runs_here
+            ):
+                self._endings.placement.pin(call.program, "returns files that differ between runs")
+                self._queue.put(call)
+            elif isinstance(each, NotReproducible):
+                if self._is_checked:
+                    each.remedy = 'for work that cannot repeat, use Executor(checks="none")'
                 doubted.append((call, each))
             elif isinstance(each, Error) or self._disputes.admit(each.executor, each.checks):
                 self._endings.end(call, partial(self._read, each))

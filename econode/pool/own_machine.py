@@ -9,73 +9,106 @@ import threading
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
+from typing import Any, NamedTuple
 
 import econode
 from econode.errors import FunctionFailed
 from econode.file_list import decode_with_files
 from econode.function_call import locate
 from econode.numeric_profile import NUMERIC_PROFILE, list_missing_flags
-from econode.pool.calls import Call, Outcome, read_stamp
+from econode.pool.calls import Call, Context, Outcome
+from econode.runtime.output import Event
+
+EXIT_SECONDS_MAX = 30.0
+"""A process has so long for its threads and exit handlers."""
+
+
+class _Process(NamedTuple):
+    child: "subprocess.Popen[bytes]"
+    requests: Any
+    replies: Any
 
 
 class OwnWorker:
-    """One process, which starts at its first call. `scratch` is a folder for its files."""
+    """One process, which starts at its first call. `scratch` is a folder for its files; `listen`
+    gets the calls' output as it comes."""
 
-    def __init__(self, scratch: Path) -> None:
-        self._scratch = scratch
-        self._process: subprocess.Popen[bytes] | None = None
+    def __init__(self, scratch: Path, listen: Callable[[Event], None] = lambda _: None) -> None:
+        self._scratch, self._listen = scratch.resolve(), listen
+        self._process: _Process | None = None
+        self._context: Context | None = None
+        self._mirror = self._scratch
+        self._profile = {} if list_missing_flags() else dict(NUMERIC_PROFILE)
         self._lock = threading.Lock()
         self._is_stopped = False
 
     def run(self, call: Call, make_path: Callable[[str], Path]) -> Outcome:
         """Run a call, and move each file that it returns to `make_path` of its name. Raises
         FunctionFailed if the process dies, a resource runs out, or a shared file has changed."""
-        _, arguments = decode_with_files(call.data)
-        links = {str(locate(file)): str(path) for file, path in call.paths.items()}
         process = self._start()
-        assert process.stdin is not None
-        assert process.stdout is not None
+        folder = Path(f"{self._mirror}{call.context.folder}")
+        request = self._make_request(call, folder)
         try:
-            pickle.dump((str(call.paths[call.program.code]), links, arguments), process.stdin)
-            process.stdin.flush()
-            body, files = pickle.load(process.stdout)
+            pickle.dump(request, process.requests)
+            process.requests.flush()
+            while (reply := pickle.load(process.replies))[0] not in ("done", "short"):
+                self._listen(reply)
         except (OSError, EOFError, pickle.UnpicklingError):
             code = self.close()
             how = f"signal {-code}" if code < 0 else f"exit code {code}"
             raise FunctionFailed(
                 f"the function ended its process on this machine, by {how}"
             ) from None
-        if body is None:
+        if reply[0] == "short":
             self.close()
-            raise FunctionFailed(f"the function ran out of {files} on this machine")
-        for path, stamp in call.stamps.items():  # workers have the content that was shared
-            if read_stamp(path) != stamp:
-                raise FunctionFailed(f"{path} has changed since it was shared; share it again")
-        moved = {each: make_path(Path(each).name) for each in files}
+            raise FunctionFailed(f"the function ran out of {reply[1]} on this machine")
+        for copy in call.copies.values():
+            if not copy.is_whole():
+                raise FunctionFailed(f"a call has changed its read-only copy of {copy.original}")
+        _, body, files, left = reply
+        moved = {each: make_path(each.name) for each in files}
         for source, target in moved.items():
             shutil.move(source, target)
-        return Outcome(body, [moved[each] for each in files])
+        names = {
+            x: x.relative_to(folder if x.is_relative_to(folder) else self._mirror) for x in left
+        }
+        return Outcome(body, [moved[each] for each in files], left={str(names[x]): x for x in left})
+
+    def _make_request(self, call: Call, folder: Path) -> tuple[Any, ...]:
+        named, arguments = decode_with_files(call.data)
+        paths = {**call.paths, **{file: copy.get() for file, copy in call.copies.items()}}
+        links = {str(locate(file)): str(paths[file]) for file in named[2:]}
+        protected = {*links.values(), *(str(copy.original) for copy in call.copies.values())}
+        context, changes = call.context, None
+        if context is not self._context:
+            self._context, changes = context, (context.path, {**context.variables, **self._profile})
+        code = str(paths[call.program.code])
+        return code, links, arguments, str(self._mirror), str(folder), protected, changes
 
     def stop(self) -> None:
         """From another thread: kill the running call, and start no other."""
         with self._lock:
             self._is_stopped = True
             if self._process is not None:
-                self._process.kill()
+                self._process.child.kill()
 
     def close(self) -> int:
-        """End the process, and return its exit code."""
-        with self._lock:
-            process, self._process = self._process, None
-        if process is None:
+        """Have the process end as Python does, and return its exit code."""
+        if (process := self._process) is None:
             return 0
-        with suppress(OSError, subprocess.TimeoutExpired):
-            process.communicate(timeout=1)
-        with suppress(OSError), process:
-            process.kill()
-        return process.wait()
+        with suppress(OSError):  # a forked child of the program may hold the pipe open
+            pickle.dump(None, process.requests)
+        with suppress(OSError):
+            process.requests.close()
+        process.replies.close()
+        with suppress(subprocess.TimeoutExpired):
+            process.child.wait(EXIT_SECONDS_MAX)
+        with self._lock:
+            self._process = self._context = None
+        process.child.kill()
+        return process.child.wait()
 
-    def _start(self) -> "subprocess.Popen[bytes]":
+    def _start(self) -> _Process:
         with self._lock:
             if self._is_stopped:
                 raise FunctionFailed("the Executor was stopped")
@@ -84,10 +117,22 @@ class OwnWorker:
                 begin = (
                     f"import sys; sys.path.append({root!r}); import econode.pool.own_worker as w"
                 )
-                self._process = subprocess.Popen(
-                    [sys.executable, "-P", "-c", f"{begin}; w.main()", str(self._scratch)],
-                    stdin=subprocess.PIPE,
-                    stdout=subprocess.PIPE,
-                    env={**os.environ, **({} if list_missing_flags() else NUMERIC_PROFILE)},
-                )
+                (incoming, requests), (replies, outgoing) = os.pipe(), os.pipe()
+                pipes = os.fdopen(requests, "wb"), os.fdopen(replies, "rb")
+                with open(incoming, "rb"), open(outgoing, "wb"):
+                    child = subprocess.Popen(
+                        [
+                            sys.executable,
+                            "-P",
+                            "-c",
+                            f"{begin}; w.main()",
+                            f"{incoming}",
+                            f"{outgoing}",
+                        ],
+                        stdin=subprocess.DEVNULL,
+                        pass_fds=(incoming, outgoing),
+                        env={**os.environ, **self._profile},
+                    )
+                self._process = _Process(child, *pipes)
+                self._mirror = self._scratch / os.urandom(8).hex()
             return self._process

@@ -1,8 +1,8 @@
 """A process that runs calls on the buyer's own machine, in the way that a sandbox would.
 
-It reads requests from standard input and writes replies to standard output, both as pickles: the
-two ends belong to the same user. A reply without a body names what has run out. Its
-argument is a folder for its working folders.
+Its arguments are the descriptors of its requests and its replies. Both are pickles: the two ends
+belong to the same user. A reply is an event of `runtime.output`, ("short", what has run out), or
+("done", body, returned files, other files).
 """
 
 import os
@@ -10,11 +10,15 @@ import pickle
 import shutil
 import signal
 import sys
-import tempfile
+import threading
 from functools import lru_cache
 from pathlib import Path
+from typing import Any, BinaryIO
 
 from econode.function_call import Function, Shortage
+from econode.pool import modules
+from econode.runtime.replies import list_left
+from econode.runtime.surroundings import Home
 
 _FUNCTIONS_MAX = 16
 
@@ -24,30 +28,43 @@ def _load(path: str) -> Function:
     return Function(Path(path).read_bytes())
 
 
-def main() -> None:
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # the Executor decides what Ctrl-C ends
-    requests, replies = os.fdopen(os.dup(0), "rb"), os.fdopen(os.dup(1), "wb")
-    os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
-    os.dup2(2, 1)
-    while requests.peek(1):
-        code, links, arguments = pickle.load(requests)
-        folder = Path(tempfile.mkdtemp(dir=sys.argv[1]))
+def _serve(requests: Any, replies: BinaryIO) -> None:
+    lock, pid = threading.RLock(), os.getpid()
+
+    def send(reply: tuple[Any, ...]) -> None:
+        if os.getpid() == pid:
+            with lock:
+                replies.write(pickle.dumps(reply))
+                replies.flush()
+        else:  # the function has forked
+            text = reply[1] if isinstance(reply[1], bytes) else f"{reply[1]}\n".encode()
+            os.write(1 if reply[0] == "stdout" else 2, text)
+
+    while requests.peek(1) and (request := pickle.load(requests)):
+        code, links, arguments, mirror, folder, protected, context = request
+        shutil.rmtree(mirror, ignore_errors=True)  # the last call's files have been moved by now
+        if context is not None:
+            sys.path[:] = context[0]
+            os.environ.clear()
+            os.environ.update(context[1])
+        os.makedirs(folder, exist_ok=True)
         os.chdir(folder)
         for link, target in links.items():
             Path(link).parent.mkdir(parents=True, exist_ok=True)
             Path(link).symlink_to(target)
         try:
-            body, files = _load(code).call(arguments)
+            body, files = _load(code).call(arguments, Home(mirror, protected, modules.is_own), send)
         except (MemoryError, Shortage) as error:
-            pickle.dump((None, str(error) if isinstance(error, Shortage) else "memory"), replies)
-            replies.flush()
+            send(("short", str(error) if isinstance(error, Shortage) else "memory"))
             return
-        sys.stdout.flush()
-        pickle.dump((body, [str(folder / each) for each in files]), replies)
-        replies.flush()
-        requests.peek(1)  # by then the returned files have been moved
-        shutil.rmtree(folder, ignore_errors=True)
+        returned = [Path(folder, each) for each in files]
+        left = list_left(Path(mirror), [each.relative_to(mirror) for each in returned])
+        send(("done", body, returned, [Path(mirror, each) for each in left]))
 
 
-if __name__ == "__main__":
-    main()
+def main() -> None:
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # the Executor decides what Ctrl-C ends
+    with open(int(sys.argv[1]), "rb") as requests, open(int(sys.argv[2]), "wb") as replies:
+        for pipe in (requests, replies):
+            os.set_inheritable(pipe.fileno(), False)
+        _serve(requests, replies)

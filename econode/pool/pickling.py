@@ -3,16 +3,15 @@
 Large arguments become shared files, so each travels once however many calls have it.
 """
 
-import dis
 import enum
+import functools
 import hashlib
 import io
-import os
 import pickle
 import sys
 import threading
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from collections import Counter
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import CodeType, FunctionType, ModuleType
@@ -20,8 +19,11 @@ from typing import Any, Never
 
 from econode.file_list import FILES_MAX, NamedFile
 from econode.function_call import locate
-from econode.pool import modules, travelling
+from econode.pool import sources
 from econode.pool.calls import Source
+from econode.runtime import loading, own_modules, seeds
+from econode.runtime.own_modules import Place
+from econode.runtime.replies import name_class
 
 try:
     import cloudpickle
@@ -33,6 +35,16 @@ LARGE_BYTES = 64 << 10
 """Arrays, tables and pickles of this size travel as files."""
 _LARGE_MAX = FILES_MAX // 2
 """The most large arguments of one call that each become a file."""
+_MAPPED_BYTES, _ALIGNMENT = 1 << 20, 64
+_SETS = (pickle.EMPTY_SET + pickle.MEMOIZE, pickle.FROZENSET + pickle.MEMOIZE)
+_LOCKS = {type(threading.Lock()): False, type(threading.RLock()): True}
+_CACHED = type(functools.cache(int))
+_PLAIN = frozenset({type(None), bool, int, float, complex, str, bytes})
+_SINGLETONS = (
+    *(("os", "environ"), ("sys", "stdout"), ("sys", "stderr")),
+    *(("random", "_inst"), ("numpy.random.mtrand", "_rand")),
+)
+"""Each process has its own. A copy of a generator would give all calls the same numbers."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,6 +55,7 @@ class Shared:
     _file: NamedFile
     _path: Path
     _pickled: "Pickled | None" = None
+    _spans: tuple[tuple[int, int], ...] = ()
 
     def __repr__(self) -> str:
         return f"<shared {self._file.name}, {self._file.size} bytes>"
@@ -59,12 +72,24 @@ class Pickled:
     paths: dict[NamedFile, Path] = field(default_factory=dict)
     modules: set[str] = field(default_factory=set)
     sources: set[Source] = field(default_factory=set)
+    codes: dict[CodeType, str] = field(default_factory=dict)
+    """The code of the functions that go by value, each with its module's name."""
+    named: set[tuple[str, str]] = field(default_factory=set)
+    """Own modules, each with a name that the pickle takes from it, or none for itself."""
+    classes: set[type] = field(default_factory=set)
+    has_main: bool = False
+    has_generators: bool = False
 
     def add(self, other: "Pickled") -> None:
         """Note that this pickle needs all that `other` needs."""
         self.paths |= other.paths
         self.modules |= other.modules
         self.sources |= other.sources
+        self.codes |= other.codes
+        self.named |= other.named
+        self.classes |= other.classes
+        self.has_main |= other.has_main
+        self.has_generators |= other.has_generators
 
 
 class Later:
@@ -85,13 +110,10 @@ not changed since."""
 class Packer:
     """Pickles values for workers. `store` shares bytes under a name."""
 
-    _lock = threading.RLock()
-    """cloudpickle has one list, for all threads, of the modules that it pickles by value."""
-
     def __init__(self, store: Callable[[bytes, str], tuple[NamedFile, Path]]) -> None:
         self._store = store
-        self._own: Sequence[ModuleType] = ()
-        self._modules_known = 0
+        self._own: dict[str, bool] = {}
+        self._modules_known, self._holders = 0, list[str]()
 
     def pack(self, value: Any, seen: Seen) -> Pickled:
         """Pickle a value into a few bytes, which name files for all that is large."""
@@ -106,65 +128,158 @@ class Packer:
 
     def share(self, value: Any) -> Shared:
         """Pickle a value into a file."""
-        return self._share_pickle(self._dump(value, None))
+        buffers: list[memoryview] = []
+        return self._share_pickle(self._dump(value, None, buffers), *buffers)
 
-    def _share_pickle(self, pickled: Pickled) -> Shared:
-        data, pickled.data = pickled.data, b""
-        return Shared(*self._store(data, "value.pickle"), pickled)
+    def pack_variable(self, seen: Seen, value: Any) -> Pickled:
+        return self.pack(_as_global(value), seen)
 
-    def _dump(self, value: Any, seen: Seen | None) -> Pickled:
-        stream, pickled = io.BytesIO(), Pickled()
-        with self._lock, self._by_value():
-            _Pickler(stream, pickled, self, seen).dump(value)
-        pickled.data = stream.getvalue()
-        return pickled
+    def is_own(self, module: str) -> bool:
+        if module not in self._own:
+            self._own[module] = sources.is_own(module)
+        return self._own[module]
 
-    @contextmanager
-    def _by_value(self) -> Iterator[None]:
+    def find_places(self, value: Any) -> tuple[Place, ...]:
+        """The variables of own modules that hold this very object."""
         if self._modules_known != len(sys.modules):
             self._modules_known = len(sys.modules)
-            self._own = [travelling, *modules.list_own_modules()]
-        listed = cloudpickle.list_registry_pickle_by_value()
-        added = [x for x in self._own if x.__name__ not in listed and x.__name__ in sys.modules]
-        for module in added:
-            cloudpickle.register_pickle_by_value(module)
-        try:
-            yield
-        finally:
-            for module in added:
-                cloudpickle.unregister_pickle_by_value(module)
+            self._holders = sorted(filter(self.is_own, list(sys.modules)))
+        return _search(self._holders, value)
+
+    def _share_pickle(self, pickled: Pickled, *buffers: memoryview) -> Shared:
+        parts: list[bytes | memoryview] = [pickled.data]
+        spans, end, pickled.data = [], len(pickled.data), b""
+        for buffer in buffers:
+            gap = -end % _ALIGNMENT
+            spans.append((end + gap, end := end + gap + len(buffer)))
+            parts += [bytes(gap), buffer]
+        return Shared(*self._store(b"".join(parts), "value.pickle"), pickled, tuple(spans))
+
+    def _dump(
+        self, value: Any, seen: Seen | None, buffers: list[memoryview] | None = None
+    ) -> Pickled:
+        def is_inline(buffer: pickle.PickleBuffer) -> bool:
+            if buffers is None or len(buffer.raw()) < _MAPPED_BYTES:
+                return True
+            found.append(buffer.raw())
+            return False
+
+        for kind in (_Pickler, _OrderingPickler):
+            stream, pickled, found = io.BytesIO(), Pickled(), list[memoryview]()
+            kind(stream, pickled, self, seen, is_inline).dump(value)
+            pickled.data = stream.getvalue()
+            if not any(mark in pickled.data for mark in _SETS):
+                break
+        if buffers is not None:
+            buffers += found
+        return pickled
 
 
 class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
     """Without `seen`, large values stay in the pickle."""
 
     def __init__(
-        self, stream: io.BytesIO, notes: Pickled, packer: Packer, seen: Seen | None
+        self, stream: io.BytesIO, notes: Pickled, packer: Packer, seen: Seen | None, is_inline: Any
     ) -> None:
-        super().__init__(stream, protocol=5)
+        super().__init__(stream, 5, is_inline)
         self._notes, self._packer, self._seen = notes, packer, seen
+        self._stand_ins: dict[int, tuple[Any, Any]] = {}
 
     def reducer_override(self, value: Any) -> Any:
+        notes = self._notes
         if isinstance(value, Shared):
             return self._refer(value)
         if isinstance(value, CodeType):
             last = max(line or 0 for *_, line in value.co_lines())
             lines = range(value.co_firstlineno, last + 1)
-            self._notes.sources.add(Source(value.co_name, lines, value.co_filename))
-            self._notes.modules.update(_list_imports(value))
+            notes.sources.add(Source(value.co_name, lines, value.co_filename))
         elif isinstance(value, ModuleType):
-            self._notes.modules.add(value.__name__)
-        elif isinstance(value, type | FunctionType):
-            self._notes.modules.add(value.__module__ or "builtins")
-            _name_class(value)
-        elif self._seen is not None and len(self._notes.paths) < _LARGE_MAX and _is_large(value):
+            self._note_name(value.__name__, "")
+        elif isinstance(value, type | FunctionType | _CACHED):
+            return self._reduce_definition(value)
+        elif type(value) in _LOCKS:
+            return loading.make_lock, (_LOCKS[type(value)],)
+        elif self._seen is not None and len(notes.paths) < _LARGE_MAX and _is_large(value):
             if id(value) not in self._seen:
                 self._seen[id(value)] = value, self._packer.share(value)
             return self._refer(self._seen[id(value)][1])
-        else:
-            self._notes.modules.add(type(value).__module__)
-            _check_path(value)
+        elif type(value) is object and (places := self._packer.find_places(value)):
+            return own_modules.choose_value, (places, Later(object))
+        elif type(value) is not Later:
+            self._note_name(type(value).__module__, type(value).__qualname__)
+            if place := _find_singleton(value, self._packer):
+                return own_modules.read, place
+            if callable(value) and _is_importable(value):
+                self._note_name(value.__module__, value.__qualname__)
+                return own_modules.read, (value.__module__, value.__qualname__)
         return super().reducer_override(value)
+
+    def _note_name(self, module: str, qualname: str) -> None:
+        if not self._packer.is_own(module):
+            self._notes.modules.add(module)
+        elif "<locals>" not in qualname:
+            self._notes.named.add((module, qualname.partition(".")[0]))
+
+    def _reduce_definition(self, value: Any) -> Any:
+        module, notes = value.__module__ or "builtins", self._notes
+        notes.has_generators |= value is seeds.vary
+        home = (
+            getattr(value, "__globals__", {}).get("__name__") if type(value) is FunctionType else ""
+        )
+        is_named = home != "__main__" and _find_by_name(value)
+        if is_named:
+            self._note_name(module, value.__qualname__)
+        notes.has_main |= "__main__" in (home, module)
+        if isinstance(value, type):
+            if module != "builtins" and (not is_named or self._packer.is_own(module)):
+                notes.classes.add(value)
+                _name_class(value)
+            reduced = NotImplemented if is_named else super().reducer_override(value)
+            if reduced is not NotImplemented and len(reduced) > 2:  # cloudpickle loses this name
+                reduced[2][0]["__qualname__"] = value.__qualname__
+            return reduced
+        if is_named:
+            return NotImplemented
+        if isinstance(value, _CACHED):
+            return loading.make_cached, (value.__wrapped__, value.cache_parameters())
+        if home == "functools" and hasattr(value, "registry"):
+            made = functools.singledispatch, (value.__wrapped__,)
+            return *made, dict(value.registry), None, None, loading.register_all
+        return self._reduce_function(value, home)
+
+    def _reduce_function(self, function: FunctionType, home: Any) -> tuple[Any, ...]:
+        """All functions of one module share their globals, in whichever pickle they come."""
+        make, (code, basics, *others), (state, slots), *rest = self._dynamic_function_reduce(
+            function
+        )
+        held, names = function.__globals__, sources.list_names(code)
+        is_real = getattr(sys.modules.get(home), "__dict__", None) is held
+        self._notes.codes[code] = home if is_real else ""
+        copies = slots["__globals__"]
+        if names & {"globals", "eval", "exec", "query"}:
+            copies |= {x: held[x] for x in sorted(names.intersection(held)) if x[:2] != "__"}
+        if "globals" in names:
+            copies |= {
+                key: x
+                for key, x in held.items()
+                if type(x) is FunctionType and x.__globals__ is held
+            }
+        copies = slots["__globals__"] = {key: self._stand_in(x) for key, x in copies.items()}
+        if home == "__main__" or (is_real and self._packer.is_own(home)):
+            basics = Later(own_modules.get_globals, home, basics) if is_real else basics
+            slots["__globals__"] = Later(own_modules.choose_globals, home, copies)
+        return make, (code, basics, *others), (state, slots), *rest
+
+    def _stand_in(self, value: Any) -> Any:
+        """A global that was taken from an own module stays one object with that module's."""
+        if is_plain(value) or isinstance(value, ModuleType | type | FunctionType):
+            return value
+        if id(value) not in self._stand_ins:
+            copy = _as_global(value)
+            if places := self._packer.find_places(value):
+                copy = Later(own_modules.choose_value, places, copy)
+            self._stand_ins[id(value)] = value, copy
+        return self._stand_ins[id(value)][1]
 
     def _refer(self, shared: Shared) -> tuple[Any, ...]:
         self._notes.paths[shared._file] = shared._path
@@ -172,16 +287,75 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         if shared._pickled is None:
             return Path, (place,)
         self._notes.add(shared._pickled)
-        return pickle.loads, (Later(Path.read_bytes, Later(Path, place)),)
+        return loading.load_file, (place, shared._spans)
 
 
-def _check_path(value: Any) -> None:
-    """The own machine could read such a file, and no other."""
-    if isinstance(value, Path) and value.is_absolute() and os.path.isfile(value):
-        raise pickle.PicklingError(
-            f"workers cannot read this machine's file {value}; pass pool.share({str(value)!r})"
-            " instead, or str(path) for its mere name"
-        )
+class _OrderingPickler(_Pickler):
+    """Slower, but equal in all processes: a set's order follows its process's hash seed."""
+
+    def persistent_id(self, value: Any) -> Any:
+        if type(value) not in (set, frozenset) or all(type(x) in (int, float) for x in value):
+            return None
+        if -id(value) not in self._stand_ins:
+            is_sortable = all(map(_has_steady_text, value))
+            ordered = Later(type(value), sorted(value, key=ascii)) if is_sortable else None
+            self._stand_ins[-id(value)] = value, ordered
+        return self._stand_ins[-id(value)][1]
+
+
+def is_plain(value: Any) -> bool:
+    return type(value) in _PLAIN
+
+
+def _has_steady_text(value: Any) -> bool:
+    if isinstance(value, tuple):
+        return all(map(_has_steady_text, value))
+    is_frozen = getattr(getattr(value, "__dataclass_params__", None), "frozen", False)
+    is_known = type(value).__module__.partition(".")[0] in (
+        "datetime",
+        "pathlib",
+        "decimal",
+        "numpy",
+    )
+    return is_plain(value) or is_frozen or is_known or isinstance(value, enum.Enum | type)
+
+
+def _as_global(value: Any) -> Any:
+    return Later(seeds.vary, value) if seeds.is_generator(value) else value
+
+
+def _find_by_name(value: Any) -> bool:
+    found = cloudpickle.cloudpickle._lookup_module_and_qualname(value)
+    return found is not None and getattr(found[0], "__spec__", None) is not None
+
+
+def _is_importable(value: Any) -> bool:
+    """Whether it is the object of a decorator, under the name of the function that it wraps."""
+    held = getattr(value, "__dict__", {})
+    return (
+        "__wrapped__" in held and "." not in held.get("__qualname__", ".") and _find_by_name(value)
+    )
+
+
+def _search(modules: list[str], value: Any) -> tuple[Place, ...]:
+    held = ((name, getattr(sys.modules.get(name), "__dict__", {})) for name in modules)
+    return tuple((name, key) for name, each in held for key, x in list(each.items()) if x is value)
+
+
+def _find_singleton(value: Any, packer: Packer) -> Place | None:
+    """The place of a library's object that a copy cannot replace, such as a sentinel."""
+    for module, name in _SINGLETONS:
+        if getattr(sys.modules.get(module), name, None) is value:
+            return module, name
+    module = type(value).__module__
+    if (
+        module != "__main__"
+        and getattr(value, "__dict__", None) == {}
+        and not packer.is_own(module)
+    ):
+        is_empty = type(value).__basicsize__ <= Later.__basicsize__
+        return next(iter(_search([module], value)), None) if is_empty else None
+    return None
 
 
 def _is_large(value: Any) -> bool:
@@ -192,29 +366,21 @@ def _is_large(value: Any) -> bool:
     return bool(is_table and 8 * value.size >= LARGE_BYTES)
 
 
-def _list_imports(code: CodeType) -> Iterator[str]:
-    """The modules that a function imports when it runs."""
-    if dis.opmap["IMPORT_NAME"] in code.co_code[::2]:
-        steps = dis.get_instructions(code)
-        yield from (step.argval for step in steps if step.opname == "IMPORT_NAME" and step.argval)
-
-
-def _name_class(kind: Any) -> None:
+def _name_class(kind: type) -> None:
     """cloudpickle gives each class that it pickles by value a random id, so no call with such a
-    class would be found in the cache. A class that its module names gets that name instead.
+    class would be found in the cache. It gets its name and a digest of its definition instead. A
+    class that its module does not name gets a number, too: a function can make many alike."""
+    ids = cloudpickle.cloudpickle._DYNAMIC_CLASS_TRACKER_BY_CLASS
+    if kind not in ids:
+        parts = [(x.__qualname__, _outline(_list_parts(x))) for x in kind.__mro__]
+        name = f"{name_class(kind)}.{hashlib.sha256(ascii(parts).encode()).hexdigest()[:16]}"
+        if getattr(sys.modules.get(kind.__module__), kind.__qualname__, None) is not kind:
+            _made_classes[name] += 1
+            name = f"{name}.{_made_classes[name]}"
+        ids[kind] = name
 
-    A warm process that knows an id keeps its earlier class, with its bases and members. So the id
-    also has a digest of the definition, which a notebook or an edit may change.
-    """
-    module = sys.modules.get(kind.__module__)
-    name = kind.__qualname__
-    is_named = getattr(module, name, None) is kind
-    if is_named and isinstance(kind, type):
-        ids = cloudpickle.cloudpickle._DYNAMIC_CLASS_TRACKER_BY_CLASS
-        if kind not in ids:
-            parts = [(x.__qualname__, _outline(_list_parts(x))) for x in kind.__mro__]
-            digest = hashlib.sha256(ascii(parts).encode()).hexdigest()[:16]
-            ids[kind] = f"{kind.__module__}.{name}.{digest}"
+
+_made_classes = Counter[str]()
 
 
 def _list_parts(kind: type) -> tuple[Any, ...]:

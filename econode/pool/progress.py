@@ -17,7 +17,19 @@ _BAR_CHARS = 20
 def warn(text: str) -> None:
     """Warn the user. Where warnings are errors, the job must still go on."""
     with suppress(Warning):
-        warnings.warn(text, stacklevel=2)
+        warnings.warn_explicit(text, UserWarning, "<econode.Executor>", 0, __name__)
+
+
+class Warner:
+    """Gives each warning of one Executor once."""
+
+    def __init__(self) -> None:
+        self._given: dict[str, object] = {}
+
+    def __call__(self, text: str, topic: str = "") -> None:
+        """Of several warnings with one `topic`, only the first is given."""
+        if self._given.setdefault(topic or text, mark := object()) is mark:
+            warn(text)
 
 
 def is_watched() -> bool:

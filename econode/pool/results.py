@@ -2,24 +2,26 @@
 nothing in them is run, and their text stays text."""
 
 import builtins
+import io
 import linecache
+import pickle
 import re
 from collections.abc import Collection
-from typing import Any
+from contextlib import suppress
+from typing import Any, NamedTuple
 
 from econode import values
 from econode.errors import FunctionFailed
-from econode.function_call import RAISED, RETURNED, TEXT_CHARS_MAX
+from econode.function_call import PICKLED, RAISED, RETURNED, TEXT_CHARS_MAX
 from econode.pool.calls import Call, Outcome, Source
+from econode.pool.notes import Notes, clean, find_class, read_notes
 
 _FRAME = re.compile(r'^  File "(.*)", line ([0-9]{1,9}), in (.*)\n(?!    )', re.M)
 """A frame of a traceback that lacks its line of code."""
-_WRAPPER = re.compile(r'^  File "[^"]*", line [0-9]+, in call\n', re.M)
-"""The first frame, which is that of `travelling.prepare`."""
 _HINTS = {
     FileNotFoundError: "A function runs in an empty folder. Give it a file by pool.share(path).",
-    ImportError: "Name a package in Executor(packages=[...]). Import a module of your own at the"
-    " top of the file, not inside the function.",
+    PermissionError: "A sandbox has no network, no programs, and only files of pool.share.",
+    ImportError: "Name a package in Executor(packages=[...]).",
 }
 
 
@@ -36,30 +38,76 @@ class _Text(str):
         return str(self)
 
 
-def read_result(call: Call, outcome: Outcome) -> tuple[Any, BaseException | None]:
-    """Return the call's value and None, or None and its exception."""
+class Reply(NamedTuple):
+    """A call's value or its exception. `unsendable` says why the value needs a pickle."""
+
+    value: Any
+    error: BaseException | None
+    notes: Notes = Notes()
+    unsendable: str | None = None
+
+
+def read_result(call: Call, outcome: Outcome, *, is_trusted: bool = False) -> Reply:
+    """Only an outcome that `is_trusted` is ever unpickled."""
     try:
-        result = values.decode(outcome.body, outcome.files)
+        result = values.decode(outcome.body, outcome.files, call.classes)
     except ImportError as error:
-        return None, error
+        return Reply(None, error)
     except values.InvalidValue as error:
-        return None, _refuse(outcome, str(error))
-    if type(result) is tuple and result and type(result[0]) is str:
-        if result[0] == RETURNED and len(result) == 2:
-            return result[1], None
-        if result[0] == RAISED and [type(each) for each in result] == [str] * 5:
-            name, base, message, lines = (_clean(each[:TEXT_CHARS_MAX]) for each in result[1:])
-            return None, _rebuild(name, base, message, lines, call.program.sources, outcome.task)
-    return None, _refuse(outcome, "expected a returned value or an exception")
+        return Reply(None, _refuse(outcome, str(error)))
+    match result if type(result) is tuple else ():
+        case (str(kind), value, *told) if kind == RETURNED:
+            return Reply(value, None, read_notes(*told[:1]))
+        case (str(kind), str(why), pickled, told) if kind == PICKLED:
+            why, notes = clean(why[:1_000]), read_notes(told)
+            if is_trusted and type(pickled) is bytes:
+                return Reply(_unpickle(call, outcome, pickled), None, notes, why)
+            remedy = "or let this machine run such calls, or name partners in `trust`"
+            return Reply(None, TypeError(f"{why}; {remedy}"), notes, why)
+        case (str(kind), str(), str(), str(), str(), *told) if kind == RAISED:
+            name, base, message, lines = (clean(each[:TEXT_CHARS_MAX]) for each in result[1:5])
+            notes = read_notes(*told[:1])
+            raised = _restore(call, name, message, *notes.error)
+            raised = _imitate(name, base, message) if raised is None else raised
+            return Reply(None, _trace(raised, lines, call.program.sources, outcome.task), notes)
+    return Reply(None, _refuse(outcome, "expected a returned value or an exception"))
+
+
+def _unpickle(call: Call, outcome: Outcome, data: bytes) -> Any:
+    class Unpickler(pickle.Unpickler):
+        def persistent_load(self, pid: Any) -> Any:
+            return outcome.files[pid] if isinstance(pid, int) else call.classes[pid]
+
+    return Unpickler(io.BytesIO(data)).load()
 
 
 def _refuse(outcome: Outcome, why: str) -> FunctionFailed:
-    return FunctionFailed(f"the result of task {outcome.task} cannot be read: {_clean(why)}")
+    return FunctionFailed(f"the result of task {outcome.task} cannot be read: {clean(why)}")
 
 
-def _rebuild(
-    name: str, base: str, message: str, lines: str, sources: Collection[Source], task: str
-) -> Exception:
+def _restore(
+    call: Call, name: str, message: str, full_name: str, content: bytes
+) -> Exception | None:
+    """The exception in its own class, if this program has that. Its constructor is not run."""
+    module, _, qualname = full_name.partition(":")
+    kind: Any = call.classes.get(full_name) or find_class(module, qualname, Exception)
+    if kind is None or not issubclass(kind, Exception) or kind.__name__ != name:
+        return None
+    base = next(each for each in kind.__mro__ if each.__module__ == "builtins")
+    with suppress(Exception):  # parts that do not fit the class; its `__str__` may raise anything
+        given = values.decode(content, (), call.classes) if content else ((_Text(message),), {})
+        error: Exception = base.__new__(kind, *given[0])
+        base.__init__(error, *given[0])
+        vars(error).update({key: x for key, x in given[1].items() if not hasattr(base, key)})
+        for note in vars(error).pop("__notes__", ()):
+            error.add_note(clean(note))
+        # Python prints the text of a SyntaxError, and reads the file that it names.
+        if str(error) == message and not isinstance(error, SyntaxError):
+            return error
+    return None
+
+
+def _imitate(name: str, base: str, message: str) -> Exception:
     kind = vars(builtins).get(base)
     error: Exception = FunctionFailed(f"{name}: {message}")
     if isinstance(kind, type) and issubclass(kind, Exception):
@@ -70,7 +118,10 @@ def _rebuild(
                 break
             except TypeError:
                 continue
+    return error
 
+
+def _trace(error: Exception, lines: str, sources: Collection[Source], task: str) -> Exception:
     def add_source(frame: re.Match[str]) -> str:
         number, function = int(frame[2]), frame[3]
         files = {each.file for each in sources if each.name == function and number in each.lines}
@@ -80,13 +131,10 @@ def _rebuild(
         return f'  File "{file}", line {number}, in {function}\n' + (line and f"    {line}\n")
 
     for hinted, hint in _HINTS.items():
-        if isinstance(error, hinted):
+        if task and isinstance(error, hinted):
             error.add_note(hint)
-    lines = _WRAPPER.sub("", lines, 1)
     place = f"in task {task[:16]}{task[64:]}" if task else "on this machine"
-    error.__cause__ = RemoteTraceback(f"{place}\n{_FRAME.sub(add_source, lines).rstrip()}")
+    BaseException.__setattr__(
+        error, "__cause__", RemoteTraceback(f"{place}\n{_FRAME.sub(add_source, lines).rstrip()}")
+    )
     return error
-
-
-def _clean(text: str) -> str:
-    return "".join(each if each.isprintable() or each in "\n\t" else "?" for each in text)

@@ -24,8 +24,16 @@ def check_counts(**counts: object) -> None:
             raise ValueError(f"expected a whole number of at least 0 as `{name}`, got {count!r}")
 
 
-async def check_market(caller: Caller, terms: Terms) -> None:
-    """Raise Error unless the network would take a task with these terms now."""
+def check_names(**lists: Sequence[str]) -> None:
+    """Raise TypeError unless each is a list of texts."""
+    for name, given in lists.items():
+        if isinstance(given, str | Mapping) or not all(isinstance(each, str) for each in given):
+            raise TypeError(f"expected a list of names as `{name}`, got a {type(given).__name__}")
+
+
+async def check_market(caller: Caller, terms: Terms) -> int:
+    """Raise Error unless the network would take a task with these terms now. Returns the
+    number of its workers."""
     options = {key: value for key, value in terms.items() if key not in ("sealed", "seconds")}
     body = {"capability": NATIVE, "count": 1, "options": options}
     remedy = "their owners offer it by `econode config offer native --buyers YOUR_PEERID`"
@@ -38,6 +46,7 @@ async def check_market(caller: Caller, terms: Terms) -> None:
     if plan["obstacles"]:
         detail = f"the network cannot run {NATIVE} now: {'; '.join(plan['obstacles'])}"
         raise Error("cannot-run", detail, remedy="see `econode task plan native`")
+    return len(plan["asks"])
 
 
 def read_packages(packages: Sequence[str] | str | os.PathLike[str]) -> list[str]:

@@ -3,7 +3,6 @@ may use only the standard library, `econode.values` and `econode.function_call`.
 
 import contextlib
 import filecmp
-import importlib
 import io
 import linecache
 import os
@@ -11,7 +10,7 @@ import shutil
 import sys
 import traceback
 import types
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -20,19 +19,6 @@ from econode.values import Unchecked
 
 _TIMINGS = ("fit_time", "score_time", "fit_error")
 """The keys of scikit-learn's results that differ from run to run."""
-
-
-def prepare(function: Callable[..., Any], modules: Sequence[str]) -> Callable[..., Any]:
-    """Import `modules` once for all calls. Returns a callable that takes another function or None
-    first, and calls that or else `function`."""
-    for name in modules:
-        with contextlib.suppress(ImportError):  # the call that needs it says so
-            importlib.import_module(name)
-
-    def call(other: Callable[..., Any] | None, /, *args: Any, **kwargs: Any) -> Any:
-        return (function if other is None else other)(*args, **kwargs)
-
-    return call
 
 
 def run_batch(batch: Callable[[], list[Any]]) -> list[Any]:

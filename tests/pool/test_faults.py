@@ -2,18 +2,23 @@
 
 import enum
 import errno
+import io
 import pickle
 import signal
 import subprocess
 import sys
 import threading
 from concurrent.futures import CancelledError
+from contextlib import redirect_stdout
 from itertools import repeat
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import cloudpickle
 import numpy as np
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from econode import values
 from econode.errors import FunctionFailed, NotReproducible, NotRunning
@@ -25,6 +30,7 @@ from econode.pool.disputes import Disputes
 from econode.pool.endings import Endings
 from econode.pool.executor import _zip
 from econode.pool.network import Network
+from econode.pool.notes import Notes
 from econode.pool.own_machine import OwnWorker
 from econode.pool.pickling import Packer
 from econode.pool.purse import Purse
@@ -175,3 +181,38 @@ def test_a_warm_process_tells_a_changed_class_from_its_earlier_one(monkeypatch):
     load = "import pickle, sys; print(*(pickle.load(sys.stdin.buffer).value for _ in 'ab'))"
     done = subprocess.run([sys.executable, "-c", load], input=first + second, capture_output=True)
     assert done.stdout == b"1 2\n", done.stderr
+
+
+def test_pickles_of_sets_are_equal_under_any_hash_seed():
+    dump = (
+        "from econode.pool.pickling import Packer; words = set('abcdefg');"
+        " print(Packer(None).dump(lambda x: x in {'h', 'i', 'j'} or x in words))"
+    )
+    found = {
+        subprocess.check_output([sys.executable, "-c", dump], env={"PYTHONHASHSEED": x})
+        for x in "12"
+    }
+    assert len(found) == 1
+
+
+_WORDS = ("stdout", "warning", "log", "read", "write", "builtins", "../x", "/", "\x1b[2J", "\0")
+_PARTS = st.sampled_from(_WORDS) | st.integers() | st.none() | st.sampled_from([b"\x1b[2J", SEVEN])
+_ROWS = st.lists(st.lists(_PARTS, max_size=6).map(tuple), max_size=4)
+_NOTES = st.dictionaries(
+    st.sampled_from(Notes._fields),
+    _ROWS | st.dictionaries(_PARTS, _PARTS) | st.tuples(_PARTS, _PARTS),
+)
+
+
+@pytest.mark.filterwarnings("ignore")
+@given(_NOTES)
+def test_a_strangers_notes_change_no_result_and_stay_in_their_folder(notes):
+    with TemporaryDirectory() as folder, redirect_stdout(io.StringIO()) as printed:
+        call = make_call(Path(folder))
+        call.program.runs_here = False
+        call.begin()
+        body = values.encode((RETURNED, 7, notes))
+        Endings(Path(folder, "out"), None).end(call, lambda: Outcome(body, (), "spot", "ab", "x"))
+        assert call.future.result(0) == 7
+        assert all(each.is_dir() for each in Path(folder).glob("out/*"))
+    assert "\x1b" not in printed.getvalue()

@@ -5,10 +5,12 @@ import dataclasses
 import importlib
 import os
 import random
+import re
 import signal
 import subprocess
 import sys
 import time
+import warnings
 from contextlib import suppress
 from pathlib import Path
 
@@ -38,7 +40,7 @@ def slow(order):
 
 with econode.Executor(cache=True, local=0, node=econode.connect(sys.argv[1])) as pool:
     for result in pool.map(slow, map(Order, range(4))):
-        print(result["number"], flush=True)
+        print(result.number, flush=True)
 print("spent", pool.spent)
 """
 
@@ -114,17 +116,13 @@ def test_values_files_and_exceptions_are_alike_wherever_a_call_runs(open_pool, l
     with open_pool(local=local, checks="all") as pool:
         text, numbers = pool.share("für mich.txt"), np.arange(50_000.0)
         good, bad = pool.submit(work, text, numbers), pool.submit(work, text, numbers, key="x")
-        missing = pool.submit(open, "für mich.txt")
-        unsendable = pool.submit(lambda: object())
-    assert good.result()["total"] == numbers.sum()
-    assert good.result()["copy"].read_text() == "hello.txt"
-    assert good.result()["copy"].is_relative_to(Path.cwd() / "econode-results")
+        missing = pool.submit(open, "absent.txt")
+    assert good.result().total == numbers.sum()
+    assert good.result().copy.read_text() == "hello.txt"
+    assert good.result().copy.is_relative_to(Path.cwd() / "econode-results")
     assert (type(bad.exception()), str(bad.exception())) == (KeyError, "'x'")
     assert '{"known": 1}[key or "known"]' in str(bad.exception().__cause__)
-    with pytest.raises(FileNotFoundError, match=r"by pool\.share"):
-        missing.result()
-    with pytest.raises(TypeError, match="never unpickled"):
-        unsendable.result()
+    assert missing.exception().filename == "absent.txt"
 
 
 def test_a_sealed_file_reaches_the_function_and_stays_encrypted_in_every_store(market, open_pool):
@@ -156,9 +154,110 @@ def test_a_shared_file_that_changes_gives_no_result_and_poisons_no_cache(open_po
         assert pool.submit(Path.read_text, pool.share("data.txt")).result() == "old"
 
 
-def test_a_coin_is_not_reproducible(open_pool):
-    with open_pool(checks="all") as pool, pytest.raises(econode.NotReproducible):
-        pool.submit(lambda: random.SystemRandom().random()).result()
+def test_a_coin_is_not_reproducible_and_the_error_names_the_way_out(open_pool):
+    def toss():
+        return random.SystemRandom().random()
+
+    with open_pool(checks="all") as pool, pytest.raises(econode.NotReproducible, match='"none"'):
+        pool.submit(toss).result()
+    with open_pool(checks="none", sealed=True) as pool:  # every sealed call is run again
+        assert 0 <= pool.submit(toss).result() < 1
+
+
+def test_a_monte_carlo_job_loses_no_call_and_its_cache_keeps_each(open_pool):
+    def estimate(count):
+        return float(
+            np.random.default_rng().random(count).mean() + np.random.rand() + random.random()
+        )
+
+    runs = []
+    for _ in range(2):
+        with open_pool(cache=True) as pool:
+            runs.append(list(pool.map(estimate, [100] * 200)))
+    assert (len(set(runs[0])), runs[1], pool.spent) == (200, runs[0], 0)
+
+
+def test_a_result_that_cannot_travel_costs_one_task_unless_its_worker_is_trusted(market, open_pool):
+    tasks = count_tasks(market)
+    with open_pool() as pool:
+        futures = [pool.submit(re.compile, "a") for _ in range(50)]
+    assert all("never unpickled" in str(each.exception()) for each in futures)
+    assert count_tasks(market) - tasks == 1
+    with open_pool(trust=[node.peer_id for node in market.nodes]) as pool:
+        assert pool.submit(re.compile, "a").result() == re.compile("a")
+    with open_pool(trust=[market.nodes[0].peer_id]) as pool, pytest.raises(TypeError):
+        pool.submit(re.compile, "a").result()
+
+
+@pytest.mark.parametrize("local", [0, 1])
+def test_output_and_unreturned_files_reach_the_program(open_pool, local, capsys, recwarn):
+    def talk(shared):
+        sys.stdout.write("\x1b]0;title\x07total\n")
+        warnings.warn("slow", RuntimeWarning, stacklevel=1)
+        Path("log.txt").write_text(str(time.time_ns()))
+        shared.write_text("lost")
+
+    Path("data.txt").write_text("mine")
+    with open_pool(local=local, checks="all") as pool, pytest.raises(PermissionError):
+        pool.submit(talk, pool.share("data.txt")).result()
+    assert (Path("data.txt").read_text(), capsys.readouterr().out) == ("mine", "?]0;title?total\n")
+    assert str(recwarn.pop(RuntimeWarning).message) == "slow"
+    assert "did not return" in str(recwarn.pop(UserWarning).message)
+    assert len(list(Path("econode-results").glob("*/log.txt"))) == 1
+
+
+def test_calls_see_a_module_as_it_was_submitted_and_unused_secrets_stay(open_pool, monkeypatch):
+    text = "import random\nRATE, KEY, RNG = {}, '', random.Random(1)\n"
+    text += "def rate(): return RATE\ndef draw(_): return RNG.random()\n"
+    monkeypatch.syspath_prepend(".")
+    found = []
+    with open_pool(cache=True) as pool:
+        for rate in (7, 250):
+            Path("rates.py").write_text(text.format(rate))
+            sys.modules.pop("rates", None)
+            rates = importlib.import_module("rates")
+            rates.KEY = "sk-secret"
+            found.append(pool.submit(rates.rate))
+            rates.RATE += 1
+            found.append(pool.submit(rates.rate))
+        assert not [x for _, x in pool._programs._stored.values() if b"sk-secret" in x.read_bytes()]
+        with pytest.warns(UserWarning, match="global random generator"):
+            drawn = list(pool.map(rates.draw, range(4)))
+    del sys.modules["rates"]
+    assert [each.result() for each in found] == [7, 8, 250, 251]
+    assert (len(set(drawn)), drawn[0]) == (4, rates.draw(0))
+
+
+def test_scikit_learn_gives_the_local_result(open_pool, recwarn):
+    from sklearn import compose, datasets, ensemble, model_selection, preprocessing
+
+    def fit_all(n_jobs):
+        x, y = datasets.load_iris(return_X_y=True)
+        kinds = (ensemble.RandomForestClassifier, ensemble.BaggingClassifier)
+        models = [kind(n_estimators=6, random_state=0, n_jobs=n_jobs).fit(x, y) for kind in kinds]
+        scaled = [(f"c{n}", preprocessing.StandardScaler(), [n]) for n in range(2)]
+        folds = model_selection.cross_validate(
+            models[0], x, y, n_jobs=n_jobs, return_estimator=True
+        )
+        table = compose.ColumnTransformer(scaled, n_jobs=n_jobs).fit_transform(x)
+        return np.hstack([table, *(each.predict_proba(x) for each in models + folds["estimator"])])
+
+    with open_pool(local=None) as pool, pool.joblib():
+        np.testing.assert_allclose(fit_all(-1), fit_all(None))
+    assert len([each for each in recwarn if "this machine alone" in str(each.message)]) == 1
+    assert pool.spent < 200
+
+
+def test_joblib_knows_the_workers_and_never_hangs(open_pool):
+    import joblib
+
+    for _ in range(2):
+        with open_pool(local=1, cache=True) as pool, pool.joblib():
+            assert joblib.effective_n_jobs(-1) == 4
+            run = joblib.Parallel(n_jobs=2, timeout=60)
+            assert sum(run(joblib.delayed(abs)(n) for n in range(300))) == 44_850
+            with pytest.raises(TypeError, match="pickle"):
+                run(joblib.delayed(id)(x) for x in [*range(20), (x for x in "")])
 
 
 def test_a_wrong_worker_is_outvoted_and_then_avoided(market, open_pool, recwarn):

@@ -12,6 +12,7 @@ from typing import Any
 import econode
 from devnet.bench.jobs.batch import NAMES, SELLERS, Progress, read_free
 from devnet.bench.jobs.lab import Lab, open_lab
+from devnet.bench.jobs.readings import station_mean
 from devnet.bench.jobs.result import Part
 from devnet.bench.work import others
 from econode import values
@@ -22,13 +23,6 @@ from node.problem import Problem
 DASK_RATIO_MAX = 1.3 * 1.15
 """The time for short calls over Dask's, in the full form: the goal, and the noise of a machine."""
 _ROW_BYTES = 16
-
-
-def station_mean(table: Path, station: int) -> Any:
-    import pandas
-
-    readings = pandas.read_parquet(table, filters=[("station", "==", station)])
-    return readings.groupby(readings["time"].dt.hour)["celsius"].agg(["mean", "std"])
 
 
 def run_data(full: bool, directory: Path | None, progress: Progress) -> Iterator[Part]:

@@ -1,0 +1,107 @@
+"""The unchecked notes beside a call's result, and their way to the program's output. They may be a
+stranger's: their text stays text."""
+
+import logging
+import re
+import sys
+import warnings
+from contextlib import suppress
+from itertools import islice
+from typing import Any, NamedTuple
+
+from econode.runtime.output import OUTPUT_BYTES_MAX, Event
+from econode.runtime.replies import LEFT_FILES_MAX
+from econode.runtime.surroundings import NOTES_MAX
+
+_COLOURS = re.compile("\x1b\\[[0-9;]*m")
+_SHAPES = {
+    "stdout": [str, bytes],
+    "stderr": [str, bytes],
+    "warning": [str, str, str, str, str, int],
+    "log": [str, str, str, int],
+}
+
+
+class Notes(NamedTuple):
+    """`drew`: the call used its seed. `unloaded`: it failed before the function began."""
+
+    output: tuple[Event, ...] = ()
+    read: tuple[tuple[str, str], ...] = ()
+    left: tuple[tuple[str, bytes | None], ...] = ()
+    error: tuple[str, bytes] = ("", b"")
+    drew: bool = False
+    unloaded: bool = False
+
+
+def read_notes(told: Any = None) -> Notes:
+    """Keep the notes that have their form, within their bounds."""
+
+    def get(key: str, kind: type) -> Any:
+        return told[key] if type(told) is dict and type(told.get(key)) is kind else kind()
+
+    output, room = [], 2 * OUTPUT_BYTES_MAX
+    for event in get("output", list):
+        shape = _shape(event)
+        if shape[:1] == [str] and shape == _SHAPES.get(event[0]):
+            if (room := room - len(event[1]) - 16) < 0:
+                break
+            output.append(event)
+    files = islice(get("left", dict).items(), LEFT_FILES_MAX + 1)
+    return Notes(
+        tuple(output),
+        tuple(each for each in get("read", list)[:NOTES_MAX] if _shape(each) == [str, str]),
+        tuple(each for each in files if _shape(each) in ([str, bytes], [str, type(None)])),
+        get("error", tuple) if _shape(get("error", tuple)) == [str, bytes] else ("", b""),
+        get("drew", bool),
+        get("unloaded", bool),
+    )
+
+
+def _shape(parts: Any) -> list[type]:
+    return [*map(type, parts)] if type(parts) is tuple else []
+
+
+def clean(text: str) -> str:
+    return "".join(each if each.isprintable() or each in "\n\t\xa0" else "?" for each in text)
+
+
+def find_class(module: str, name: str, base: type) -> Any:
+    """A subclass of `base` in a module that is imported already, or None."""
+    kind = getattr(sys.modules.get(module), "__dict__", {}).get(name)
+    is_fit = isinstance(kind, type) and issubclass(kind, base) and not hasattr(kind, "__del__")
+    return kind if is_fit else None
+
+
+class Speaker:
+    """Repeats calls' prints, warnings and log records in this program."""
+
+    def __init__(self) -> None:
+        self._shown: dict[Any, Any] = {}
+
+    def repeat(self, event: Event) -> None:
+        kind, text, *more = event
+        text = text.decode(errors="replace") if isinstance(text, bytes) else text
+        text = clean(_COLOURS.sub("", text).replace("\r\n", "\n").replace("\r", "\n"))
+        with suppress(OSError, ValueError, Warning):  # a closed terminal must not end the job
+            if kind == "log":
+                known = more[0] if more[0] in logging.root.manager.loggerDict else None
+                logger, level = logging.getLogger(known), min(max(more[1], 0), 100)
+                if logger.isEnabledFor(level):
+                    name = clean(more[0][:200])
+                    logger.handle(logging.LogRecord(name, level, "", 0, text, None, None))
+            elif kind == "warning":
+                self._warn(text, *more)
+            elif stream := getattr(sys, kind):
+                coding = getattr(stream, "encoding", None) or "utf-8"
+                stream.write(text.encode(coding, "replace").decode(coding))
+                stream.flush()
+
+    def _warn(self, text: str, module: str, name: str, file: str, line: int) -> None:
+        """The brackets keep Python from printing a line of the file that a stranger names."""
+        category = find_class(module, name, Warning)
+        if category is None or category.__str__ is not Warning.__str__:
+            category, text = UserWarning, f"{clean(name[:80])}: {text}"
+        place = f"<{clean(file[-200:])}>"
+        warnings.warn_explicit(
+            category.__new__(category, text), category, place, line % 10**9, "__main__", self._shown
+        )

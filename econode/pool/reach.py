@@ -1,0 +1,212 @@
+"""Follows a call's code through the user's own modules, to find the sources, packages and variables
+that must travel. Variables that no reachable code names stay at home."""
+
+import copy
+import sys
+from abc import ABCMeta
+from collections.abc import Callable
+from contextlib import suppress
+from functools import cached_property, partialmethod, singledispatchmethod
+from importlib.machinery import SourceFileLoader
+from types import CodeType, FunctionType, ModuleType
+from typing import Any
+
+from econode.errors import Error
+from econode.pool import sources
+from econode.pool.pickling import Pickled, is_plain
+from econode.runtime.own_modules import Place, Source, Variable, step
+
+_ANY_NAME = frozenset({"getattr", "vars", "__dict__", "getmembers"})
+_DEFAULTS = ("__defaults__", "__kwdefaults__")
+_WRAPPED: dict[type, tuple[str, ...]] = {
+    property: ("fget", "fset", "fdel"),
+    **dict.fromkeys((staticmethod, classmethod), ("__func__",)),
+    **dict.fromkeys((cached_property, partialmethod, singledispatchmethod), ("func",)),
+}
+
+
+class Reach:
+    """All that some pickles need. `pack` pickles a variable's value; `warn` tells the user."""
+
+    def __init__(self, pack: Callable[[Any], Pickled], warn: Callable[[str], None]) -> None:
+        self._pack, self._warn = pack, warn
+        self.needs = Pickled()
+        self.sources: dict[str, Source] = {}
+        self.names: set[str] = set()
+        self.variables: dict[object, Variable] = {}
+        self.obstacle = ""
+        """Why no other machine can run this."""
+        self._codes: dict[str, frozenset[CodeType]] = {}
+        self._objects: set[str] = set()
+        """Own modules that code holds as objects, so that any attribute's name may mean theirs."""
+        self._seen: set[object] = set()
+        self._due: list[tuple[Place, Any]] = []
+
+    def covers(self, pickled: Pickled) -> bool:
+        """Whether a further pickle has no code that `add` must follow."""
+        needs = self.needs
+        has_code = pickled.codes.keys() <= needs.codes.keys() and pickled.named <= needs.named
+        return has_code and pickled.modules <= needs.modules and pickled.classes <= needs.classes
+
+    def fork(self) -> "Reach":
+        other = copy.copy(self)
+        held = {key: x.copy() for key, x in vars(self).items() if isinstance(x, dict | set | list)}
+        vars(other).update(held, needs=Pickled())
+        other.needs.add(self.needs)
+        return other
+
+    def add(self, pickled: Pickled) -> "Reach":
+        self._take(pickled)
+        while self._find_due():
+            while self._due:
+                self._visit(*self._due.pop())
+        return self
+
+    def _take(self, pickled: Pickled) -> None:
+        self.needs.add(pickled)
+        for code, module in pickled.codes.items():
+            self._read_code(code, module)
+        for module, name in sorted(pickled.named):
+            self._send(module)
+            self._name(module, name) if name else self._objects.add(module)
+
+    def _find_due(self) -> bool:
+        for code, module in list(self.needs.codes.items()):
+            if module in self.sources and self._is_new((code, module)):
+                names = sources.list_names(code)
+                self._name_all(module, None if names & {"globals", "eval", "exec"} else names)
+        for module in sorted(self._objects):
+            self._name_all(module, None if self.names & _ANY_NAME else self.names)
+        return bool(self._due)
+
+    def _is_new(self, key: object) -> bool:
+        size = len(self._seen)
+        self._seen.add(key)
+        return len(self._seen) > size
+
+    def _name_all(self, module: str, names: Any) -> None:
+        held = list(getattr(sys.modules.get(module), "__dict__", ()))
+        for name in sorted(held if names is None else names.intersection(held)):
+            if not name.startswith(("__", "@")):
+                self._name(module, name)
+
+    def _name(self, module: str, name: str) -> None:
+        held = getattr(sys.modules.get(module), "__dict__", {})
+        if module in self.sources and name in held and self._is_new((module, name)):
+            self._due.append(((module, name), held[name]))
+
+    def _read_code(self, code: CodeType, module: str) -> None:
+        self.needs.codes[code] = module
+        self.names |= sources.list_names(code)
+        package = getattr(sys.modules.get(module), "__package__", None) or ""
+        for name in sources.list_imports(code, package):
+            self._send(name)
+            self._objects.update({name, name.partition(".")[0]} & self.sources.keys())
+
+    def _send(self, first: str) -> None:
+        """Note a module, and all that its import needs."""
+        waiting = [first]
+        while waiting:
+            if not (name := waiting.pop()) or not self._is_new(name):
+                continue
+            parent = name.rpartition(".")[0]
+            if not sources.is_own(name):
+                if not sources.is_own(parent):
+                    self.needs.modules.add(name)
+                continue
+            try:
+                source, code, self._codes[name] = sources.read_module(name)
+            except sources.NoSource as error:
+                self.obstacle = str(error)
+                continue
+            self.sources[name], package = source, parent if source.folders is None else name
+            # The functions of an imported module are followed one by one.
+            waiting += [parent, *sources.list_imports(code, package, name not in sys.modules)]
+
+    def _visit(self, place: Place, value: Any) -> None:
+        if place[-1] in _DEFAULTS:  # one by one, since a variable may hold the same object
+            parts = value.items() if isinstance(value, dict) else enumerate(value or ())
+            for name, part in parts:
+                self._note_variable((*place, name), part)
+        elif not _is_definition(place, value):
+            self._note_variable(place, value)
+        elif self._is_new(id(value)):
+            for name in self._list_steps(value):
+                with suppress(ValueError):  # an empty cell
+                    self._due.append(((*place, name), step(value, name)))
+
+    def _list_steps(self, value: Any) -> list[str | int]:
+        """The parts of a definition that hold code or data."""
+        if isinstance(value, type):
+            self._take(self._pack((*value.__mro__, type(value))))
+            has_data = type(value) in (type, ABCMeta)  # other metaclasses manage their attributes
+            return [
+                name
+                for name, part in vars(value).items()
+                if _is_code(part)
+                or isinstance(part, type)
+                or (
+                    has_data
+                    and not name.startswith(("__", "_abc_"))
+                    and not hasattr(type(part), "__get__")
+                )
+            ]
+        if type(value) in _WRAPPED:
+            return [name for name in _WRAPPED[type(value)] if getattr(value, name)]
+        home = getattr(value, "__globals__", {}).get("__name__")
+        if home not in self.sources or value.__code__.co_filename.startswith("<"):
+            for each in getattr(value, "registry", {}).values():  # of functools.singledispatch
+                if isinstance(each, FunctionType):
+                    self._read_code(each.__code__, each.__module__)
+            return ["__wrapped__"] if "__wrapped__" in vars(value) else []
+        is_plain_import = type(value.__globals__.get("__loader__")) is SourceFileLoader
+        if is_plain_import and value.__code__ not in self._codes[home]:
+            self._warn(
+                f"{self.sources[home].path} has changed since its import; calls run the new code"
+                " with the old variables until you reload it"
+            )
+        self._read_code(value.__code__, home)
+        return [
+            *_DEFAULTS,
+            *vars(value),
+            *range(len(value.__closure__ or ())),
+        ]
+
+    def _note_variable(self, place: Place, value: Any) -> None:
+        key = place if is_plain(value) else id(value)
+        if (known := self.variables.get(key)) is not None:
+            self.variables[key] = known._replace(places=(*known.places, place))
+            return
+        try:
+            pickled = self._pack(value)
+        except Error:
+            raise
+        except Exception as error:  # the user's classes may raise anything
+            self.variables[key] = Variable((place,), type(value).__qualname__, False)
+            self._warn(
+                f"{'.'.join(map(str, place))} cannot be pickled ({error}), so calls see it as"
+                " importing its module leaves it"
+            )
+            return
+        is_renewed = pickled.has_generators or pickled.has_main
+        self.variables[key] = Variable((place,), pickled.data, is_renewed)
+        self._take(pickled)
+
+
+def _is_code(value: Any) -> bool:
+    if isinstance(value, FunctionType) or type(value) in _WRAPPED:
+        return True
+    return callable(value) and "__wrapped__" in getattr(value, "__dict__", ())
+
+
+def _is_definition(place: Place, value: Any) -> bool:
+    """Whether importing the module puts this class or function at this place. Anything else is a
+    variable, such as a function that the program has put there."""
+    if isinstance(value, ModuleType) or not (isinstance(value, type) or _is_code(value)):
+        return False
+    if getattr(value, "__globals__", {}).get("__name__") == "__main__":
+        return False
+    if len(place) > 2 and not isinstance(value, type):
+        return True
+    name = (getattr(value, "__module__", None), *getattr(value, "__qualname__", "").split("."))
+    return name == place

@@ -1,0 +1,44 @@
+"""Copies of the user's shared files for the own machine, so that no call changes an original."""
+
+import os
+import shutil
+import threading
+from pathlib import Path
+
+from econode.errors import FunctionFailed
+
+
+def read_stamp(path: Path) -> tuple[int, ...]:
+    """Return numbers that change when a file is written or replaced. Raises OSError."""
+    found = path.stat()
+    return found.st_ino, found.st_size, found.st_mtime_ns, found.st_ctime_ns
+
+
+class SharedCopy:
+    """The file at `original`, as it is now. It is copied into `scratch` at its first use."""
+
+    def __init__(self, original: Path, scratch: Path) -> None:
+        self.original, self._path = (
+            original.resolve(),
+            scratch / os.urandom(8).hex() / original.name,
+        )
+        self.stamp, self._copied = read_stamp(original), tuple[int, ...]()
+        self._lock = threading.Lock()
+
+    def get(self) -> Path:
+        """Raises FunctionFailed if the original has changed, or OSError."""
+        with self._lock:
+            if not self.is_whole():
+                self._path.parent.mkdir(exist_ok=True)
+                self._path.unlink(missing_ok=True)
+                shutil.copyfile(self.original, self._path)
+                if read_stamp(self.original) != self.stamp:  # workers have what was shared
+                    detail = f"{self.original} has changed since it was shared; share it again"
+                    raise FunctionFailed(detail)
+                self._path.chmod(0o400)
+                os.utime(self._path, ns=(self.stamp[2],) * 2)
+                self._copied = read_stamp(self._path)
+            return self._path
+
+    def is_whole(self) -> bool:
+        return self._path.exists() and read_stamp(self._path) == self._copied

@@ -1,0 +1,55 @@
+"""Unpickles the buyer's values. Its pickles call these functions."""
+
+import functools
+import gc
+import io
+import mmap
+import pickle
+import threading
+import weakref
+from collections.abc import Callable, Sequence
+from typing import Any
+
+_MAPS_MAX = 64
+"""Each map holds an open file until its arrays are collected."""
+_maps: "weakref.WeakSet[mmap.mmap]" = weakref.WeakSet()
+
+
+class _Unpickler(pickle.Unpickler):
+    def persistent_load(self, pid: Any) -> Any:
+        """The buyer's pickler puts sets in order by this hook, the only one that sees them."""
+        return pid
+
+
+def load(data: bytes) -> Any:
+    return _Unpickler(io.BytesIO(data)).load()
+
+
+def load_file(path: str, spans: Sequence[tuple[int, int]]) -> Any:
+    """Load a shared value. Its large buffers lie at `spans` of the file, and are mapped privately:
+    each call has its own copy, and pays only for the pages that it touches."""
+    with open(path, "rb") as file:
+        if not spans:
+            return _Unpickler(file).load()
+        if len(_maps) > _MAPS_MAX:
+            gc.collect()
+        _maps.add(mapped := mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_COPY))
+        view = memoryview(mapped)
+        return _Unpickler(file, buffers=[view[start:end] for start, end in spans]).load()
+
+
+def keep(value: Any) -> Any:
+    return value
+
+
+def make_lock(is_reentrant: bool) -> Any:
+    return threading.RLock() if is_reentrant else threading.Lock()
+
+
+def make_cached(function: Callable[..., Any], parameters: dict[str, Any]) -> Any:
+    return functools.lru_cache(**parameters)(function)
+
+
+def register_all(dispatcher: Any, registry: dict[type, Callable[..., Any]]) -> None:
+    for kind, function in registry.items():
+        dispatcher.register(kind, function)

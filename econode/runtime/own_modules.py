@@ -1,0 +1,190 @@
+"""Imports the buyer's own modules from their source, and gives their variables the values that they
+had at a call's submission. Each call has a `__main__` of its own."""
+
+import importlib
+import io
+import linecache
+import pickle
+import sys
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from functools import reduce
+from importlib.machinery import ModuleSpec
+from types import CodeType, ModuleType
+from typing import Any, NamedTuple
+
+from econode.runtime.loading import load
+
+Place = tuple[Any, ...]
+"""A module's name, and the steps from it to a value: names, and numbers of cells or defaults."""
+_ABSENT = object()
+
+
+class Source(NamedTuple):
+    """One module. Its `path` and its package's `folders` are the buyer's."""
+
+    path: str | None
+    text: str
+    folders: tuple[str, ...] | None
+
+
+class Variable(NamedTuple):
+    """A value, and the `places` in own modules that hold it. `data` is its pickle, or else the name
+    of its type. `is_renewed`: it holds code of `__main__` or a random generator, so each call
+    needs a new copy."""
+
+    places: tuple[Place, ...]
+    data: bytes | str
+    is_renewed: bool
+
+
+def step(holder: Any, name: str | int) -> Any:
+    """Follow one step of a place, without binding a class's functions."""
+    if type(holder) in (tuple, dict):
+        return holder[name]
+    if isinstance(name, int):
+        return holder.__closure__[name].cell_contents
+    return vars(holder)[name] if isinstance(holder, type) else getattr(holder, name)
+
+
+def read(*place: Any) -> Any:
+    return reduce(step, place[1:], importlib.import_module(place[0]))
+
+
+class OwnModules:
+    """The finder and the loader of the present job's modules. They stay imported from call to call,
+    as in a process pool, until their source or a submitted value changes."""
+
+    def __init__(self) -> None:
+        self.sources: Mapping[str, Source] = {}
+        self.namespaces: dict[object, dict[str, Any]] = {}
+        """The globals of this call's functions that came by value."""
+        self.places: set[Place] = set()
+        """Those of this call's variables."""
+        self._applied: dict[Place, bytes | str] = {}
+
+    def find_spec(self, name: str, *_: object) -> ModuleSpec | None:
+        if (source := self.sources.get(name)) is None:
+            return None
+        spec = ModuleSpec(name, self, origin=source.path)  # type: ignore[arg-type]
+        spec.has_location = source.path is not None
+        spec.submodule_search_locations = None if source.folders is None else [*source.folders]
+        return spec
+
+    def create_module(self, spec: ModuleSpec) -> None:
+        return None
+
+    def exec_module(self, module: ModuleType) -> None:
+        exec(self.get_code(module.__name__), vars(module))
+
+    def get_code(self, name: str) -> CodeType:
+        source = self.sources[name]
+        path = source.path or name
+        linecache.cache[path] = (len(source.text), None, source.text.splitlines(True), path)
+        return compile(source.text, path, "exec", dont_inherit=True)
+
+    def get_source(self, name: str) -> str | None:
+        return self.sources[name].text if name in self.sources else None
+
+    def get_resource_reader(self, name: str) -> Any:
+        from importlib.resources.readers import FileReader
+
+        return FileReader(self.sources[name])  # type: ignore[arg-type]
+
+    def begin(self, sources: Mapping[str, Source], variables: Sequence[Variable]) -> None:
+        """Prepare for a call."""
+        if self not in sys.meta_path:
+            sys.meta_path.insert(0, self)
+        sys.modules["__main__"] = ModuleType("__main__")
+        self.namespaces = {"__main__": vars(sys.modules["__main__"])}
+        self.places = {place for each in variables for place in each.places}
+        earlier = ((self._applied.get(x.places[0], x.data), x.data) for x in variables)
+        if sources == self.sources and all(before == now for before, now in earlier):
+            return
+        self.forget()
+        self.sources = sources
+        self.forget()  # the buyer's machine may have imported some from their files
+
+    def forget(self) -> None:
+        self._applied.clear()
+        for name in self.sources:
+            sys.modules.pop(name, None)
+
+    def apply(self, variables: Sequence[Variable]) -> None:
+        """A value that equals the imported one is left alone, and so keeps its identity."""
+        due = [x for x in variables if x.is_renewed or x.places[0] not in self._applied]
+        for name in dict.fromkeys(place[0] for each in due for place in each.places):
+            importlib.import_module(name)  # first: an import may copy another module's value
+        for variable in due:
+            places, data, is_renewed = variable
+            if isinstance(data, str):
+                _check_type(places[0], data)
+            else:
+                value = load(data)
+                if is_renewed or not all(_is_same(_find(place), value) for place in places):
+                    for place in places:
+                        _write(place, value)
+            self._applied[places[0]] = data
+
+
+MODULES = OwnModules()
+
+
+def get_globals(name: str, basics: dict[str, Any]) -> dict[str, Any]:
+    """The globals of a function that came by value: its module's, if that has come, too."""
+    if name in MODULES.sources:
+        return vars(importlib.import_module(name))
+    namespace = MODULES.namespaces.setdefault(name, {})
+    namespace.update(basics)
+    return namespace
+
+
+def choose_globals(name: str, copies: dict[str, Any]) -> dict[str, Any]:
+    """The values to put into those globals."""
+    return {} if name in MODULES.sources else copies
+
+
+def choose_value(places: Sequence[Place], copy: Any) -> Any:
+    """An object that own modules hold, too: theirs, if the call can reach it there."""
+    found = (_find(place) for place in places if place in MODULES.places)
+    return next((each for each in found if type(each) is type(copy)), copy)
+
+
+def _find(place: Place) -> Any:
+    with suppress(AttributeError, LookupError, ValueError):
+        return read(*place)
+    return _ABSENT
+
+
+def _write(place: Place, value: Any) -> None:
+    holder, name = read(*place[:-1]), place[-1]
+    if type(holder) is tuple:
+        _write(place[:-1], (*holder[:name], value, *holder[name + 1 :]))
+    elif type(holder) is dict:
+        holder[name] = value
+    elif isinstance(name, int):
+        holder.__closure__[name].cell_contents = value
+    else:
+        setattr(holder, name, value)
+
+
+def _check_type(place: Place, expected: str) -> None:
+    if type(_find(place)).__qualname__ != expected:
+        raise pickle.PicklingError(
+            f"{'.'.join(map(str, place))} holds a {expected}, which cannot be pickled, and"
+            " importing its module does not make one; make it inside the function"
+        )
+
+
+def _is_same(one: Any, other: Any) -> bool:
+    if one is other or one is _ABSENT or type(one) is not type(other):
+        return one is other
+    import cloudpickle
+
+    streams = io.BytesIO(), io.BytesIO()
+    try:
+        for stream, value in zip(streams, (one, other), strict=True):
+            cloudpickle.dump(value, stream)
+    except Exception:  # the buyer's classes may raise anything; its value then takes the place
+        return False
+    return streams[0].getbuffer() == streams[1].getbuffer()

@@ -1,0 +1,110 @@
+"""The settings of the buyer's process that bear on results: read at submission, and put in force
+for each call."""
+
+import decimal
+import logging
+import os
+import sys
+import tempfile
+import time
+import warnings
+from collections.abc import Iterable
+from contextlib import suppress
+from functools import lru_cache
+from pathlib import Path
+from typing import Any, NamedTuple
+
+_ZONES = "/usr/share/zoneinfo"
+_LIBRARIES = (
+    ("numpy", "geterr", "seterr"),
+    ("numpy", "get_printoptions", "set_printoptions"),
+    ("sklearn", "get_config", "set_config"),
+)
+_PLAIN = (type(None), bool, int, float, str)
+
+
+class Settings(NamedTuple):
+    """`zone` is a value of TZ, with the content of the file that it names. `filters` are those of
+    warnings, if any turns them into errors. `log_level` is None if logging is not set up."""
+
+    zone: tuple[str, bytes]
+    variables: dict[str, str | None]
+    argv: list[str]
+    limits: tuple[int, int]
+    decimals: tuple[Any, ...]
+    filters: list[tuple[Any, ...]]
+    log_level: int | None
+    libraries: list[tuple[str, str, dict[str, Any]]]
+
+    def apply(self) -> None:
+        for name, value in {**self.variables, "TZ": _name_zone(*self.zone)}.items():
+            if value is None:
+                os.environ.pop(name, None)
+            elif os.environ.get(name) != value:
+                os.environ[name] = value
+                time.tzset()
+        sys.argv = self.argv[:]
+        sys.setrecursionlimit(self.limits[0])
+        sys.set_int_max_str_digits(self.limits[1])
+        decimal.setcontext(decimal.Context(*self.decimals))
+
+    def apply_to_libraries(self) -> None:
+        """After the imports, and within `warnings.catch_warnings`."""
+        for module, setter, chosen in self.libraries:
+            if module in sys.modules:
+                with suppress(TypeError):  # `packages` names a version with other settings
+                    getattr(sys.modules[module], setter)(**chosen)
+        for action, text, (module, name), origin, line in reversed(self.filters):
+            if category := getattr(sys.modules.get(module), name, None):
+                warnings.filterwarnings(action, text, category, origin, line)
+
+
+def read_settings(variables: Iterable[str], with_argv: bool) -> Settings:
+    context, root = decimal.getcontext(), logging.getLogger()
+    traps = [signal for signal, is_set in context.traps.items() if is_set]
+    is_strict = any(
+        each[0] == "error" and each[2].__module__ == "builtins" for each in warnings.filters
+    )
+    filters = [
+        (action, _spell(text), (kind.__module__, kind.__name__), _spell(origin), line)
+        for action, text, kind, origin, line in warnings.filters
+        if isinstance(kind, type) and (is_strict or action == "error")
+    ]
+    libraries = [
+        (name, setter, {key: x for key, x in read().items() if type(x) in _PLAIN})
+        for name, getter, setter in _LIBRARIES
+        if (read := getattr(sys.modules.get(name), getter, None))
+    ]
+    return Settings(
+        _read_zone(os.environ.get("TZ")),
+        {name: os.environ.get(name) for name in variables},
+        sys.argv[:] if with_argv else [""],
+        (sys.getrecursionlimit(), sys.get_int_max_str_digits()),
+        (context.prec, context.rounding, context.Emin, context.Emax, 1, context.clamp, [], traps),
+        filters,
+        root.level if root.handlers else None,
+        libraries,
+    )
+
+
+def _spell(pattern: Any) -> str:
+    return str(getattr(pattern, "pattern", pattern or ""))
+
+
+@lru_cache(16)
+def _read_zone(name: str | None) -> tuple[str, bytes]:
+    path = Path(_ZONES, "/etc/localtime" if name is None else name.removeprefix(":"))
+    with suppress(OSError):
+        if (rules := path.read_bytes()).startswith(b"TZif"):
+            return name or str(path.resolve()).rpartition("/zoneinfo/")[2], rules
+    return name or "UTC", b""
+
+
+@lru_cache(16)
+def _name_zone(name: str, rules: bytes) -> str:
+    """A machine that lacks the zone's file would use UTC without a word."""
+    if not rules or _read_zone(name)[1] == rules:
+        return name
+    with tempfile.NamedTemporaryFile(prefix="zone-", delete=False) as file:
+        file.write(rules)
+    return file.name

@@ -1,0 +1,64 @@
+"""Runs the scripts of programs.txt under one executor: `python driver.py WAY FOLDER...`.
+
+Each script is the `__main__` of a forked process, and writes its output into FOLDER.out and .err.
+The way `away` has an own machine, but that takes only the calls that are sent home.
+"""
+
+import os
+import sys
+import traceback
+from concurrent.futures import ProcessPoolExecutor
+from multiprocessing import get_context
+from pathlib import Path
+from types import ModuleType
+
+import numpy  # noqa: F401 (imported once for all scripts)
+
+from econode import Executor
+from econode.pool.calls import Queue
+
+AT_ONCE = 4
+
+
+def open_pool(way):
+    if way == "plain":
+        return ProcessPoolExecutor(2, get_context("fork"))
+    if way == "home":
+        Queue.count_spare = lambda *_: 0
+    else:
+        Queue.count_spare = lambda self, x: 0 if x.is_pinned else len(self._waiting.get(x, ()))
+        Queue.is_for_own = lambda _, program: program.is_pinned
+    return Executor(local=1, checks="all", env=["NAMED"])
+
+
+def run_script(way, folder):
+    os.chdir(folder)
+    for number, name in enumerate(("out", "err"), 1):
+        os.dup2(os.open(f"{folder}.{name}", os.O_WRONLY | os.O_CREAT), number)
+    sys.path[0], sys.argv[:] = folder, ["main.py"]
+    main = sys.modules["__main__"] = ModuleType("__main__")
+    exec(compile(Path("main.py").read_text(), f"{folder}/main.py", "exec"), vars(main))
+    sys.stdout.flush()
+    with open_pool(way) as pool:
+        found = main.run(pool) if hasattr(main, "run") else list(pool.map(main.f, [1, 2]))
+    assert way == "plain" or (pool.spent > 0) == (way == "away")
+    sys.stdout.write(repr(found))
+
+
+def main(way, *folders):
+    for number, folder in enumerate(folders):
+        if number >= AT_ONCE:
+            os.wait()
+        if not os.fork():
+            try:
+                run_script(way, folder)
+            except BaseException:  # the test shows it
+                traceback.print_exc()
+            sys.stdout.flush()
+            os._exit(0)
+    for _ in folders[:AT_ONCE]:
+        os.wait()
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
