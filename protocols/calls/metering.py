@@ -148,13 +148,15 @@ class TokenMeter(ByteMeter):
         self.inputs_max = len(self.body) - uncounted + TEMPLATE_TOKENS
         self.outputs_max = choices * (self.asked.get_limit() or OUTPUT_TOKENS_USUAL)
         self._frames, self._begun = FRAME_TOKENS * choices, list[bytes]()
-        self._has_line, self._unfinished = False, choices if self.is_streamed else 0
+        self._has_line = False
+        self.finished = 0
+        """Choices that have ended. A server may make fewer than were asked for."""
         self.texts = 0
         """Events with text so far. A server that streams sends about one for each token."""
 
     @property
     def is_answer(self) -> bool:
-        return self._has_line and self._unfinished <= 0
+        return self._has_line and (self.finished > 0 or not self.is_streamed)
 
     def limit(self, inputs: int, outputs: int) -> tuple[int, int]:
         return super().limit(inputs if self._has_line else 0, outputs)
@@ -171,7 +173,7 @@ class TokenMeter(ByteMeter):
             if b"\r" in line:
                 raise InvalidSchema("expected lines without a carriage return")
             choices = read_choices(line)
-            self._unfinished -= sum(bool(choice.finish_reason) for choice in choices)
+            self.finished += sum(bool(choice.finish_reason) for choice in choices)
             if size := sum(map(_measure, choices)):
                 self.outputs_seen += size + (0 if self.texts else self._frames)
                 self.texts += 1

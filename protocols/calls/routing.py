@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from protocols.calls.rates import Rates
+from protocols.calls.rates import MICRO, Rates
 
 FIRST_BYTE_US_FLOOR = 50_000
 """Added to each measured time: nobody pays double to save a few milliseconds."""
@@ -12,6 +12,9 @@ SPREAD_FACTOR = 3
 MEMORY_MS = 60_000
 """How long a measured time, and a failure after its pause, count against a seller."""
 PAUSE_MS, PAUSE_MS_MAX, CHEAT_PAUSE_MS = 1_000, 600_000, 86_400_000
+STALL_MS, STALL_FACTOR = 10_000, 10
+"""A seller whose caller gives up after so long without output pauses so many times as long."""
+SECOND_PRICE_MIN = 100 * MICRO
 
 
 @dataclass(slots=True)
@@ -49,9 +52,22 @@ class Record:
         if until_ms >= self.paused_until_ms:
             self.paused_until_ms, self.note = until_ms, why
 
+    def note_hang_up(self, waited_ms: int, now_ms: int) -> None:
+        """A caller has left before any output. No measured time would outweigh a price of 0."""
+        until_ms = now_ms + min(STALL_FACTOR * waited_ms, PAUSE_MS_MAX)
+        if waited_ms >= STALL_MS and until_ms > self.paused_until_ms:
+            self.paused_until_ms = until_ms
+            self.note = f"it sent no output in {waited_ms // 1000} s"
+
     def is_barred(self, now_ms: int) -> bool:
         """Whether it has cheated lately. Other failures only put a seller last."""
         return self.paused_until_ms > now_ms + PAUSE_MS_MAX
+
+
+def limit_second_price(first: int) -> int:
+    """The most that a rejected input may cost at a second seller. Without a limit, a seller could
+    post a huge price and collect it for every mistaken input."""
+    return max(SPREAD_FACTOR * first, SECOND_PRICE_MIN)
 
 
 def choose(

@@ -18,7 +18,7 @@ from node.features.calls.deals import (
     Paid,
     Unpaid,
 )
-from node.features.calls.market import FRESH_SECONDS, Market, Scout
+from node.features.calls.market import FRESH_SECONDS, UNREACHED, Market, Scout
 from node.features.calls.prepayments import ORDER_SECONDS_MAX, Prepayments
 from node.features.calls.spending import Spending
 from node.features.calls.wire import Wire, split
@@ -87,6 +87,7 @@ class _Search:
     """Since when the best seller lacks a session or cover, with no call under way."""
     rejected: tuple[Record, Problem] | None = None
     """The first seller's rejection. It is unsigned and free, so a second seller is asked."""
+    second_price_max: int | None = None
     too_dear: int | None = None
     """The lowest price of those that are above the owner's limit."""
 
@@ -168,6 +169,7 @@ class Buyer:
             if end.rejection is not None:
                 rejection = explain_rejection(end.detail, end.rejection)
                 search.tries[record.seller] = 2
+                search.second_price_max = routing.limit_second_price(most)
                 if (
                     has_delivered
                     or search.rejected
@@ -224,6 +226,8 @@ class Buyer:
             is_slow = exchange.end is None and waited_us > (record.first_byte_us or 0)
             if exchange.first_at is not None or is_slow:
                 record.note_first_byte(waited_us, read_trio_ms())
+            if exchange.end is None and exchange.first_at is None:
+                record.note_hang_up(waited_us // 1000, read_trio_ms())
             self.deals.cancel(deal, call)
         exchange.pieces = collected
         return exchange
@@ -297,7 +301,7 @@ class Buyer:
             prices[record.seller],
             None,
         )
-        if self.deals.nursery is not None:
+        if self.deals.nursery is not None and self._wire.can_reach(record.seller):
             self._prepayments.cover(deal.tab, most, self.deals.nursery)
         return deal, record, most
 
@@ -321,7 +325,7 @@ class Buyer:
             )
         priced = [(record, compute_most(rates, search.meter)) for record, rates in able]
         search.too_dear = min((most for _, most in priced if most > cap), default=None)
-        priced = [each for each in priced if each[1] <= cap]
+        priced = [each for each in priced if each[1] <= min(cap, search.second_price_max or cap)]
         affordable = [each for each in priced if left is None or each[1] <= left]
         if priced and not affordable:
             self._spending.refuse(search.asker, min(most for _, most in priced))
@@ -371,6 +375,10 @@ class Buyer:
         deal, problem, now = self.deals.get(record.seller), None, trio.current_time()
         if deal.tab.cover and not deal.is_ready:
             self.deals.begin(deal)  # first, since the seller may know of a higher total
+        elif record.seller in search.market.waiting:
+            pass  # its quote is old, and a prepayment never returns
+        elif not self._wire.can_reach(record.seller):
+            record.rates, record.note = None, UNREACHED
         else:
             problem = self._prepayments.cover(deal.tab, most, self._get_nursery())
         if search.uncovered_since is None or deal.exchanges:

@@ -136,7 +136,8 @@ class Deals:
         if isinstance(message, messages.Gone):
             self._on_gone(deal, message)
             return
-        deal.heard = trio.current_time()
+        if deal.is_ready or isinstance(message, messages.Ready):
+            deal.heard = trio.current_time()
         try:
             if isinstance(message, messages.Ready):
                 self._on_ready(deal, message)

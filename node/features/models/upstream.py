@@ -128,7 +128,7 @@ class _Reader:
     async def read(self, response: httpx.Response) -> None:
         is_streamed = self._meter.is_streamed and response.is_success
         size_max = BODY_BYTES_MAX if response.is_success else _ERROR_BYTES_MAX
-        held = bytearray()
+        held, is_done = bytearray(), not is_streamed
         # Leaving the loop would strand httpx's inner generators; a cancelled read unwinds them.
         with trio.CancelScope() as enough:
             async for chunk in response.aiter_raw():
@@ -136,9 +136,10 @@ class _Reader:
                 if is_streamed and b"\n" in chunk and not enough.cancel_called:
                     *lines, rest = held.split(b"\n")
                     held = rest
-                    events = (
+                    events = [
                         bytes(x[5:].strip()) for x in lines if x.startswith((b"data:", b"error"))
-                    )
+                    ]
+                    is_done |= b"[DONE]" in events
                     await self._pass_on([each for each in events if each != b"[DONE]"])
                 if len(held) > size_max or self.failed or self._is_too_long():
                     enough.cancel()
@@ -150,7 +151,8 @@ class _Reader:
             await self._pass_on([bytes(held)])
         elif self._is_too_long():
             await self._cut()
-        if self.failed is None and not self._meter.is_answer:
+        is_done |= self._meter.finished >= self._meter.asked.count_choices()
+        if self.failed is None and not (is_done and self._meter.is_answer):
             await trio.lowlevel.checkpoint()  # a cancelled call lacks its end, too, and is billed
             self.failed = CallFailed(
                 "failed", "the seller's model server did not finish its answer"

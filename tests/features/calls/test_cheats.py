@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from identity import schema
 from node.features.calls import deals
 from node.features.calls.buyer import Buyer
+from node.features.calls.wares import CallFailed
 from node.home.config import Calls, Config
 from node.problem import Problem
 from protocols.calls import messages
@@ -166,4 +167,65 @@ def test_an_answer_that_is_not_streamed_counts_against_the_bound_on_memory(tmp_p
             await call()
 
     monkeypatch.setattr(deals, "OUTPUT_BYTES_HELD_MAX", 500)
+    play(tmp_path, story)
+
+
+def test_a_seller_that_talks_but_begins_no_session_holds_no_call_for_ever(tmp_path):
+    async def story(sim, call):
+        def stall(ready):
+            output = messages.Output(ready.session, 0, b"x")
+            sim.nodes["alice"].services[Buyer].handle(sim.world.keys["m1"], output)
+            return messages.Gone(ready.session, "unknown")
+
+        rewrite(sim, messages.Ready, stall)
+        with trio.fail_after(30), pytest.raises(Problem, match="silent"):
+            await call()
+
+    play(tmp_path, story)
+
+
+@pytest.mark.parametrize("pause_s", [3, 60])
+def test_a_seller_that_has_gone_is_not_prepaid_on_its_old_quote(tmp_path, pause_s):
+    async def story(sim, call):
+        await sim.add_rival(Rates(0, 1_000, 800_000))
+        sim.nodes["alice"].config = Config(calls=Calls(prepaid_max=0))
+        with pytest.raises(Problem, match="prepaid_max"):
+            await call()
+        sim.nodes["alice"].config = Config()
+        sim.kill("m1")
+        await pass_time(pause_s)
+        assert (await call()).seller == sim.world.keys["m2"]
+        assert sim.read_cover() == 0
+
+    play(tmp_path, story)
+
+
+@pytest.mark.parametrize("credits", [60, 900])
+def test_a_rejected_input_does_not_go_to_a_far_dearer_seller(tmp_path, credits):
+    async def reject(_):
+        raise CallFailed("rejected", "too long")
+
+    async def story(sim, call):
+        await sim.add_rival(Rates(credits * MICRO, 0, 0))
+        sim.model.run = reject
+        if credits == 60:
+            assert (await call()).seller == sim.world.keys["m2"]
+        else:
+            with pytest.raises(Problem, match="too long"):
+                await call()
+            assert sim.read_cover("m2") == 0
+
+    play(tmp_path, story)
+
+
+def test_a_free_seller_that_lets_callers_give_up_is_passed_over(tmp_path):
+    async def story(sim, call):
+        await sim.add_rival(sim.model.rates)
+        sim.model.rates, sim.model.run = Rates(0, 0, 0), lambda _: trio.sleep_forever()
+        with trio.move_on_after(30):
+            await call()
+        await pass_time(5)
+        with trio.fail_after(30):
+            assert (await call()).seller == sim.world.keys["m2"]
+
     play(tmp_path, story)

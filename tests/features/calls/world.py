@@ -127,6 +127,7 @@ class Simulation:
         self.world, self._folder = World(semantics=5), folder
         self.fault, self.is_faulty = FAULTS[seed % len(FAULTS)], False
         self.model = Model(chance.randint(1, 4), chance)
+        self._models = {"m1": self.model}
         self.outcome = Outcome(window=choose_window(self.model.jobs))
         self.delay_s, self.link_epoch = chance.choice([0.001, 0.02, 0.3]), 0
         self.nodes, self.ends, self._scopes, self._pool = {}, {}, {}, []
@@ -189,7 +190,7 @@ class Simulation:
         )
         node.home.path.mkdir(exist_ok=True)
         wares = services.share(Wares.__new__(Wares))
-        wares.find = lambda *_: self.model if name == "m1" else "it sells nothing"
+        wares.find = lambda *_: self._models.get(name, "it sells nothing")
         services.build((Wire, Totals, Seller, Buyer), node)
         return node
 
@@ -225,12 +226,20 @@ class Simulation:
         ((terms, statement),) = self.nodes[name].services[Totals].list_open()
         return terms.read(statement).amount, statement
 
-    def read_cover(self):
+    def read_cover(self, seller="m1"):
         keys = self.world.keys
-        return read_cover(self.world.state.books.cells, keys["alice"], keys["m1"]).credits
+        return read_cover(self.world.state.books.cells, keys["alice"], keys[seller]).credits
+
+    async def add_rival(self, rates):
+        """Have m2 sell the model, too."""
+        self._models["m2"] = Model(1, self.chance)
+        self._models["m2"].rates = rates
+        self._nursery.start_soon(self._run_node, "m2", 0)
+        await pass_time(1)
 
     async def call(self):
-        order = Order(MODEL, "model", lambda: [self.world.keys["m1"]], REQUEST, TokenMeter)
+        sellers = [self.world.keys[name] for name in self._models]
+        order = Order(MODEL, "model", lambda: sellers, REQUEST, TokenMeter)
         return await self.nodes["alice"].services[Buyer].call(order)
 
     async def restart(self, *names, forgets=False):
