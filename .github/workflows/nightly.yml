@@ -29,3 +29,13 @@ jobs:
       - run: sudo apt-get install -y --no-install-recommends qemu-user
       - run: make setup-all
       - run: make test-full ARGS="-m full --strict-skips --durations=25 ${{ matrix.part }}"
+
+  image:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: sudo apt-get update && sudo apt-get install -y buildah podman runc debootstrap debian-archive-keyring nftables
+      - run: sudo REQUIRE_ALL=1 make image-test

@@ -256,8 +256,9 @@ def test_photos_small_contexts_and_servers_without_base64(network, sell):
         assert embed().data == embed(encoding_format="float").data
 
 
-def test_revoking_a_token_ends_its_stream(network, sell):
-    server, node = sell(1, tokens=5_000, token_ms=20), network.nodes[0]
+@pytest.mark.parametrize("seller", [0, 1])
+def test_revoking_a_token_ends_its_stream(network, sell, seller):
+    server, node = sell(seller, tokens=5_000, token_ms=20), network.nodes[0]
     key = node.client.tokens.make("brief", "trade", 100, None, None).secret
     with connect(node, server.name, key=key) as client:
         stream = chat(client, server.name, stream=True)

@@ -15,6 +15,8 @@ from node.features.calls.wares import CallFailed, Work
 from node.features.models import schemas
 from node.features.models.shelf import Listing, Shelf
 from node.features.models.upstream import SoldModel
+from node.grants.purse import ASKER
+from node.machine.clock import read_clock_ms
 from node.place import NodeContext
 from node.problem import Problem
 from protocols.calls.metering import Path, TokenMeter, compute_model_id, join_request
@@ -115,6 +117,7 @@ class ModelService:
         self, own: SoldModel, meter: TokenMeter, deliver: Deliver | None
     ) -> Receipt:
         me, collected, scope = self._node.key.public, list[bytes](), trio.CancelScope()
+        problems: list[Problem] = []
 
         async def emit(data: bytes) -> None:
             try:
@@ -126,9 +129,12 @@ class ModelService:
                 collected.extend(lines)
             else:
                 try:
+                    if asker := ASKER.get():  # revoking a token ends its streams
+                        asker.book.check(asker.grant, read_clock_ms())
                     with trio.CancelScope(shield=True):
                         await deliver(lines)
-                except Problem:
+                except Problem as problem:
+                    problems.append(problem)
                     scope.cancel()
 
         work, detail = Work(me, meter.body, meter, emit), "its answer cannot be read"
@@ -142,6 +148,8 @@ class ModelService:
         else:
             if not scope.cancel_called:
                 return Receipt(me, Paid(0, *work.units), collected)
+        if problems:
+            raise problems[0]
         raise Problem("seller-failed", f"this node's own model failed: {detail}", status=502)
 
 
