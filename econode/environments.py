@@ -109,7 +109,7 @@ def make_lock(requirements: Sequence[str], prefer: Mapping[str, str] = {}) -> by
 
     cloudpickle is always included. A requirement may end with `--hash=sha256:...`, which the lock
     then obeys. The versions in `prefer` are taken where the requirements allow them and the index
-    has their wheels. Raises Error.
+    has their wheels; for a build such as 2.0+cpu that it lacks, the release 2.0. Raises Error.
     """
     if isinstance(requirements, str):
         detail = f"expected a list of requirements, got the text {requirements!r}"
@@ -124,7 +124,10 @@ def make_lock(requirements: Sequence[str], prefer: Mapping[str, str] = {}) -> by
     with suppress(OSError, Error):  # absent or damaged
         if path.is_absolute() and _is_fresh(path):
             return decode_lock(path.read_bytes()).encode()
-    entries = _resolve(command, environment, [text for _, text, _ in wanted], pins)
+    lines = [text for _, text, _ in wanted]
+    entries = _resolve(command, environment, lines, pins)
+    if (releases := _drop_missing_builds(pins, entries)) != pins:
+        entries = _resolve(command, environment, lines, releases)
     packages = tuple(_make_package(entry, wanted) for entry in entries)
     data = Lock(package_index.PYTHON, package_index.MACHINE, packages).encode()
     decode_lock(data)
@@ -132,6 +135,14 @@ def make_lock(requirements: Sequence[str], prefer: Mapping[str, str] = {}) -> by
         with suppress(OSError):  # without a cache the next request asks the index again
             _keep(path, data)
     return data
+
+
+def _drop_missing_builds(pins: list[str], entries: list[dict[str, Any]]) -> list[str]:
+    """Where a preferred build was passed over, prefer the release for all that are not locked."""
+    locked = {each["name"]: f"{each['name']}=={each.get('version')}" for each in entries}
+    if all(locked.get(pin.partition("=")[0], pin) == pin for pin in pins if "+" in pin):
+        return pins
+    return [pin if pin in locked.values() else pin.partition("+")[0] for pin in pins]
 
 
 def _is_fresh(path: Path) -> bool:

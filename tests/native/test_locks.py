@@ -56,6 +56,16 @@ def test_an_installed_version_is_preferred_where_it_can_be(index, wanted, instal
     assert _versions(make_lock([wanted], prefer))["greeting"] == locked
 
 
+@pytest.mark.parametrize(
+    ("installed", "locked"), [("1.0+cpu", "1.0"), ("2.0+cpu", "2.0+cpu"), ("2.0", "2.0")]
+)
+def test_a_build_that_the_index_lacks_is_locked_as_its_release(index, installed, locked):
+    for version in ("3.0", *{"2.0", locked} - {"1.0"}):
+        write_wheel(index, "greeting", version)
+    write_wheel(index, "top", "1.0", requires=["greeting"])
+    assert _versions(make_lock(["top"], {"greeting": installed}))["greeting"] == locked
+
+
 def test_an_equal_request_needs_no_index_for_a_day(index, tmp_path):
     first = make_lock(["greeting", "cloudpickle"])
     (kept,) = (tmp_path / "cache" / "locks").iterdir()
