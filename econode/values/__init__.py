@@ -1,7 +1,8 @@
 """Python values as bytes that are safe to read, for the results of functions that others ran.
 
-Reading builds only the kinds of a closed list: builtins, times, numpy arrays and pandas tables. It
-imports numpy or pandas only if the value holds their kinds. The package needs only the standard
+A value comes back whole and in its exact type, or is refused. Reading builds only the kinds of a
+closed list: builtins, times, arrays, tables, and simple classes that the reader names. It imports
+numpy, pandas or pyarrow only if the value holds their kinds. The package needs only the standard
 library, since it also runs inside the sandbox.
 """
 

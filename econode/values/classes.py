@@ -24,6 +24,7 @@ def name_class(kind: type) -> str:
     return f"{kind.__module__}:{kind.__qualname__}"
 
 
+@functools.lru_cache(256)
 def is_simple(kind: type) -> bool:
     """Whether attributes, and a named tuple's items, are all that an instance consists of."""
     for base in kind.__mro__:

@@ -1,43 +1,73 @@
 """Turns bytes from a stranger into a Python value; see `tree.py`. Only `_KINDS` are ever built."""
 
+import array
 import datetime
 import decimal
 import fractions
-import re
+import uuid
 import zoneinfo
-from collections import Counter
+from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Callable, Mapping, Sequence
 from importlib import import_module
+from pathlib import PurePosixPath
+from types import SimpleNamespace
 from typing import Any
 
-from econode.values.classes import build_instance, find_member
-from econode.values.tree import DTYPE, InvalidValue, Tree, read_tree
+from econode.values.arrow import ARROW_KINDS
+from econode.values.classes import build_instance, find_member, may_set
+from econode.values.sharing import is_inflated
+from econode.values.tree import (
+    DTYPE,
+    FACTOR_BITS_MAX,
+    FACTORIES,
+    FREQUENCY,
+    InvalidValue,
+    Tree,
+    are_levels_bounded,
+    expect,
+    read_tree,
+)
 
 _KEYS_PER_HASH_MAX = 64
 """On average over all keys. Those that share a hash take quadratic time to put into a table."""
-_FACTOR_BITS_MAX = 1 << 17
-"""Of the numbers that fractions and ranges divide, which takes quadratic time."""
-_FREQUENCY = re.compile(r"-?[0-9]{0,9}[A-Za-z]{1,5}(-[0-9A-Z]{1,4})?")
 
 
 def decode(
     data: bytes, files: Sequence[Any] = (), classes: Mapping[str, type] | None = None
 ) -> Any:
     """Turn bytes into a value. `files` stand in for the files that it names, by their numbers.
+    `classes` are the only classes of the caller's that are built, by `module:qualname`.
 
-    Raises InvalidValue, or ImportError if the value needs numpy or pandas and that is missing.
+    Raises InvalidValue, or ImportError if the value needs a library that is missing.
     """
-    tree, kinds = read_tree(data), {**_KINDS, "file": lambda at: files[_expect(at, int)]}
-    own = classes or {}
+    tree, kinds, own = read_tree(data), dict(_KINDS), classes or {}
+    kinds["file"] = lambda at: files[expect(at, int)]
     kinds["member"] = lambda name, key: find_member(own[name], key)
     kinds["instance"] = lambda name, items, attributes: build_instance(
-        own[name], _expect(items, tuple), _expect(attributes, dict)
+        own[name], expect(items, tuple), expect(attributes, dict)
     )
 
+    scopes: list[dict[str, Any]] = [{}]
+    is_weighed = False
+
+    def share(number: int, value: Any) -> Any:
+        nonlocal is_weighed
+        if not is_weighed and is_inflated(tree):
+            raise ValueError("the same parts appear too many times")
+        is_weighed, scopes[-1][hex(number)] = True, value
+        return value
+
+    kinds.update(shared=share, again=lambda number: scopes[-1][hex(number)])
+
     def build(node: Tree) -> Any:
-        if type(node) is list:
+        if type(node) is not list:
+            return bytes(node) if type(node) is memoryview else node
+        if node[0] != "unchecked":
             return kinds[node[0]](*map(build, node[1:]))
-        return bytes(node) if type(node) is memoryview else node
+        scopes.append({})
+        (value,) = map(build, node[1:])
+        scopes.pop()
+        return value
 
     try:
         return build(tree)
@@ -48,12 +78,6 @@ def decode(
         raise InvalidValue(f"the value's parts do not fit together: {detail}") from None
 
 
-def _expect(part: Any, *kinds: type) -> Any:
-    if not isinstance(part, kinds):
-        raise TypeError(f"expected {kinds[0].__name__}, got {type(part).__name__}")
-    return part
-
-
 def _check_keys(keys: Sequence[Any]) -> Sequence[Any]:
     if sum(n * n for n in Counter(map(hash, keys)).values()) > _KEYS_PER_HASH_MAX * len(keys):
         raise ValueError("too many keys have the same hash")
@@ -61,8 +85,8 @@ def _check_keys(keys: Sequence[Any]) -> Sequence[Any]:
 
 
 def _check_factors(parts: Sequence[int]) -> Sequence[int]:
-    if max(_expect(each, int).bit_length() for each in parts) > _FACTOR_BITS_MAX:
-        raise ValueError(f"a fraction or a range has more than {_FACTOR_BITS_MAX} bits")
+    if max(expect(each, int).bit_length() for each in parts) > FACTOR_BITS_MAX:
+        raise ValueError(f"a fraction or a range has more than {FACTOR_BITS_MAX} bits")
     return parts
 
 
@@ -72,6 +96,17 @@ def _build_range(*bounds: int) -> range:
 
 def _build_clock(kind: Any) -> Callable[[str, int, Any], Any]:
     return lambda text, fold, zone: kind.fromisoformat(text).replace(tzinfo=zone, fold=fold)
+
+
+def _build_namespace(attributes: dict[str, Any]) -> SimpleNamespace:
+    if not all(may_set(SimpleNamespace, name) for name in expect(attributes, dict)):
+        raise ValueError("a namespace has an attribute that Python reserves")
+    return SimpleNamespace(**attributes)
+
+
+def _build_pytz(key: str, *season: Any) -> Any:
+    zone = import_module("pytz").timezone(expect(key, str))
+    return zone._tzinfos[season] if season else zone
 
 
 # --- numpy ---------------------------------------------------------------------------------------
@@ -87,25 +122,51 @@ def _build_array(dtype: str, shape: tuple[int, ...], data: bytes) -> Any:
     numpy = _numpy()
     if dtype.startswith("<U") and numpy.frombuffer(data, "<u4").max(initial=0) > 0x10FFFF:
         raise ValueError("an array of text holds a number that is no character")
-    return numpy.frombuffer(_expect(data, bytes), dtype).reshape(_expect(shape, tuple)).copy()
+    return numpy.frombuffer(expect(data, bytes), dtype).reshape(expect(shape, tuple)).copy()
 
 
 def _build_objects(shape: tuple[int, ...], *items: Any) -> Any:
-    return _numpy().fromiter(items, object, len(items)).reshape(_expect(shape, tuple))
+    return _numpy().fromiter(items, object, len(items)).reshape(expect(shape, tuple))
 
 
-def _build_records(shape: tuple[int, ...], fields: dict[str, Any]) -> Any:
+def _build_records(shape: tuple[int, ...], fields: dict[str, Any], is_aligned: bool = False) -> Any:
     if not fields or any(_as_array(each).shape[: len(shape)] != shape for each in fields.values()):
         raise ValueError("the fields of an array differ in shape")
     dtype = [(name, each.dtype, each.shape[len(shape) :]) for name, each in fields.items()]
-    records = _numpy().empty(shape, dtype)
+    records = _numpy().zeros(shape, _numpy().dtype(dtype, align=expect(is_aligned, bool)))
     for name, each in fields.items():
         records[name] = each
     return records
 
 
+def _build_masked(data: Any, mask: Any, fill: Any = None, is_hard: bool = False) -> Any:
+    numpy = _numpy()
+    mask = numpy.ma.nomask if mask is None else _as_array(mask)
+    expect(fill, numpy.generic, numpy.ndarray, str, bytes, int, float, type(None))
+    if fill is not None and _as_array(data).itemsize > data.nbytes + 4096:
+        raise ValueError("a fill value is far larger than its array")
+    return numpy.ma.MaskedArray(
+        _as_array(data), mask, fill_value=fill, hard_mask=expect(is_hard, bool)
+    )
+
+
+def _build_texts(objects: Any) -> Any:
+    for each in _as_array(objects).flat:
+        expect(each, str)
+    return objects.astype("T")
+
+
+def _build_text_scalar(text: str | bytes) -> Any:
+    return _numpy().str_(text) if type(text) is str else _numpy().bytes_(expect(text, bytes))
+
+
+def _build_read_only(part: Any) -> Any:
+    _as_array(part).flags.writeable = False
+    return part
+
+
 def _as_array(part: Any) -> Any:
-    return _expect(part, _numpy().ndarray)
+    return expect(part, _numpy().ndarray)
 
 
 # --- pandas --------------------------------------------------------------------------------------
@@ -117,7 +178,7 @@ def _pandas() -> Any:
 
 def _as_column(part: Any) -> Any:
     """A lazy part, such as a range, must not pass: it could stand for more than fits in memory."""
-    if _expect(part, _numpy().ndarray, _pandas().api.extensions.ExtensionArray).ndim != 1:
+    if expect(part, _numpy().ndarray, _pandas().api.extensions.ExtensionArray).ndim != 1:
         raise ValueError("a column has more or less than one dimension")
     return part
 
@@ -125,11 +186,11 @@ def _as_column(part: Any) -> Any:
 def _as_index(part: Any, *, is_stored: bool = False) -> Any:
     if is_stored and isinstance(part, _pandas().RangeIndex) and len(part) > 1 << 16:
         raise ValueError("a range stands where the values should")
-    return _expect(part, _pandas().Index)
+    return expect(part, _pandas().Index)
 
 
 def _as_frequency(text: str) -> str:
-    if not _FREQUENCY.fullmatch(text):
+    if not FREQUENCY.fullmatch(text):
         raise ValueError(f"{text!r} is not a frequency")
     return text
 
@@ -163,12 +224,42 @@ def _build_zoned(in_utc: Any, zone: datetime.tzinfo) -> Any:
     if _as_column(in_utc).dtype.kind != "M":
         raise ValueError("a column of times holds no times")
     times = _pandas().DatetimeIndex(in_utc).tz_localize(datetime.UTC)
-    return times.tz_convert(_expect(zone, datetime.tzinfo)).array
+    return times.tz_convert(expect(zone, datetime.tzinfo)).array
 
 
 def _build_strings(has_na: bool, *texts: str | None) -> Any:
-    pandas, items = _pandas(), [_expect(each, str, type(None)) for each in texts]
+    pandas, items = _pandas(), [expect(each, str, type(None)) for each in texts]
     return pandas.array(items, pandas.StringDtype() if has_na else "str")
+
+
+def _build_stored_strings(storage: str, has_na: bool, *texts: str | None) -> Any:
+    options = {} if has_na or storage == "pyarrow_numpy" else {"na_value": _numpy().nan}
+    dtype = _pandas().StringDtype(expect(storage, str), **options)
+    return _pandas().array([expect(each, str, type(None)) for each in texts], dtype)
+
+
+def _build_annotated(table: Any, attrs: dict[Any, Any], allows_duplicates: bool) -> Any:
+    expect(table, _pandas().DataFrame, _pandas().Series).attrs = expect(attrs, dict)
+    table.flags.allows_duplicate_labels = expect(allows_duplicates, bool)
+    return table
+
+
+def _build_levels(names: Any, sorted_by: int | None, levels: Any, *codes: Any) -> Any:
+    levels = [_as_index(each) for each in expect(levels, tuple)]
+    if any(_as_array(_as_column(each)).dtype.kind != "i" for each in codes):
+        raise ValueError("the codes of an index are not integers")
+    if not are_levels_bounded(levels, min(map(len, codes))):
+        raise ValueError("an index has too many unused labels")
+    return _pandas().MultiIndex(
+        levels, codes, expect(sorted_by, int, type(None)), expect(names, tuple)
+    )
+
+
+def _build_timestamp(in_utc: Any, zone: datetime.tzinfo | None) -> Any:
+    time = _pandas().Timestamp(expect(in_utc, _numpy().datetime64))
+    if zone is None:
+        return time
+    return time.tz_localize(datetime.UTC).tz_convert(expect(zone, datetime.tzinfo))
 
 
 def _build_nullable(values: Any, mask: Any) -> Any:
@@ -183,23 +274,46 @@ _KINDS: dict[str, Callable[..., Any]] = {
     "dict": lambda *parts: dict(zip(_check_keys(parts[::2]), parts[1::2], strict=True)),
     "set": lambda *items: set(_check_keys(items)),
     "frozenset": lambda *items: frozenset(_check_keys(items)),
-    "unchecked": lambda value: value,
+    "str": lambda data: expect(data, bytes).decode(errors="surrogatepass"),
+    "bytearray": lambda data: bytearray(expect(data, bytes)),
+    "packed": lambda code, items: array.array(code, expect(items, tuple)),
+    "deque": lambda items, limit: deque(expect(items, tuple), limit),
+    "counter": lambda items: Counter(expect(items, dict)),
+    "ordered": lambda items: OrderedDict(expect(items, dict)),
+    "defaultdict": lambda name, items: defaultdict(
+        FACTORIES[name] if name else None, expect(items, dict)
+    ),
+    "namespace": _build_namespace,
+    "slice": slice,
+    "ellipsis": lambda: ...,
+    "uuid": lambda text, safety: uuid.UUID(expect(text, str), is_safe=uuid.SafeUUID[safety]),
+    "pure_path": lambda text: PurePosixPath(expect(text, str)),
     "int": lambda text: int(text, 16),
     "complex": lambda real, imaginary: complex(real, imaginary),
     "range": _build_range,
-    "decimal": lambda text: decimal.Decimal(_expect(text, str)),
+    "decimal": lambda text: decimal.Decimal(expect(text, str)),
     "fraction": lambda *parts: fractions.Fraction(*_check_factors(parts)),
     "datetime": _build_clock(datetime.datetime),
     "time": _build_clock(datetime.time),
     "date": datetime.date.fromisoformat,
     "timedelta": datetime.timedelta,
-    "zone": lambda key: zoneinfo.ZoneInfo(_expect(key, str)),
-    "offset": lambda offset: datetime.timezone(offset),
+    "zone": lambda key: zoneinfo.ZoneInfo(expect(key, str)),
+    "offset": datetime.timezone,
     "array": _build_array,
     "scalar": lambda *parts: _build_array(*parts)[()],
     "objects": _build_objects,
     "records": _build_records,
-    "masked": lambda data, mask: _numpy().ma.MaskedArray(_as_array(data), _as_array(mask)),
+    "record": lambda part: _as_array(part)[()],
+    "texts": _build_texts,
+    "text_scalar": _build_text_scalar,
+    "dtype": lambda part: part.dtype,
+    "big_endian": lambda part: _as_array(part).astype(part.dtype.newbyteorder(">")),
+    "fortran": lambda part: _as_array(part).copy("F"),
+    "read_only": _build_read_only,
+    "matrix": lambda part: _as_array(part).view(_numpy().matrix),
+    "recarray": lambda part: _as_array(part).view(_numpy().recarray),
+    "masked": _build_masked,
+    "masked_constant": lambda: _numpy().ma.masked,
     "frame": _build_frame,
     "series": _build_series,
     "index": _build_index,
@@ -211,7 +325,7 @@ _KINDS: dict[str, Callable[..., Any]] = {
     "na": lambda: _pandas().NA,
     "nat": lambda: _pandas().NaT,
     "categorical": lambda codes, names, is_ordered: _pandas().Categorical.from_codes(
-        _as_column(codes), _as_index(names), _expect(is_ordered, bool)
+        _as_column(codes), _as_index(names), expect(is_ordered, bool)
     ),
     "zoned": _build_zoned,
     "periods": lambda ordinals, frequency: _pandas().arrays.PeriodArray(
@@ -221,5 +335,20 @@ _KINDS: dict[str, Callable[..., Any]] = {
         _as_index(left, is_stored=True), _as_index(right, is_stored=True), closed
     ),
     "strings": _build_strings,
+    "stored_strings": _build_stored_strings,
     "nullable": _build_nullable,
+    "annotated": _build_annotated,
+    "levels": _build_levels,
+    "index_array": lambda index: (
+        expect(index, _pandas().DatetimeIndex, _pandas().TimedeltaIndex).array
+    ),
+    "timestamp": _build_timestamp,
+    "duration": lambda span: _pandas().Timedelta(expect(span, _numpy().timedelta64)),
+    "interval": lambda left, right, closed: _pandas().Interval(left, right, closed),
+    "dateutil_utc": lambda: import_module("dateutil.tz").tzutc(),
+    "dateutil_offset": lambda name, offset: import_module("dateutil.tz").tzoffset(
+        expect(name, str, type(None)), expect(offset, datetime.timedelta)
+    ),
+    "pytz": _build_pytz,
+    **ARROW_KINDS,
 }

@@ -6,6 +6,8 @@ next N bytes of the buffers. An array holds the name of a kind, and then the par
 
 import json
 import re
+from collections import Counter
+from collections.abc import Callable, Sequence, Sized
 from dataclasses import dataclass
 from typing import Any
 
@@ -15,9 +17,22 @@ DTYPE = re.compile(
     r"|<[Mm]8(\[[0-9]{0,6}(Y|M|W|D|h|m|s|ms|us|ns)\])?"
 )
 """The types of the numpy arrays that travel as buffers."""
+FREQUENCY = re.compile(r"-?[0-9]{0,9}[A-Za-z]{1,5}(-[0-9A-Z]{1,4})?")
+FACTOR_BITS_MAX = 1 << 17
+"""Of the numbers that fractions and ranges divide, which takes quadratic time."""
+FACTORIES = {
+    x.__name__: x for x in (bool, int, float, complex, str, bytes, list, tuple, dict, set, Counter)
+}
+"""Those that a defaultdict may have."""
+_UNUSED_LABELS_MAX = 1 << 22
+_REMEDY = (
+    "return builtins, your own dataclasses, numpy arrays, pandas or Arrow tables, or the Path of a"
+    " file that the function wrote"
+)
 
 Tree = Any
 """None, a bool, an int, a float, a str, a buffer, or a list of a kind's name and further trees."""
+Describe = Callable[[Any], Tree]
 
 
 class InvalidValue(ValueError):
@@ -38,6 +53,22 @@ class Unchecked:
     """
 
     value: Any
+
+
+def refuse(what: str, remedy: str = _REMEDY) -> Unsendable:
+    return Unsendable(f"{what} cannot be returned, because results are never unpickled; {remedy}")
+
+
+def expect(part: Any, *kinds: type) -> Any:
+    """Return a part of a stranger's value if it has one of these types. Raises TypeError."""
+    if not isinstance(part, kinds):
+        raise TypeError(f"expected {kinds[0].__name__}, got {type(part).__name__}")
+    return part
+
+
+def are_levels_bounded(levels: Sequence[Sized], rows: int) -> bool:
+    """Whether the levels of an index, which may be ranges, take little more room than its rows."""
+    return sum(map(len, levels)) <= rows * len(levels) + _UNUSED_LABELS_MAX
 
 
 def write_tree(tree: Tree) -> bytes:

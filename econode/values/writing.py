@@ -1,20 +1,33 @@
 """Turns a Python value into bytes; see `tree.py`. Equal values of equal types give equal bytes."""
 
+import array
 import datetime
 import decimal
 import enum
 import fractions
+import re
 import sys
+import uuid
 import zoneinfo
-from collections.abc import Callable, Collection, Mapping
-from pathlib import PurePath
+from collections import Counter, OrderedDict, defaultdict, deque
+from collections.abc import Callable, Collection
+from itertools import chain
+from pathlib import PosixPath, PurePath, PurePosixPath
+from types import SimpleNamespace
 from typing import Any
 
+from econode.values.arrow import describe_arrow
 from econode.values.classes import is_simple, may_set, name_class, read_attributes
-from econode.values.tree import DTYPE, Tree, Unchecked, Unsendable, write_tree
+from econode.values.sharing import mark_shared
+from econode.values.tree import FACTOR_BITS_MAX, FACTORIES, Tree, Unchecked, refuse, write_tree
+from econode.values.writing_numpy import describe_numpy
+from econode.values.writing_pandas import describe_pandas
 
-_PLAIN = frozenset({type(None), bool, float, str})
+_PLAIN = frozenset({type(None), bool, float, bytes})
 _SMALL = 1 << 63
+_SURROGATES = re.compile(r"[\ud800-\udbff][\udc00-\udfff]")
+"""JSON would join such a pair into one character."""
+_LIBRARIES = {"numpy": describe_numpy, "pandas": describe_pandas, "pyarrow": describe_arrow}
 
 
 def encode(
@@ -32,169 +45,160 @@ def describe(
     value: Any, attach: Callable[[PurePath], int] | None = None, classes: Collection[str] = ()
 ) -> Tree:
     """Return the tree that `encode` writes. Raises Unsendable."""
+    writer = _Writer(attach, classes)
     try:
-        return _Writer(attach, classes).describe(value)
+        tree = writer.describe(value)
+        return mark_shared(tree, writer.repeated) if writer.repeated else tree
     except RecursionError:
-        raise Unsendable("the value contains itself, or is nested too deeply") from None
+        raise refuse("a value that is nested so deeply") from None
 
 
 class _Writer:
     def __init__(self, attach: Callable[[PurePath], int] | None, classes: Collection[str]) -> None:
         self._attach, self._classes = attach, classes
+        self._trees: dict[int, Tree] = {}
+        """By the `id` of each mutable object; None while its parts are described."""
+        self._alive: list[Any] = []
+        self.repeated: set[int] = set()
 
     def describe(self, value: Any) -> Tree:
-        if type(value) in _PLAIN or (type(value) is int and -_SMALL <= value < _SMALL):
-            return value
-        if name_class(type(value)) in self._classes:
-            return self._describe_own(value)
-        numpy, pandas = sys.modules.get("numpy"), sys.modules.get("pandas")
-        if numpy and isinstance(value, numpy.ndarray | numpy.generic):
-            return self._describe_numpy(numpy, value)
-        if pandas and (tree := self._describe_pandas(pandas, value)):
-            return tree
-        if tree := self._describe_container(value) or _describe_time(value):
-            return tree
-        return self._describe_other(value)
-
-    def _describe_own(self, value: Any) -> Tree:
         kind = type(value)
-        if isinstance(value, enum.Enum):
-            key = value._value_ if isinstance(value, enum.Flag) else value._name_
-            return self._node("member", name_class(kind), key)
-        if not is_simple(kind) or not all(may_set(kind, x) for x in read_attributes(value)):
-            raise _refuse(value)
-        items = tuple(value) if isinstance(value, tuple) else ()
-        return self._node("instance", name_class(kind), items, read_attributes(value))
+        if kind in _PLAIN or (kind is int and -_SMALL <= value < _SMALL):
+            return value
+        if kind is str and (value.isascii() or not _SURROGATES.search(value)):
+            return value
+        if kind in _IMMUTABLE:
+            return self._node(*_IMMUTABLE[kind](value))
+        if id(value) in self._trees:
+            if (tree := self._trees[id(value)]) is None:
+                raise refuse("a value that contains itself")
+            self.repeated.add(id(tree))
+            return tree
+        self._trees[id(value)] = None
+        tree = (
+            self._node(*_MUTABLE[kind](value)) if kind in _MUTABLE else self._describe_other(value)
+        )
+        if tree is None:
+            raise refuse(f"a {kind.__module__}.{kind.__qualname__}")
+        if kind in _MUTABLE or _has_identity(value, tree):
+            self._trees[id(value)] = tree
+            self._alive.append(value)
+        else:
+            del self._trees[id(value)]
+        return tree
 
     def _node(self, kind: str, *parts: Any) -> Tree:
         return [kind, *map(self.describe, parts)]
 
-    def _describe_container(self, value: Any) -> Tree:
-        if isinstance(value, list | tuple):
-            return self._node("list" if isinstance(value, list) else "tuple", *value)
-        if isinstance(value, Mapping):
-            return self._node("dict", *(part for pair in value.items() for part in pair))
-        if isinstance(value, set | frozenset):
-            kind = "set" if isinstance(value, set) else "frozenset"
-            return [kind, *sorted(map(self.describe, value), key=write_tree)]
-        if isinstance(value, Unchecked):
-            return self._node("unchecked", value.value)
-        return None
-
     def _describe_other(self, value: Any) -> Tree:
-        match value:
-            case bytes() | bytearray() | memoryview():
-                return bytes(value)
-            case int():
-                return int(value) if -_SMALL <= value < _SMALL else ["int", hex(value)]
-            case float():
-                return float(value)
-            case str():
-                return str.__str__(value)
-            case complex():
-                return ["complex", value.real, value.imag]
-            case range():
-                return self._node("range", value.start, value.stop, value.step)
-            case decimal.Decimal():
-                return ["decimal", str(value)]
-            case fractions.Fraction():
-                return self._node("fraction", value.numerator, value.denominator)
-            case PurePath() if self._attach is not None:
-                return ["file", self._attach(value)]
-        raise _refuse(value)
+        kind = type(value)
+        if kind in (set, frozenset):
+            return [kind.__name__, *sorted(map(self.describe, value), key=write_tree)]
+        if kind is PosixPath and self._attach is not None:
+            return ["file", self._attach(value)]
+        if library := _LIBRARIES.get(str(kind.__module__).partition(".")[0]):
+            return library(value, self.describe)
+        if isinstance(value, datetime.tzinfo):
+            parts = _split_zone(value)
+        else:
+            parts = _split_own(value) if name_class(kind) in self._classes else None
+        return parts and self._node(*parts)
 
-    def _describe_numpy(self, numpy: Any, value: Any) -> Tree:
-        if isinstance(value, numpy.ma.MaskedArray):
-            return self._node("masked", value.data, numpy.ma.getmaskarray(value))
-        if isinstance(value, str | bytes):
-            return self.describe(value.item())  # type: ignore[union-attr]
-        array = numpy.asarray(value)
-        if array.dtype.kind in "OT":
-            return self._node("objects", array.shape, *array.ravel().tolist())
-        if array.dtype.names:
-            return self._node("records", array.shape, {x: array[x] for x in array.dtype.names})
-        dtype = array.dtype.newbyteorder("<")
-        if not DTYPE.fullmatch(dtype.str):
-            raise Unsendable(f"an array of {array.dtype} cannot be returned; convert it by astype")
-        kind = "scalar" if isinstance(value, numpy.generic) else "array"
-        data = array.astype(dtype, copy=False).tobytes()
-        return [kind, dtype.str, ["tuple", *array.shape], data]
 
-    def _describe_pandas(self, pandas: Any, value: Any) -> Tree:
-        if isinstance(value, pandas.DataFrame):
-            columns = (self._describe_column(pandas, each) for _, each in value.items())
-            return [*self._node("frame", value.index, value.columns), *columns]
-        if isinstance(value, pandas.Series):
-            head = self._node("series", value.name, value.index)
-            return [*head, self._describe_column(pandas, value)]
-        if isinstance(value, pandas.RangeIndex):
-            return self._node("range_index", value.name, value.start, value.stop, value.step)
-        if isinstance(value, pandas.MultiIndex):
-            return self._node("multi_index", *map(value.get_level_values, range(value.nlevels)))
-        if isinstance(value, pandas.Index):
-            head = self._node("index", value.name, getattr(value, "freqstr", None))
-            return [*head, self._describe_column(pandas, value)]
-        if isinstance(value, pandas.api.extensions.ExtensionArray):
-            return self._describe_column(pandas, value)
-        if value is pandas.NA or value is pandas.NaT:
-            return ["na" if value is pandas.NA else "nat"]
-        if isinstance(value, pandas.Timestamp | pandas.Timedelta | pandas.Period | pandas.Interval):
-            return ["element", self._describe_column(pandas, pandas.Index([value]))]
+def _has_identity(value: Any, tree: Tree) -> bool:
+    """Whether a change to the object would show in each place that holds it."""
+    if tree[0] == "instance":
+        return not isinstance(value, tuple) or hasattr(value, "__dict__")
+    is_index = tree[0] in ("index", "range_index", "levels")
+    return tree[0] == "set" or (hasattr(value, "__setitem__") and not is_index)
+
+
+def _split_own(value: Any) -> tuple[Any, ...] | None:
+    kind: type = type(value)
+    if isinstance(value, enum.Flag):
+        return "member", name_class(kind), value._value_
+    if isinstance(value, enum.Enum):
+        is_listed = type(value).__members__.get(value._name_) is value
+        return ("member", name_class(kind), value._name_) if is_listed else None
+    if not is_simple(kind):
         return None
-
-    def _describe_column(self, pandas: Any, column: Any) -> Tree:
-        dtype, array = column.dtype, getattr(column, "array", column)
-        if isinstance(dtype, sys.modules["numpy"].dtype):
-            return self.describe(column.to_numpy())
-        if isinstance(dtype, pandas.CategoricalDtype):
-            return self._node("categorical", array.codes, dtype.categories, bool(dtype.ordered))
-        if isinstance(dtype, pandas.DatetimeTZDtype):
-            in_utc = array.tz_convert(None).to_numpy()
-            return ["zoned", self.describe(in_utc), _describe_zone(dtype.tz)]
-        if isinstance(dtype, pandas.PeriodDtype):
-            return self._node("periods", array.asi8, array.freqstr)
-        if isinstance(dtype, pandas.IntervalDtype):
-            return self._node("intervals", array.left, array.right, array.closed)
-        if isinstance(dtype, pandas.StringDtype):
-            texts = array.to_numpy(dtype=object, na_value=None).tolist()
-            return ["strings", dtype.na_value is pandas.NA, *texts]
-        masked = (
-            pandas.arrays.IntegerArray,
-            pandas.arrays.FloatingArray,
-            pandas.arrays.BooleanArray,
-        )
-        if isinstance(array, masked):
-            values = array.to_numpy(dtype=dtype.numpy_dtype, na_value=dtype.numpy_dtype.type(0))
-            return self._node("nullable", values, array.isna())
-        raise Unsendable(f"a column of {dtype} cannot be returned; convert it by astype")
+    items = tuple(tuple.__iter__(value)) if isinstance(value, tuple) else ()
+    return "instance", name_class(kind), items, _check_attributes(value, read_attributes(value))
 
 
-def _describe_time(value: Any) -> Tree:
-    match value:
-        case datetime.datetime() | datetime.time():
-            kind = "datetime" if isinstance(value, datetime.datetime) else "time"
-            text = value.replace(tzinfo=None).isoformat()
-            return [kind, text, value.fold, value.tzinfo and _describe_zone(value.tzinfo)]
-        case datetime.date():
-            return ["date", value.isoformat()]
-        case datetime.timedelta():
-            return ["timedelta", value.days, value.seconds, value.microseconds]
+def _check_attributes(value: Any, attributes: dict[str, Any]) -> dict[str, Any]:
+    for name in attributes:
+        if not may_set(type(value), name):
+            raise refuse(f"a {type(value).__qualname__} with the attribute {name!r}")
+    return attributes
+
+
+def _split_zone(zone: Any) -> tuple[Any, ...] | None:
+    name = name_class(type(zone))
+    if type(zone) is zoneinfo.ZoneInfo and zone.key:
+        return "zone", zone.key
+    if name == "dateutil.tz.tz:tzutc":
+        return ("dateutil_utc",)
+    if name == "dateutil.tz.tz:tzoffset":
+        return "dateutil_offset", zone.tzname(None), zone.utcoffset(None)
+    if name.startswith(("pytz:", "pytz.")) and zone.zone:
+        if zone is sys.modules["pytz"].timezone(zone.zone):
+            return "pytz", zone.zone
+        return "pytz", zone.zone, zone._utcoffset, zone._dst, zone._tzname
     return None
 
 
-def _describe_zone(zone: datetime.tzinfo) -> Tree:
-    key = zone.key if isinstance(zone, zoneinfo.ZoneInfo) else getattr(zone, "zone", None)
-    if key:
-        return ["zone", key]
-    if (offset := zone.utcoffset(None)) is None:
-        raise _refuse(zone)
-    return ["offset", _describe_time(offset)]
+def _split_clock(value: Any) -> tuple[Any, ...]:
+    return type(value).__name__, value.replace(tzinfo=None).isoformat(), value.fold, value.tzinfo
 
 
-def _refuse(value: Any) -> Unsendable:
-    kind = type(value)
-    return Unsendable(
-        f"a {kind.__module__}.{kind.__qualname__} cannot be returned, because results are never"
-        " unpickled; return builtins, dataclasses, numpy arrays, pandas tables, or the Path of a"
-        " file that the function wrote"
-    )
+def _split_factors(kind: str, *factors: int) -> tuple[Any, ...]:
+    if max(int(each).bit_length() for each in factors) > FACTOR_BITS_MAX:
+        raise refuse(f"a {kind} of more than {FACTOR_BITS_MAX} bits", "return its integers")
+    return kind, *map(int, factors)
+
+
+def _copy_items(mapping: Any) -> dict[Any, Any]:
+    if vars(mapping):
+        raise refuse(f"a {type(mapping).__name__} with attributes")
+    return dict(mapping.items())
+
+
+def _split_defaults(mapping: Any) -> tuple[Any, ...]:
+    name = getattr(mapping.default_factory, "__name__", "")
+    if FACTORIES.get(name) is not mapping.default_factory:
+        raise refuse("a defaultdict whose factory is not a builtin type", "convert it by dict")
+    return "defaultdict", name, dict(mapping)
+
+
+_IMMUTABLE: dict[type, Callable[[Any], tuple[Any, ...]]] = {
+    tuple: lambda x: ("tuple", *x),
+    int: lambda x: ("int", hex(x)),
+    str: lambda x: ("str", x.encode(errors="surrogatepass")),
+    complex: lambda x: ("complex", x.real, x.imag),
+    range: lambda x: _split_factors("range", x.start, x.stop, x.step),
+    slice: lambda x: ("slice", x.start, x.stop, x.step),
+    type(...): lambda _: ("ellipsis",),
+    decimal.Decimal: lambda x: ("decimal", str(x)),
+    fractions.Fraction: lambda x: _split_factors("fraction", x.numerator, x.denominator),
+    uuid.UUID: lambda x: ("uuid", x.hex, x.is_safe.name),
+    PurePosixPath: lambda x: ("pure_path", str(x)),
+    datetime.datetime: _split_clock,
+    datetime.time: _split_clock,
+    datetime.date: lambda x: ("date", x.isoformat()),
+    datetime.timedelta: lambda x: ("timedelta", x.days, x.seconds, x.microseconds),
+    datetime.timezone: lambda x: ("offset", *x.__getinitargs__()),
+    Unchecked: lambda x: ("unchecked", x.value),
+}
+"""By a value's exact type: gives the name of its kind, and its parts."""
+_MUTABLE: dict[type, Callable[[Any], tuple[Any, ...]]] = {
+    list: lambda x: ("list", *x),
+    dict: lambda x: ("dict", *chain.from_iterable(x.items())),
+    bytearray: lambda x: ("bytearray", bytes(x)),
+    array.array: lambda x: ("packed", x.typecode, tuple(x)),
+    deque: lambda x: ("deque", tuple(x), x.maxlen),
+    Counter: lambda x: ("counter", _copy_items(x)),
+    OrderedDict: lambda x: ("ordered", _copy_items(x)),
+    defaultdict: _split_defaults,
+    SimpleNamespace: lambda x: ("namespace", _check_attributes(x, dict(vars(x)))),
+}

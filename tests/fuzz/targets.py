@@ -3,6 +3,7 @@
 Who adds a decoder adds a row; `test_decoders.py` finds those that have none.
 """
 
+from collections import defaultdict, deque
 from collections.abc import Callable
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
@@ -10,6 +11,7 @@ from decimal import Decimal
 from fractions import Fraction
 from functools import partial
 from io import BytesIO
+from types import SimpleNamespace
 from typing import NamedTuple
 
 import httpx
@@ -192,7 +194,14 @@ def make_values() -> list[bytes]:
     containers = {"a": [1.5, None, b"bytes"], (1, 2): {frozenset("x")}}
     numbers = (1 << 70, 2j, range(9), Decimal("1.5"), Fraction(1, 3), values.Unchecked(1))
     times = [datetime(2026, 1, 2, tzinfo=UTC), timedelta(1)]
-    return [values.encode(each) for each in (containers, numbers, times)]
+    others = [
+        deque([slice(1)], 2),
+        defaultdict(list),
+        SimpleNamespace(a=bytearray(1)),
+        times,
+        times,
+    ]
+    return [values.encode(each) for each in (containers, numbers, times, others)]
 
 
 def make_locks() -> list[bytes]:

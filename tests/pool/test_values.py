@@ -1,7 +1,5 @@
 """Results come back equal, nothing in them is run, and a tolerance covers only floats."""
 
-import collections
-import dataclasses
 import datetime
 import decimal
 import fractions
@@ -92,12 +90,10 @@ def test_rarer_builtins_come_back_equal(value):
 def test_arrays_come_back_equal(array):
     found = decode(encode(array))
     assert (type(found), found.shape, found.tolist()) == (type(array), array.shape, array.tolist())
-    assert found.dtype == array.dtype.newbyteorder("<")
+    assert found.dtype == array.dtype
 
 
-def test_classes_come_back_as_builtins_or_are_refused():
-    point = dataclasses.make_dataclass("Point", ["x", "y"])(1, Unchecked(2))
-    assert decode(encode([point, collections.Counter("aa")])) == [{"x": 1, "y": 2}, {"a": 2}]
+def test_unknown_classes_and_cycles_are_refused():
     with pytest.raises(values.Unsendable, match=r"builtins\.object cannot be returned"):
         encode({"model": object()})
     with pytest.raises(values.Unsendable, match="contains itself"):
@@ -137,7 +133,11 @@ def test_a_crafted_result_runs_nothing(tmp_path):
 
 
 @settings(max_examples=400, derandomize=True, deadline=None)
-@given(make_trees([*list(_KINDS)[: list(_KINDS).index("frame")], "file"]))
+@given(
+    make_trees(
+        [*list(_KINDS)[: list(_KINDS).index("frame")], "file", "unchecked", "shared", "again"]
+    )
+)
 def test_any_tree_is_read_or_refused(tree):
     refuses_or_reads(tree)
 

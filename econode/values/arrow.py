@@ -1,0 +1,227 @@
+"""Describes and builds pyarrow's arrays and tables, of a closed list of types.
+
+Arrow's own format is not used: it can name extension types, and its bytes depend on chunks, slices
+and the memory under nulls. Here chunks are joined, nulls cover zeros, and floats are ordinary
+arrays, which are compared within the tolerance.
+"""
+
+from collections.abc import Callable
+from importlib import import_module
+from typing import Any
+
+from econode.values.tree import Describe, Tree, expect, refuse
+
+_TEXTS = {"string": "<i4", "binary": "<i4", "large_string": "<i8", "large_binary": "<i8"}
+_LISTS = {"ListType": "<i4", "MapType": "<i4", "LargeListType": "<i8"}
+"""The types of the offsets."""
+_FLOATS = {"halffloat": "<f2", "float": "<f4", "double": "<f8"}
+_ALIASES = frozenset(
+    {*_TEXTS, *_FLOATS, "null", "bool", "date32[day]", "date64[ms]"}
+    | {f"{sign}int{bits}" for sign in ("", "u") for bits in (8, 16, 32, 64)}
+)
+_FACTORIES = {
+    "TimestampType": ("timestamp", "unit", "tz"),
+    "DurationType": ("duration", "unit"),
+    "Time32Type": ("time32", "unit"),
+    "Time64Type": ("time64", "unit"),
+    "Decimal128Type": ("decimal128", "precision", "scale"),
+    "Decimal256Type": ("decimal256", "precision", "scale"),
+    "FixedSizeBinaryType": ("binary", "byte_width"),
+    "ListType": ("list_", "value_field"),
+    "LargeListType": ("large_list", "value_field"),
+    "FixedSizeListType": ("list_", "value_field", "list_size"),
+    "MapType": ("map_", "key_field", "item_field", "keys_sorted"),
+    "DictionaryType": ("dictionary", "index_type", "value_type", "ordered"),
+}
+"""By a type's class: the function that makes such a type, and the attributes that it takes."""
+_SCALE_MAX = 76
+
+
+def _arrow() -> Any:
+    return import_module("pyarrow")
+
+
+def _check_metadata(metadata: dict[bytes, bytes] | None) -> dict[bytes, bytes] | None:
+    """Such a key would become an extension type when the table is saved and read again."""
+    for key in expect(metadata, dict, type(None)) or ():
+        if expect(key, bytes).startswith((b"ARROW:extension", b"ARROW:schema")):
+            raise refuse("an Arrow extension type", "cast it to its storage type")
+    return metadata
+
+
+# --- writing -------------------------------------------------------------------------------------
+
+
+def describe_arrow(value: Any, describe: Describe) -> Tree:
+    """Return the tree of a value from pyarrow; None for a class that cannot travel."""
+    try:
+        return _describe(value, describe)
+    except MemoryError:
+        raise
+    except (_arrow().ArrowException, ImportError) as error:
+        raise refuse(f"this Arrow value ({error})") from None
+
+
+def _describe(value: Any, describe: Describe) -> Tree:
+    arrow, kind = _arrow(), type(value)
+    if isinstance(value, arrow.DataType):
+        return _describe_type(value, describe)
+    if kind is arrow.Field:
+        parts = value.name, value.type, value.nullable, _check_metadata(value.metadata)
+        return ["arrow_field", *map(describe, parts)]
+    if kind is arrow.Schema:
+        return ["arrow_schema", *map(describe, (_check_metadata(value.metadata), *value))]
+    if kind in (arrow.Table, arrow.RecordBatch) and (value.num_columns or not value.num_rows):
+        return ["arrow_table", kind is arrow.Table, *map(describe, (value.schema, *value.columns))]
+    if kind is arrow.ChunkedArray:
+        joined = arrow.concat_arrays(value.chunks) if value.chunks else arrow.nulls(0, value.type)
+        return ["arrow_chunks", describe(joined)]
+    if isinstance(value, arrow.Scalar):
+        return ["arrow_scalar", describe(arrow.repeat(value, 1))]
+    return _describe_array(value, describe) if isinstance(value, arrow.Array) else None
+
+
+def _describe_type(kind: Any, describe: Describe) -> Tree:
+    name = type(kind).__name__
+    if name == "StructType":
+        return ["arrow_struct", *map(describe, kind)]
+    if name in _FACTORIES and abs(getattr(kind, "scale", 0)) <= _SCALE_MAX:
+        return ["arrow_type", name, *(describe(getattr(kind, x)) for x in _FACTORIES[name][1:])]
+    if str(kind) in _ALIASES:
+        return ["arrow_type", str(kind)]
+    raise refuse(f"an Arrow array of {kind}", "cast it to another type")
+
+
+def _describe_array(array: Any, describe: Describe) -> Tree:
+    kind = describe(array.type)
+    array.validate(full=True)
+    if isinstance(array, _arrow().DictionaryArray):
+        return ["arrow_dictionary", kind, describe(array.indices), describe(array.dictionary)]
+    array = array if len(array) else _arrow().nulls(0, array.type)
+    valid = array.is_valid().to_numpy(zero_copy_only=False)
+    buffers, children = _split(array, valid)
+    parts = map(describe, ((_pack(valid), *buffers), *children))
+    return ["arrow_array", kind, len(array), *parts]
+
+
+def _pack(bits: Any) -> Any:
+    return import_module("numpy").packbits(bits, bitorder="little")
+
+
+def _split(array: Any, valid: Any) -> tuple[list[Any], list[Any]]:
+    """Returns an array's buffers, without that of its nulls, and its children."""
+    numpy, kind, rows = import_module("numpy"), array.type, len(array)
+
+    def read(at: int, dtype: str, first: int, count: int) -> Any:
+        buffer = array.buffers()[at] or b""
+        return numpy.frombuffer(buffer, dtype, first + count)[first:]
+
+    if width := _TEXTS.get(str(kind)) or _LISTS.get(type(kind).__name__):
+        offsets = read(1, width, array.offset, rows + 1)
+        sizes, first = numpy.diff(offsets), int(offsets[0])
+        kept, ends = valid.repeat(sizes), numpy.append(0, (sizes * valid).cumsum()).astype(width)
+        if str(kind) in _TEXTS:
+            return [ends, read(2, "u1", first, len(kept))[kept]], []
+        return [ends], [array.values.slice(first, len(kept)).filter(kept)]
+    if isinstance(kind, _arrow().StructType):
+        flat = enumerate(array.flatten())
+        return [], [each if kind[at].nullable else array.field(at) for at, each in flat]
+    if isinstance(kind, _arrow().FixedSizeListType):
+        places = numpy.arange(rows * kind.list_size) + array.offset * kind.list_size
+        hidden = ~valid.repeat(kind.list_size) & kind.value_field.nullable
+        return [], [array.values.take(_arrow().array(places, mask=hidden))]
+    if str(kind) == "null":
+        return [], []
+    if str(kind) == "bool":
+        return [_pack(array.fill_null(False).to_numpy(zero_copy_only=False))], []
+    size = kind.bit_width // 8
+    data = read(1, "u1", array.offset * size, rows * size) * valid.repeat(size)
+    return [data.view(_FLOATS.get(str(kind), "u1"))], []
+
+
+# --- reading -------------------------------------------------------------------------------------
+# pyarrow ends the process for some wrong arguments, so all are checked before it sees them.
+
+
+def _build_type(name: str, *parts: Any) -> Any:
+    arrow = _arrow()
+    if name in _ALIASES:
+        return arrow.type_for_alias(name)
+    factory, *attributes = _FACTORIES[name]
+    kinds = {"field": arrow.Field, "type": arrow.DataType, "unit": str, "tz": str | None}
+    for attribute, part in zip(attributes, parts, strict=True):
+        if not isinstance(part, kinds.get(attribute.rpartition("_")[2], int)):
+            raise TypeError(f"an Arrow type's {attribute} is a {type(part).__name__}")
+        low, high = (-_SCALE_MAX, _SCALE_MAX) if attribute == "scale" else (0, 1 << 27)
+        if isinstance(part, int) and not low <= part <= high:
+            raise ValueError(f"an Arrow type's {attribute} is not between {low} and {high}")
+    return getattr(arrow, factory)(*parts)
+
+
+def _as_fields(fields: tuple[Any, ...]) -> list[Any]:
+    return [expect(each, _arrow().Field) for each in fields]
+
+
+def _check_types(arrays: tuple[Any, ...], kind: type, types: list[Any]) -> None:
+    if [expect(each, kind).type for each in arrays] != types:
+        raise ValueError("the parts of an Arrow value have other types than it states")
+
+
+def _validate(value: Any) -> Any:
+    value.validate(full=True)
+    return value
+
+
+def _build_array(kind: Any, rows: int, parts: tuple[Any, ...], *children: Any) -> Any:
+    arrow, numpy = _arrow(), import_module("numpy")
+    if isinstance(expect(kind, arrow.DataType), arrow.DictionaryType):
+        raise TypeError("an Arrow array lacks its dictionary")
+    if any(expect(each, numpy.ndarray).dtype.kind not in "iuf" for each in expect(parts, tuple)):
+        raise TypeError("an Arrow buffer holds no numbers")
+    buffers = [arrow.py_buffer(each.tobytes()) for each in parts]
+    if not 0 <= expect(rows, int) <= 8 * len(buffers[0]) or len(buffers) != kind.num_buffers:
+        raise ValueError("an Arrow array's buffers do not fit its length and type")
+    _check_types(children, arrow.Array, [kind.field(at).type for at in range(kind.num_fields)])
+    if str(kind) == "null":
+        return arrow.nulls(rows)
+    if isinstance(kind, arrow.MapType):
+        (pairs,) = children
+        if pairs.null_count or pairs.field(0).null_count:
+            raise ValueError("an Arrow map has a null as a key")
+    if isinstance(kind, arrow.StructType) and any(len(each) != rows for each in children):
+        raise ValueError("the fields of an Arrow array differ in length")
+    return _validate(arrow.Array.from_buffers(kind, rows, buffers, children=list(children)))
+
+
+def _build_dictionary(kind: Any, *parts: Any) -> Any:
+    arrow = _arrow()
+    expect(kind, arrow.DictionaryType)
+    _check_types(parts, arrow.Array, [kind.index_type, kind.value_type])
+    return _validate(arrow.DictionaryArray.from_arrays(*parts, ordered=kind.ordered))
+
+
+def _build_table(is_table: bool, schema: Any, *columns: Any) -> Any:
+    arrow = _arrow()
+    kind, part = (arrow.Table, arrow.ChunkedArray) if is_table else (arrow.RecordBatch, arrow.Array)
+    _check_types(columns, part, expect(schema, arrow.Schema).types)
+    return _validate(kind.from_arrays(list(columns), schema=schema))
+
+
+ARROW_KINDS: dict[str, Callable[..., Any]] = {
+    "arrow_type": _build_type,
+    "arrow_struct": lambda *fields: _arrow().struct(_as_fields(fields)),
+    "arrow_field": lambda name, kind, is_nullable, metadata: _arrow().field(
+        expect(name, str), expect(kind, _arrow().DataType), is_nullable, _check_metadata(metadata)
+    ),
+    "arrow_schema": lambda metadata, *fields: _arrow().schema(
+        _as_fields(fields), _check_metadata(metadata)
+    ),
+    "arrow_array": _build_array,
+    "arrow_dictionary": _build_dictionary,
+    "arrow_chunks": lambda array: _arrow().chunked_array([expect(array, _arrow().Array)]),
+    "arrow_scalar": lambda array: expect(array, _arrow().Array)[0],
+    "arrow_table": _build_table,
+    "arrow_column": lambda chunks: import_module("pandas").arrays.ArrowExtensionArray(
+        expect(chunks, _arrow().ChunkedArray)
+    ),
+}

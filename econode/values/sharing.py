@@ -1,0 +1,60 @@
+"""Keeps an object that appears several times in a value one object.
+
+Its first place holds `["shared", number, tree]`, and each later one `["again", number]`. An
+unchecked part has numbers of its own, so that it cannot supply what a checked part shows.
+"""
+
+from collections.abc import Container
+
+from econode.values.tree import Tree, refuse
+
+_NODE_BYTES = 16
+_GROWTH_MAX = 8
+_FREE_BYTES = 1 << 24
+"""Written out, a value may take this much more than `_GROWTH_MAX` times its size. Hashing,
+printing and copying pay for each appearance."""
+
+
+def mark_shared(tree: Tree, repeated: Container[int]) -> Tree:
+    """Write out only once each node whose `id` is in `repeated`. Raises Unsendable."""
+    seen: dict[int, Tree] = {}
+
+    def mark(node: Tree, scope: Tree, numbers: dict[int, int]) -> Tree:
+        if type(node) is not list:
+            return node
+        if id(node) in numbers:
+            return ["again", numbers[id(node)]]
+        if node[0] == "unchecked":
+            return ["unchecked", mark(node[1], node, {})]
+        marked = [mark(part, scope, numbers) for part in node]
+        if id(node) not in repeated:
+            return marked
+        if seen.setdefault(id(node), scope) is not scope:
+            raise refuse("an object that is both inside and outside an Unchecked")
+        return ["shared", numbers.setdefault(id(node), len(numbers)), marked]
+
+    tree = mark(tree, None, {})
+    if is_inflated(tree):
+        raise refuse("a value that holds the same large object so many times")
+    return tree
+
+
+def is_inflated(tree: Tree) -> bool:
+    """Whether repetitions make a tree stand for far more than it holds."""
+    added = 0
+
+    def weigh(node: Tree, sizes: dict[str, int]) -> int:
+        nonlocal added
+        if type(node) is not list:
+            return _NODE_BYTES + (len(node) if isinstance(node, str | bytes | memoryview) else 0)
+        if node[0] == "again":
+            added += sizes[hex(node[1])]
+            return _NODE_BYTES + sizes[hex(node[1])]
+        inner = {} if node[0] == "unchecked" else sizes
+        size = sum(weigh(part, inner) for part in node)
+        if node[0] == "shared":
+            sizes[hex(node[1])] = min(size, 1 << 62)
+        return size
+
+    total = weigh(tree, {})
+    return total > _FREE_BYTES + _GROWTH_MAX * (total - added)

@@ -1,0 +1,61 @@
+"""Describes numpy's arrays, scalars and types."""
+
+import sys
+from typing import Any
+
+from econode.values.tree import DTYPE, Describe, Tree, refuse, write_tree
+
+
+def describe_numpy(value: Any, describe: Describe) -> Tree:
+    """Return the tree of a value from numpy; None for a class that cannot travel."""
+    numpy, kind = sys.modules["numpy"], type(value)
+    if kind is numpy.ndarray:
+        return _describe_with_layout(value, describe)
+    if kind in (numpy.str_, numpy.bytes_):
+        return ["text_scalar", describe(str.__str__(value) if kind is numpy.str_ else value[:])]
+    if kind is numpy.void:
+        return ["record", describe_array(numpy.asarray(value), describe)]
+    if isinstance(value, numpy.generic) and not isinstance(value, numpy.void):
+        return ["scalar", *describe_array(numpy.asarray(value), describe)[1:]]
+    if isinstance(value, numpy.dtype) and (empty := numpy.empty(0, value)).dtype == value:
+        return ["dtype", describe_array(empty, describe)]
+    if kind in (numpy.matrix, numpy.recarray):
+        return [kind.__name__, _describe_with_layout(numpy.asarray(value), describe)]
+    if value is numpy.ma.masked:
+        return ["masked_constant"]
+    if kind is numpy.ma.MaskedArray and value.baseclass is numpy.ndarray:
+        mask = None if value.mask is numpy.ma.nomask else numpy.asarray(value.mask)
+        fill, usual = (describe(each.fill_value) for each in (value, kind(value.data)))
+        return [
+            "masked",
+            _describe_with_layout(value.data, describe),
+            None if mask is None else describe_array(mask, describe),
+            None if write_tree(fill) == write_tree(usual) else fill,
+            bool(value.hardmask),
+        ]
+    return None
+
+
+def _describe_with_layout(array: Any, describe: Describe) -> Tree:
+    tree = describe_array(array, describe)
+    tree = ["fortran", tree] if array.flags.fnc else tree
+    return tree if array.flags.writeable else ["read_only", tree]
+
+
+def describe_array(array: Any, describe: Describe) -> Tree:
+    """Return the tree of an array's type, shape and items. Raises Unsendable."""
+    numpy, dtype, shape = sys.modules["numpy"], array.dtype, ["tuple", *array.shape]
+    if dtype.metadata:
+        raise refuse("an array whose type has metadata")
+    if dtype.kind == "O" or (dtype.kind == "T" and dtype == numpy.dtype("T")):
+        tree = ["objects", shape, *map(describe, array.ravel().tolist())]
+        return tree if dtype.kind == "O" else ["texts", tree]
+    if dtype.names:
+        is_aligned = dtype.isalignedstruct
+        if dtype == numpy.dtype([(x, dtype[x]) for x in dtype.names], align=is_aligned):
+            fields = (part for x in dtype.names for part in (x, describe_array(array[x], describe)))
+            return ["records", shape, ["dict", *fields], is_aligned]
+    elif DTYPE.fullmatch(little := dtype.str.replace(">", "<")):
+        tree = ["array", little, shape, array.astype(little, copy=False).tobytes()]
+        return tree if little == dtype.str else ["big_endian", tree]
+    raise refuse(f"an array of {dtype}", "convert it by astype")

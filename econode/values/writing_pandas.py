@@ -1,0 +1,118 @@
+"""Describes pandas' tables, indexes, columns and scalars."""
+
+import sys
+from contextlib import suppress
+from typing import Any
+
+from econode.values.arrow import describe_arrow
+from econode.values.tree import FREQUENCY, Describe, Tree, are_levels_bounded, refuse
+from econode.values.writing_numpy import describe_array
+
+
+def describe_pandas(value: Any, describe: Describe) -> Tree:
+    """Return the tree of a value from pandas; None for a class that cannot travel."""
+    return _Writer(describe).describe(value)
+
+
+class _Writer:
+    def __init__(self, describe: Describe) -> None:
+        self._pandas, self._describe = sys.modules["pandas"], describe
+
+    def _node(self, kind: str, *parts: Any) -> Tree:
+        return [kind, *map(self._describe, parts)]
+
+    def _array(self, array: Any) -> Tree:
+        return describe_array(array, self._describe)
+
+    def describe(self, value: Any) -> Tree:
+        pandas, kind = self._pandas, type(value)
+        if kind in (pandas.DataFrame, pandas.Series):
+            return self._describe_table(value)
+        if isinstance(value, pandas.Index):
+            return self._describe_index(value)
+        if kind in (pandas.arrays.DatetimeArray, pandas.arrays.TimedeltaArray):
+            return self._node("index_array", pandas.Index(value))
+        if isinstance(value, pandas.api.extensions.ExtensionArray):
+            return self._describe_column(value)
+        if isinstance(value, pandas.api.extensions.ExtensionDtype):
+            empty = pandas.array([], value)
+            return ["dtype", self._describe_column(empty)] if empty.dtype == value else None
+        return self._describe_scalar(value)
+
+    def _describe_scalar(self, value: Any) -> Tree:
+        pandas, kind = self._pandas, type(value)
+        if value is pandas.NA or value is pandas.NaT:
+            return ["na" if value is pandas.NA else "nat"]
+        if kind is pandas.Timestamp:
+            return self._node("timestamp", value.asm8, value.tz)
+        if kind is pandas.Timedelta:
+            return self._node("duration", value.asm8)
+        if kind is pandas.Interval:
+            return self._node("interval", value.left, value.right, value.closed)
+        if kind is pandas.Period:
+            return ["element", self._describe_column(pandas.Index([value]))]
+        return None
+
+    def _describe_table(self, table: Any) -> Tree:
+        if table.ndim == 1:
+            tree = [*self._node("series", table.name, table.index), self._describe_column(table)]
+        else:
+            columns = (self._describe_column(each) for _, each in table.items())
+            tree = [*self._node("frame", table.index, table.columns), *columns]
+        allows_duplicates = table.flags.allows_duplicate_labels
+        if table.attrs or not allows_duplicates:
+            return ["annotated", tree, self._describe(dict(table.attrs)), allows_duplicates]
+        return tree
+
+    def _describe_index(self, index: Any) -> Tree:
+        if isinstance(index, self._pandas.RangeIndex):
+            return self._node("range_index", index.name, index.start, index.stop, index.step)
+        if isinstance(index, self._pandas.MultiIndex):
+            if not are_levels_bounded(index.levels, len(index)):
+                raise refuse("an index with so many unused labels", "call remove_unused_levels")
+            head = self._node("levels", tuple(index.names), index.sortorder, tuple(index.levels))
+            return [*head, *map(self._array, index.codes)]
+        head = self._node("index", index.name, self._name_frequency(index))
+        return [*head, self._describe_column(index)]
+
+    def _name_frequency(self, index: Any) -> str | None:
+        if index.dtype.kind not in "Mm" or getattr(index, "freq", None) is None:
+            return None
+        name, parse = str(index.freqstr), self._pandas.tseries.frequencies.to_offset
+        with suppress(ValueError):  # the name is unknown, or the reader would find that it misfits
+            if FREQUENCY.fullmatch(name) and parse(name) == index.freq:
+                type(index)(index, freq=None, copy=True).freq = name
+                return name
+        raise refuse(f"an index with the frequency {index.freq}", "set its freq to None")
+
+    def _describe_column(self, column: Any) -> Tree:
+        pandas, dtype, array = self._pandas, column.dtype, getattr(column, "array", column)
+        arrays, kind = pandas.arrays, type(array)
+        if isinstance(dtype, sys.modules["numpy"].dtype):
+            return self._array(column.to_numpy())
+        if kind is pandas.Categorical:
+            names = self._describe(dtype.categories)
+            return ["categorical", self._array(array.codes), names, bool(dtype.ordered)]
+        if kind is arrays.DatetimeArray:
+            in_utc = array.tz_convert(None).to_numpy()
+            return ["zoned", self._array(in_utc), self._describe(dtype.tz)]
+        if kind is arrays.PeriodArray:
+            return ["periods", self._array(array.asi8), array.freqstr]
+        if kind is arrays.IntervalArray:
+            return self._node("intervals", array.left, array.right, array.closed)
+        if type(dtype) is pandas.StringDtype:
+            return self._describe_strings(array)
+        if kind in (arrays.IntegerArray, arrays.FloatingArray, arrays.BooleanArray):
+            values = array.to_numpy(dtype=dtype.numpy_dtype, na_value=dtype.numpy_dtype.type(0))
+            return ["nullable", self._array(values), self._array(array.isna())]
+        if kind is arrays.ArrowExtensionArray:
+            return ["arrow_column", describe_arrow(array.__arrow_array__(), self._describe)]
+        raise refuse(f"a column of {dtype}", "convert it by astype")
+
+    def _describe_strings(self, array: Any) -> Tree:
+        """The default storage is not named: it depends on whether a machine has pyarrow."""
+        texts = array.to_numpy(dtype=object, na_value=None).tolist()
+        has_na = array.dtype.na_value is self._pandas.NA
+        if array.dtype == self._pandas.api.types.pandas_dtype("string" if has_na else "str"):
+            return self._node("strings", has_na, *texts)
+        return self._node("stored_strings", array.dtype.storage, has_na, *texts)
