@@ -95,7 +95,7 @@ class _Folder:
         if not packages:  # a module that was copied here is the user's; installers' hooks are not
             return _is_site(self.path) and (first[:1] in "_." or first.endswith(_METADATA))
         if all(each.is_own for each in packages):
-            return False
+            return first.startswith("__editable__")
         return not any(each.is_own and each.has(relative) for each in packages)
 
 

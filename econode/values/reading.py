@@ -122,14 +122,15 @@ def _build_array(dtype: str, shape: tuple[int, ...], data: bytes) -> Any:
     numpy = _numpy()
     if dtype.startswith("<U") and numpy.frombuffer(data, "<u4").max(initial=0) > 0x10FFFF:
         raise ValueError("an array of text holds a number that is no character")
-    return numpy.frombuffer(expect(data, bytes), dtype).reshape(expect(shape, tuple)).copy()
+    return numpy.frombuffer(expect(data, bytes), dtype).reshape(_as_shape(shape)).copy()
 
 
 def _build_objects(shape: tuple[int, ...], *items: Any) -> Any:
-    return _numpy().fromiter(items, object, len(items)).reshape(expect(shape, tuple))
+    return _numpy().fromiter(items, object, len(items)).reshape(_as_shape(shape))
 
 
 def _build_records(shape: tuple[int, ...], fields: dict[str, Any], is_aligned: bool = False) -> Any:
+    shape, fields = _as_shape(shape), expect(fields, dict)
     if not fields or any(_as_array(each).shape[: len(shape)] != shape for each in fields.values()):
         raise ValueError("the fields of an array differ in shape")
     dtype = [(name, each.dtype, each.shape[len(shape) :]) for name, each in fields.items()]
@@ -163,6 +164,10 @@ def _build_text_scalar(text: str | bytes) -> Any:
 def _build_read_only(part: Any) -> Any:
     _as_array(part).flags.writeable = False
     return part
+
+
+def _as_shape(part: Any) -> tuple[int, ...]:
+    return tuple(expect(each, int) for each in expect(part, tuple))
 
 
 def _as_array(part: Any) -> Any:

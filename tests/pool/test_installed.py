@@ -45,6 +45,11 @@ def test_a_package_that_is_installed_meanwhile_is_told_by_origin(folder, origin,
     assert modules.is_own(str(folder / "beside.py"))
 
 
+def test_an_editable_install_is_own_but_its_hook_is_not(folder):
+    assert not modules.is_own(install(folder, "gauge", "__editable___gauge.py", "dir_info"))
+    assert "gauge" not in modules.list_versions()
+
+
 def test_a_namespace_may_hold_both(folder):
     theirs = install(folder, "theirs", "firm/theirs.py")
     ours = install(folder, "ours", "firm/ours.py", "dir_info")

@@ -213,6 +213,12 @@ def test_crafted_arrow_is_refused():
             decode(write_tree(tree))
 
 
+def test_a_range_as_a_shape_is_refused_without_being_filled(pd):
+    parts = (pd.RangeIndex(10**15),), {"a": np.ones(1)}
+    with pytest.raises(InvalidValue):
+        decode(write_tree(["records", *map(describe, parts)]))
+
+
 def test_an_index_of_an_earlier_release_is_read(pd):
     levels = [["range_index", name, 0, 2, 1] for name in "ab"]
     assert list(decode(write_tree(["multi_index", *levels]))) == [(0, 0), (1, 1)]
