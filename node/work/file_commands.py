@@ -4,6 +4,7 @@ The node prepares a folder and stores the output (`run_staged`). The command run
 (`run_call`), perhaps in the process of `econode serve`, which is given only the folder's path.
 """
 
+import os
 import shutil
 from collections.abc import Awaitable, Callable
 from pathlib import Path
@@ -16,10 +17,14 @@ from econode.calling import RunFailed, fail_in_output
 from econode.file_calls import find_extension, find_files
 from econode.file_list import decode_with_files, encode_with_files
 from node.home.file_command import FileCommand, InvalidParameter
-from node.work.context import RunContext
+from node.native.folders import Reserve
+from node.work.context import NO_FILE, RunContext
 from node.work.worker_process import remove_tree
 
 _SOURCE = ".source"
+_SOURCE_TIME_S = 946_684_800
+"""Archives record their input's time, so it is the same on all workers. Zip begins in 1980."""
+_COPY_BYTES = 1 << 20
 _IN_FOLDER = 'cd "$1" && shift && exec "$@" >&2'
 _INTO_FILE = 'cd "$1" && exec >"$2" && shift 2 && exec "$@"'
 """Constant scripts: the command's words reach them as arguments, and are never parsed."""
@@ -51,9 +56,11 @@ async def run_staged(
     folder.mkdir(mode=0o700)
     try:
         if named:
-            (folder / _SOURCE).symlink_to(await context.fetch(named[0]))
+            await trio.to_thread.run_sync(_copy, await context.fetch(named[0]), folder / _SOURCE)
         else:
             await trio.to_thread.run_sync((folder / _SOURCE).write_bytes, data)
+        (folder / _SOURCE).chmod(0o644)
+        os.utime(folder / _SOURCE, (_SOURCE_TIME_S, _SOURCE_TIME_S))
         wanted = _Call(str(folder), find_extension(named[0].name) if named else "", params)
         name = (await call(msgspec.json.encode(wanted))).decode(errors="replace")
         output = folder / Path(name).name
@@ -67,6 +74,20 @@ async def run_staged(
     finally:
         with trio.CancelScope(shield=True):
             await trio.to_thread.run_sync(remove_tree, folder)
+
+
+def _copy(stored: Path, target: Path) -> None:
+    """Through a link of either kind a command could change the stored file, and `tar` or `gzip`
+    would treat it differently. Runs in a thread of trio. Raises RunFailed."""
+    try:
+        if Reserve(target.parent).is_touched(size := stored.stat().st_size):
+            detail = f"the worker's disk has no room for a copy of the input's {size} bytes"
+            raise RunFailed(NO_FILE, detail)
+        with stored.open("rb") as source, target.open("xb") as copy:
+            while copy.write(source.read(_COPY_BYTES)):
+                trio.from_thread.check_cancelled()
+    except OSError as error:
+        raise RunFailed(NO_FILE, f"the worker cannot copy the input: {error.strerror}") from None
 
 
 async def run_call(
