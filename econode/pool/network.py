@@ -230,7 +230,7 @@ class Network:
         self._wrong_known, terms = len(wrong), self._terms.copy()
         terms["avoid"] = list(dict.fromkeys([*terms["avoid"], *wrong]))
         try:
-            await check_market(self._caller, terms)
+            await check_market(self._caller, terms, warns=False)
         except Error:
             terms = self._terms.copy()
             terms["checks"] = "all"
