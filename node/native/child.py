@@ -3,6 +3,7 @@
 It is started as `python -S -P child.py CONFIG`, and imports nothing of the environment before it is
 confined. From then on the buyer's code can replace all of it, so the node enforces each limit.
 
+One byte says that the node is watching, and the process may confine itself.
 A request is a `COUNT`, and for each call a `COUNT` of bytes and the pickled arguments. Each call
 gets a `REPLY` (status, whether it is the last for this request, two sizes), the paths of the files
 that it returned, joined by zero bytes, and the body of its result.
@@ -15,6 +16,7 @@ import signal
 import site
 import struct
 import sys
+import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
@@ -25,11 +27,12 @@ if __name__ == "__main__":
     sys.path.append(os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)))))
 
 from econode.function_call import DISK_SPACE, OPEN_FILES, SHARED_FOLDER, THREADS, Function, Shortage
-from node.native import confinement
+from node.native import confinement, substitutes
 
 COUNT = struct.Struct(">Q")
 REPLY = struct.Struct(">c?IQ")
-RETURNED, NO_MEMORY = b"o", b"m"
+RETURNED, SPENT, NO_MEMORY = b"o", b"e", b"m"
+"""`SPENT`: the call has returned, and has shut Python down, as a script does."""
 SHORTAGES = {OPEN_FILES: b"f", THREADS: b"t", DISK_SPACE: b"d"}
 TURN_S, TURN_BYTES = 0.5, 1 << 20
 """No further call of a request is begun after so long, or after so many bytes of replies."""
@@ -57,6 +60,7 @@ def serve(config: dict[str, Any]) -> None:
 
 
 def _load(config: dict[str, Any]) -> Function:
+    substitutes.install()
     _keep_bytecode(config["packages"], config["bytecode"])
     site.addsitedir(config["packages"])
     with open(config["function"], "rb") as file:
@@ -72,8 +76,9 @@ def _answer(function: Function, calls: list[bytes], folder: str, replies: Binary
         names = b"\0".join(map(os.fsencode, files))
         sent += len(body)
         is_last = number == len(calls) or sent > TURN_BYTES or time.monotonic() > until_s
-        is_last = is_last or not _is_tidy(folder)
-        replies.write(REPLY.pack(RETURNED, is_last, len(names), len(body)) + names)
+        status = SPENT if vars(threading)["_SHUTTING_DOWN"] else RETURNED
+        is_last = is_last or status == SPENT or not _is_tidy(folder)
+        replies.write(REPLY.pack(status, is_last, len(names), len(body)) + names)
         replies.write(body)
         replies.flush()
         if is_last:
@@ -119,7 +124,6 @@ def _keep_bytecode(packages: str, folder: str) -> None:
 def _find_holes(config: dict[str, Any]) -> Iterator[str]:
     """The self-test: yields what a function could do and must not."""
     import socket
-    import threading
 
     canary = config["canary"]
     attempts: dict[str, Callable[[], object]] = {
@@ -146,6 +150,8 @@ def _find_holes(config: dict[str, Any]) -> Iterator[str]:
 def _main(config: dict[str, Any]) -> None:
     sys.path.pop()
     sys.argv[1:] = []
+    if "requests" in config:
+        os.read(config["requests"], 1)
     confinement.confine(config["folders"], config["limits"], config["parent"], config["abi"])
     if "canary" not in config:
         serve(config)

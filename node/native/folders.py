@@ -28,12 +28,17 @@ class Reserve:
 
     def __init__(self, path: Path) -> None:
         self._path = path
-        wanted = zip(self._read_free(), (FREE_BYTES_MIN, _FREE_FILES_MIN), strict=True)
+        self._first = self._read_free()
+        wanted = zip(self._first, (FREE_BYTES_MIN, _FREE_FILES_MIN), strict=True)
         self._floors = [min(floor, free - free // _LEEWAY) for free, floor in wanted]
 
     def _read_free(self) -> tuple[int, int]:
         disk = os.statvfs(self._path)
         return disk.f_bavail * disk.f_frsize, disk.f_favail
+
+    def measure_loss(self) -> int:
+        """The bytes by which the free space has shrunk, through anybody's files."""
+        return self._first[0] - self._read_free()[0]
 
     def is_touched(self, more_bytes: int = 0) -> bool:
         free_bytes, free_files = self._read_free()

@@ -27,6 +27,7 @@ from econode.function_call import DISK_SPACE, OPEN_FILES, SHARED_FOLDER, THREADS
 from econode.numeric_profile import NUMERIC_PROFILE
 from econode.rlimits import name_signal
 from node.native import child, confinement, folders
+from node.native.deleted_files import DeletedFiles
 
 ENTRIES_MAX = 50_000
 """Files and folders of one sandbox, with its buyer's bytecode."""
@@ -40,7 +41,7 @@ _LOOK_S, _MEASURE_S, _PAUSE_S_MAX = 0.1, 1.0, 30.0
 _LOG_PAUSE_S, _NAP_S_MAX = 0.005, 0.2
 _READ_BYTES = 1 << 16
 _NAMES_BYTES_MAX = FILES_MAX * 4_096
-_STATUS = re.compile(rb"\n(Threads|RssAnon|RssShmem|VmSwap|VmPTE):\s+(\d+)")
+_STATUS = re.compile(rb"\n(Threads|RssAnon|RssShmem|VmSwap|VmPTE|HugetlbPages):\s+(\d+)")
 _SETTINGS = {
     "USER": "econode",
     "PYTHONUNBUFFERED": "1",
@@ -102,7 +103,7 @@ def parse_head(head: bytes, bounds: Bounds) -> tuple[bool, int, int]:
         raise fail_at_limit(
             "crashed", "the function ran out of disk space", "file_bytes_max", bounds
         )
-    if status != child.RETURNED or names_bytes > _NAMES_BYTES_MAX:
+    if status not in (child.RETURNED, child.SPENT) or names_bytes > _NAMES_BYTES_MAX:
         raise _fail_in_protocol()
     if body_bytes > bounds.output_bytes_max:
         raise fail_in_output(body_bytes, bounds.output_bytes_max)
@@ -159,6 +160,7 @@ class Sandbox:
         self.is_sound = True
         self.memory_bytes = 0
         """The memory that it used at the last look."""
+        self._mapped_bytes, self._is_spent = 0, False
         self._links: dict[Path, Path] = {}
         self._unread = bytearray()
         self._failure: RunFailed | None = None
@@ -176,6 +178,7 @@ class Sandbox:
             (self._work / SHARED_FOLDER).symlink_to(self._shared)
             self._reserve = folders.Reserve(folder)
             self._process = self._start(rights, ours, packages=packages, bytecode=bytecode)
+            self._begin_watching(ours[0])
         except OSError:
             for each in ours:
                 os.close(each)
@@ -210,6 +213,16 @@ class Sandbox:
         finally:
             for each in theirs:
                 os.close(each)
+
+    def _begin_watching(self, requests: int) -> None:
+        try:
+            self._deleted = DeletedFiles(self._process.pid, self._written, self._reserve)
+        except OSError:
+            self._process.kill()
+            self._process.wait()
+            raise
+        with suppress(BrokenPipeError):  # it has ended: the first call tells why
+            os.write(requests, b"\0")
 
     def is_alive(self) -> bool:
         """False if it was killed while idle, as when the machine ran out of memory."""
@@ -285,8 +298,8 @@ class Sandbox:
                 await self._exchange(calls, replies)
                 is_over = True
                 await self._pause()
-                await self._look()
                 await self._measure_if_due(is_due=not self._is_tidy())
+                await self._look()
             except RunFailed as failed:
                 self._failure = self._failure or failed
             except OSError as error:
@@ -297,7 +310,7 @@ class Sandbox:
         if self._failure is not None:
             self._process.kill()
             return [*replies[: len(replies) - is_over], self._failure]
-        self.is_sound = not self._unread
+        self.is_sound = not self._unread and not self._is_spent
         return [*replies]
 
     async def _exchange(self, calls: Sequence[bytes], replies: list[Reply]) -> None:
@@ -312,6 +325,7 @@ class Sandbox:
             head = await self._read(child.REPLY.size)
             is_last, names_bytes, body_bytes = parse_head(head, self._bounds)
             size += body_bytes
+            self._is_spent |= head.startswith(child.SPENT)
             if not is_last and (
                 names_bytes or size > child.TURN_BYTES or len(replies) + 1 == len(calls)
             ):
@@ -387,7 +401,7 @@ class Sandbox:
             return
         if (threads := fields.pop(b"Threads")) > THREADS_MAX:
             raise RunFailed("crashed", f"expected at most {THREADS_MAX} threads, got {threads}")
-        self.memory_bytes = sum(fields.values()) << 10
+        self.memory_bytes = (sum(fields.values()) << 10) + self._mapped_bytes
         if self.memory_bytes > bounds.memory_bytes:
             what = f"the function used {self.memory_bytes} bytes of memory"
             raise fail_at_limit("memory", what, "memory_bytes", bounds)
@@ -412,13 +426,8 @@ class Sandbox:
             size = folders.measure(self._written, ENTRIES_MAX)
         except folders.Unmeasurable as error:
             raise RunFailed("crashed", f"the function made {error}") from None
-        deleted = {}
-        with suppress(OSError):  # root in a container may not look; the reserve holds there, too
-            for each in Path(f"/proc/{self._process.pid}/fd").iterdir():
-                with suppress(FileNotFoundError):
-                    if (found := each.stat()).st_nlink == 0 and each.lstat().st_mode & 0o200:
-                        deleted[found.st_ino] = found.st_size
-        return size + sum(deleted.values())
+        deleted, self._mapped_bytes = self._deleted.measure()
+        return size + deleted
 
     def _check_disk(self, size: int, more_bytes: int = 0) -> None:
         if size > self._bounds.file_bytes_max:
@@ -430,8 +439,8 @@ class Sandbox:
     async def close(self) -> None:
         """Kill the process and remove its folder."""
         self._process.kill()
-        for pipe in (self._requests, self._replies, self._output):
-            pipe.close()
+        for each in (self._requests, self._replies, self._output, self._deleted):
+            each.close()
         with trio.CancelScope(shield=True):
             await trio.to_thread.run_sync(self._process.wait)
             await trio.to_thread.run_sync(folders.remove, self._folder)

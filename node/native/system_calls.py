@@ -22,7 +22,7 @@ _ALLOWED = """
     fadvise64:221:223 umask:95:166 dup:32:23 dup2:33: dup3:292:24 pipe:22: pipe2:293:59
     eventfd2:290:19 poll:7: ppoll:271:73 select:23: pselect6:270:72 epoll_create1:291:20
     epoll_ctl:233:21 epoll_wait:232: epoll_pwait:281:22 sendto:44:206 recvfrom:45:207
-    getsockname:51:204 getpeername:52:205 shutdown:48:210 brk:12:214 mmap:9:222 munmap:11:215
+    getsockname:51:204 getpeername:52:205 shutdown:48:210 brk:12:214 munmap:11:215
     mremap:25:216 mprotect:10:226 madvise:28:233 msync:26:227 futex:202:98
     set_robust_list:273:99 set_tid_address:218:96 rseq:334:293 membarrier:324:283
     sched_yield:24:124 sched_getaffinity:204:123 getcpu:309:168 rt_sigaction:13:134
@@ -59,6 +59,7 @@ _FCNTLS = (0, 1, 2, 3, 4, 5, 6, 7, 36, 37, 38, 1030)
 """Duplicates, flags and locks. F_SETOWN would send signals to other processes."""
 _IOCTLS = (0x541B, 0x5421, 0x5450, 0x5451)  # FIONREAD, FIONBIO, FIONCLEX, FIOCLEX
 _THREAD_NAMES = (15, 16)  # PR_SET_NAME, PR_GET_NAME
+_SHARED, _ANONYMOUS = 0x01, 0x20
 
 _Step = tuple[int, int, int, int]
 _Condition = tuple[int, int, tuple[int, ...]]
@@ -75,6 +76,8 @@ def _list_conditions(pid: int) -> list[tuple[str, int, list[_Condition]]]:
         ("fcntl:72:25", errno.EINVAL, [(2, _ALL, _FCNTLS)]),
         ("ioctl:16:29", errno.ENOTTY, [(2, _ALL, _IOCTLS)]),
         ("prctl:157:167", errno.EINVAL, [(0, _ALL, _THREAD_NAMES)]),
+        # Shared anonymous memory keeps pages that are no longer mapped, and so are not counted.
+        ("mmap:9:222", errno.EPERM, [(6, _SHARED | _ANONYMOUS, (0, _SHARED, _ANONYMOUS))]),
         # Only to read its own limits.
         ("prlimit64:302:261", errno.EPERM, [(word, _ALL, (0,)) for word in (0, 4, 5)]),
         # For asyncio. A pair of datagram sockets could send to named sockets.

@@ -76,6 +76,13 @@ async def test_idle_processes_are_bounded_and_end(tmp_path, monkeypatch):
         await until(lambda: _is_gone(pid))
 
 
+async def test_ended_jobs_of_one_buyer_leave_few_processes(tmp_path):
+    kept = 1 + native_runs.SPARE_IDLE_MAX
+    async with selling(tmp_path) as seller:
+        pids = [await seller.run(lambda nonce=n: os.getpid()) for n in range(kept + 2)]
+        assert list(map(_is_gone, pids)) == [True] * 2 + [False] * kept
+
+
 async def test_bytecode_is_kept_for_each_buyer_apart(tmp_path):
     def list_compiled():
         compiled = []

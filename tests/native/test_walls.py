@@ -203,6 +203,66 @@ def fill_shared_memory():
     signal.pause()
 
 
+def map_directly(size, flags, descriptor=-1, rights=mmap.PROT_READ | mmap.PROT_WRITE):
+    libc = ctypes.CDLL(None, use_errno=True)
+    libc.mmap.restype, libc.mmap.argtypes = ctypes.c_long, [ctypes.c_long] * 6
+    if libc.mmap(0, size, rights, flags, descriptor, 0) == -1:
+        raise OSError(ctypes.get_errno(), "refused")
+
+
+def hold_by_one_page(flags, is_closed):
+    place = os.open("held", os.O_RDWR | os.O_CREAT)
+    os.unlink("held")
+    map_directly(mmap.PAGESIZE, flags, place)
+    os.ftruncate(place, 300 * MIB)
+    os.close(place) if is_closed else signal.pause()
+
+
+def hold_for_reading():
+    for _ in range(4):
+        Path("held").write_bytes(bytes(MIB))
+        os.open("held", os.O_RDONLY)
+        os.unlink("held")
+    signal.pause()
+
+
+async def test_a_closed_deleted_file_counts_as_what_the_disk_has_lost(tmp_path, monkeypatch):
+    def hold():
+        hold_by_one_page(mmap.MAP_PRIVATE, True)
+        Path("left").touch()  # so that the files are measured at once
+        return "held"
+
+    async with selling(tmp_path, file_bytes_max=1 << 30) as seller:
+        free = [100 << 30, 1_000_000]
+        monkeypatch.setattr(folders.Reserve, "_read_free", lambda _: tuple(free))
+        assert await seller.run(hold) == "held"
+        free[0] -= 300 * MIB
+        assert "memory_bytes" in (await seller.run(hold)).detail
+
+
+async def test_only_mappings_that_are_counted_can_be_made(tmp_path):
+    def probe(shared):
+        given, zero = os.open(shared, os.O_RDONLY), os.open("/dev/zero", os.O_RDONLY)
+        os.ftruncate(own := os.open("own", os.O_RDWR | os.O_CREAT), MIB)
+        attempts = {
+            "anonymous": lambda: map_directly(MIB, mmap.MAP_SHARED | mmap.MAP_ANONYMOUS),
+            "validated": lambda: map_directly(MIB, 3 | mmap.MAP_ANONYMOUS),
+            "zero": lambda: map_directly(MIB, mmap.MAP_SHARED, zero),
+            "writable zero": lambda: os.open("/dev/zero", os.O_RDWR),
+            "python": lambda: mmap.mmap(-1, MIB, access=mmap.ACCESS_WRITE).write(b"x"),
+            "private": lambda: mmap.mmap(given, 0, access=mmap.ACCESS_COPY).write(b"x"),
+            "own file": lambda: mmap.mmap(own, 0).write(b"x"),
+        }
+        zeros = mmap.mmap(zero, MIB, access=mmap.ACCESS_READ)
+        is_backed = "zero (deleted)" in Path("/proc/self/maps").read_text()
+        return list_successes(attempts), zeros[0], is_backed
+
+    async with selling(tmp_path) as seller:
+        table = seller.put(b"table")
+        found = await seller.run(probe, locate(table), files=[table])
+    assert found == (["python", "private", "own file"], 0, False)
+
+
 def write_files(count, size, is_deleted=False):
     files = [open(f"{number}", "wb", buffering=0) for number in range(count)]  # noqa: SIM115
     for file in files:
@@ -258,6 +318,12 @@ def nest():
         (lambda: write_files(4, MIB), {"file_bytes_max": 2 * MIB}, "file_bytes_max"),
         (lambda: write_files(4, MIB, True), {"file_bytes_max": 2 * MIB}, "file_bytes_max"),
         (lambda: write_files(99, 0), {"files_max": 64}, "files_max"),
+        (hold_for_reading, {"file_bytes_max": 2 * MIB}, "file_bytes_max"),
+        (
+            lambda: hold_by_one_page(mmap.MAP_SHARED, False),
+            {"file_bytes_max": 1 << 30},
+            "memory_bytes",
+        ),
         (fill_disk, {}, "ran out of disk space"),
         (lambda: mmap.mmap(-1, 8 << 30), {}, "memory_bytes"),
         (start_huge_threads, {}, "could not start a thread"),
