@@ -1,20 +1,20 @@
-"""The functions that an Executor sends along with the user's. They are pickled by value, so they
-may use only the standard library, `econode.values` and `econode.function_call`."""
+"""The functions that run joblib's batches and scripts. Workers import them by name, so they may use
+only the standard library and `econode`, and a change of their results needs a new
+`CAPABILITY_VERSION`."""
 
-import contextlib
 import filecmp
-import io
-import linecache
 import os
 import shutil
 import sys
-import traceback
-import types
+import tempfile
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
-from econode.function_call import raise_shortage
+from econode.file_list import FILES_MAX
+from econode.pool.script_process import run_main
+from econode.runtime.replies import list_left
+from econode.runtime.surroundings import READ, SURROUNDINGS
 from econode.values import Unchecked
 
 _TIMINGS = ("fit_time", "score_time", "fit_error")
@@ -33,43 +33,47 @@ def run_batch(batch: Callable[[], list[Any]]) -> list[Any]:
 
 def run_script(
     source: str, argv: list[str], given: Path, files: Mapping[str, Path]
-) -> tuple[int, bytes, Unchecked, dict[str, Path]]:
+) -> tuple[int, bytes, Unchecked, dict[str, Path | bytes]]:
     """Run a script with `files` in its folder and the file `given` as its standard input. Returns
-    its exit code, its output, its errors, and the files that it wrote."""
-    for name, path in files.items():
-        shutil.copyfile(path, name)  # the sandbox allows no links
-    output, errors = io.BytesIO(), io.StringIO()
-    stdout = io.TextIOWrapper(output, "utf-8", write_through=True)
-    folder = Path.cwd()
-    with given.open(encoding="utf-8") as stdin, contextlib.redirect_stderr(errors):
-        sys.stdin, sys.argv = stdin, argv
-        with contextlib.redirect_stdout(stdout):
-            code = _execute(source, argv[0])
+    its exit code, its output, its errors, and the files that it wrote. The process can run nothing
+    afterwards."""
+    folder, spool, name = Path.cwd(), Path(tempfile.mkdtemp()), Path(argv[0]).name
+    (spool / "script").write_bytes(source.encode())
+    files, sys.argv = {name: spool / "script", **files}, argv
+    for each, path in files.items():
+        shutil.copyfile(path, each)  # the sandbox allows no links
+    SURROUNDINGS.notes.clear()
+    code = run_main(source, folder / name, (given, spool / "output", spool / "errors"))
+    read = dict(SURROUNDINGS.notes)
     os.chdir(folder)
-    written = {}
-    for parent, folders, names in os.walk("."):
-        folders[:] = sorted(each for each in folders if not each.startswith("."))
-        for path in (Path(parent, name) for name in sorted(names)):
-            if str(path) not in files or not filecmp.cmp(path, files[str(path)], shallow=False):
-                written[str(path)] = path
-    return code, output.getvalue(), Unchecked(errors.getvalue()), written
+    output, errors = (_read_stream(spool / each, folder) for each in ("output", "errors"))
+    written = _take_written(folder, files)
+    # The buyer hears only of what the script missed, and not of its own folders that it listed.
+    SURROUNDINGS.notes = {
+        (kind, path): None
+        for kind, path in read
+        if kind != READ or path.startswith(("/", "..")) or not os.path.isdir(path)
+    }
+    return code, output, Unchecked(errors.decode(errors="replace")), written
 
 
-def _execute(source: str, name: str) -> int:
-    linecache.cache[name] = (len(source), None, source.splitlines(keepends=True), name)
-    module = sys.modules["__main__"] = types.ModuleType("__main__")
-    module.__file__, sys.dont_write_bytecode = name, True
-    sys.path.insert(0, os.getcwd())
+def _read_stream(path: Path, folder: Path) -> bytes:
+    """In text the working folder becomes `.`: its path differs between the runs of a check."""
+    data = path.read_bytes()
     try:
-        exec(compile(source, name, "exec"), vars(module))
-    except SystemExit as ended:
-        if ended.code is None or isinstance(ended.code, int):
-            return (ended.code or 0) & 0xFF
-        sys.stderr.write(f"{ended.code}\n")
-        return 1
-    except Exception as error:  # as Python itself ends a script
-        raise_shortage(error)
-        frames = error.__traceback__
-        traceback.print_exception(type(error), error, frames and frames.tb_next)
-        return 1
-    return 0
+        return data if b"\0" in data else data.decode().replace(str(folder), ".").encode()
+    except UnicodeError:
+        return data
+
+
+def _take_written(folder: Path, given: Mapping[str, Path]) -> dict[str, Path | bytes]:
+    """The new and the changed files, by content where a result can name no more. Only those that
+    go by path stay in the folder."""
+    written: dict[str, Path | bytes] = {}
+    for path in list_left(folder, ()):
+        is_given = str(path) in given and filecmp.cmp(path, given[str(path)], shallow=False)
+        if not is_given and "__pycache__" not in path.parts:
+            written[str(path)] = path if len(written) < FILES_MAX else path.read_bytes()
+        if written.get(str(path)) is not path:
+            path.unlink()
+    return written

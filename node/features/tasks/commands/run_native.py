@@ -1,6 +1,10 @@
 """Runs a script whose header names packages, in the sandboxes of the capability `native`."""
 
-from collections.abc import Sequence
+import re
+import sys
+import warnings
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -10,6 +14,14 @@ from econode.environments import read_script_header
 from econode.pool import travelling
 from node.problem import Problem
 
+_REWORDED = {
+    r"^run_script ": "the script ",
+    r"travels only with `env=.*`": "other machines lack (pass its value as an argument)",
+    r"`share` sends": "--file sends",
+    r"^workers get other versions than this program has.*": "",
+}
+"""The Executor's warnings in the terms of the command, whose own packages mean nothing here."""
+
 
 @dataclass(frozen=True, slots=True)
 class Ran:
@@ -18,7 +30,20 @@ class Ran:
     exit_code: int
     output: bytes
     errors: str
-    files: dict[str, Path]
+    files: dict[str, Path | bytes]
+
+
+@contextmanager
+def _reword_warnings() -> Iterator[None]:
+    def show(message: Warning | str, *_: Any, **__: Any) -> None:
+        for pattern, words in _REWORDED.items():
+            message = re.sub(pattern, words, str(message))
+        if message:
+            sys.stderr.write(f"warning: {message}\n")
+
+    with warnings.catch_warnings():
+        warnings.showwarning = show
+        yield
 
 
 def run_native(
@@ -31,7 +56,7 @@ def run_native(
     """`given` is the script's standard input, and `options` are those of `econode.Executor`. Raises
     econode.Error, or Problem for a file that cannot be read."""
     packages = read_script_header(source)
-    with econode.Executor(packages, local=0, **options) as pool:
+    with _reword_warnings(), econode.Executor(packages, local=0, **options) as pool:
         if isinstance(given, bytes):
             spooled = Path(options["folder"], "input")
             spooled.write_bytes(given)
@@ -42,10 +67,15 @@ def run_native(
             detail = f"cannot read the file: {error.strerror}"
             raise Problem("no-file", detail, where=str(error.filename)) from None
         run: Any = travelling.run_script
-        result = pool.submit(run, source, argv, stdin, shared).result()
+        try:
+            result = pool.submit(run, source, argv, stdin, shared).result()
+        except econode.NotReproducible as error:
+            error.remedy = "print what differs between runs, such as times, to standard error"
+            raise
     match result:
         case (int(code), bytes(output), str(errors), dict(written)) if all(
-            isinstance(name, str) and isinstance(path, Path) for name, path in written.items()
+            isinstance(name, str) and isinstance(path, Path | bytes)
+            for name, path in written.items()
         ):
             return Ran(code, output, errors, written)
     raise econode.FunctionFailed("the task's result is not that of a script")
