@@ -32,12 +32,13 @@ WRITE = WRITE_FLAT | _MAKE_FOLDER | _REMOVE_FOLDER | _MOVE
 
 _SYSTEM = (
     *("/lib", "/lib64", "/usr/lib", "/usr/lib64", "/etc/ld.so.cache", "/usr/share/zoneinfo"),
-    *("/etc/mime.types", "/dev/urandom", "/dev/zero", "/proc/cpuinfo", "/proc/meminfo"),
+    *("/etc/mime.types", "/dev/urandom", "/proc/cpuinfo", "/proc/meminfo"),
     *("/proc/self/maps", "/proc/self/stat", "/proc/self/statm", "/proc/self/status"),
     *("/sys/devices/system/cpu", "/sys/fs/cgroup/cpu.max"),
     *("/sys/fs/cgroup/cpu/cpu.cfs_quota_us", "/sys/fs/cgroup/cpu/cpu.cfs_period_us"),
 )
-"""Shared libraries, and public files whose readers fail if they exist and cannot be opened."""
+"""Shared libraries, and public files whose readers fail if they exist and cannot be opened.
+/dev/zero is left out: even a read-only mapping of it can be shared anonymous memory."""
 _CREATE_RULESET, _ADD_RULE, _RESTRICT_SELF = 444, 445, 446
 _SET_PDEATHSIG, _SET_SECCOMP, _SET_SECUREBITS, _SET_NO_NEW_PRIVS = 1, 22, 28, 38
 _NO_SETUID_FIXUP = 4

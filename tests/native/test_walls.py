@@ -242,25 +242,22 @@ async def test_a_closed_deleted_file_counts_as_what_the_disk_has_lost(tmp_path, 
 
 async def test_only_mappings_that_are_counted_can_be_made(tmp_path):
     def probe(shared):
-        given, zero = os.open(shared, os.O_RDONLY), os.open("/dev/zero", os.O_RDONLY)
+        given = os.open(shared, os.O_RDONLY)
         os.ftruncate(own := os.open("own", os.O_RDWR | os.O_CREAT), MIB)
         attempts = {
             "anonymous": lambda: map_directly(MIB, mmap.MAP_SHARED | mmap.MAP_ANONYMOUS),
             "validated": lambda: map_directly(MIB, 3 | mmap.MAP_ANONYMOUS),
-            "zero": lambda: map_directly(MIB, mmap.MAP_SHARED, zero),
-            "writable zero": lambda: os.open("/dev/zero", os.O_RDWR),
+            "zero": lambda: os.open("/dev/zero", os.O_RDONLY),
             "python": lambda: mmap.mmap(-1, MIB, access=mmap.ACCESS_WRITE).write(b"x"),
             "private": lambda: mmap.mmap(given, 0, access=mmap.ACCESS_COPY).write(b"x"),
             "own file": lambda: mmap.mmap(own, 0).write(b"x"),
         }
-        zeros = mmap.mmap(zero, MIB, access=mmap.ACCESS_READ)
-        is_backed = "zero (deleted)" in Path("/proc/self/maps").read_text()
-        return list_successes(attempts), zeros[0], is_backed
+        return list_successes(attempts)
 
     async with selling(tmp_path) as seller:
         table = seller.put(b"table")
         found = await seller.run(probe, locate(table), files=[table])
-    assert found == (["python", "private", "own file"], 0, False)
+    assert found == ["python", "private", "own file"]
 
 
 def write_files(count, size, is_deleted=False):
