@@ -11,32 +11,11 @@ from collections.abc import Iterable
 from contextlib import suppress
 from functools import cache, cached_property, lru_cache
 from importlib.machinery import PathFinder
-from types import ModuleType
 
 _REMEMBERED = 1 << 14
 _METADATA = (".dist-info", ".egg-info")
 _READERS = {".parquet": "pyarrow", ".feather": "pyarrow", ".xlsx": "openpyxl"}
 """The packages that pandas imports only when it reads such a file."""
-
-
-def list_own_modules() -> list[ModuleType]:
-    """List the imported top-level modules that no index has."""
-    return [
-        module
-        for name, module in list(sys.modules.items())
-        if "." not in name
-        and name not in ("__main__", "econode")
-        and name not in sys.stdlib_module_names
-        and getattr(module, "__name__", None) == name
-        and _is_own(module)
-    ]
-
-
-def _is_own(module: ModuleType) -> bool:
-    path = vars(module).get("__file__") or next(iter(vars(module).get("__path__", ())), None)
-    if not isinstance(path, str) or path.endswith(".so"):
-        return False
-    return is_own(path)
 
 
 class _Package:

@@ -203,6 +203,8 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             if id(value) not in self._seen:
                 self._seen[id(value)] = value, self._packer.share(value)
             return self._refer(self._seen[id(value)][1])
+        elif _is_read_only_array(value):  # a process pool gives the function a writable one
+            return loading.keep, (value.copy("K"),)
         elif type(value) is object and (places := self._packer.find_places(value)):
             return own_modules.choose_value, (places, Later(object))
         elif type(value) is not Later:
@@ -356,6 +358,13 @@ def _find_singleton(value: Any, packer: Packer) -> Place | None:
         is_empty = type(value).__basicsize__ <= Later.__basicsize__
         return next(iter(_search([module], value)), None) if is_empty else None
     return None
+
+
+def _is_read_only_array(value: Any) -> bool:
+    return (
+        type(value) is getattr(sys.modules.get("numpy"), "ndarray", None)
+        and not value.flags.writeable
+    )
 
 
 def _is_large(value: Any) -> bool:

@@ -33,7 +33,7 @@ class Seeds:
     def _reset(self) -> None:
         random.seed(int.from_bytes(self._seed))
         if numpy := sys.modules.get("numpy.random"):  # the same words would give the same numbers
-            numpy.seed(list(memoryview(self._seed[::-1]).cast("I")))
+            numpy.seed(list(memoryview(self._seed).cast("I")))
 
     def has_drawn(self) -> bool:
         """Whether the call that has just ended may have used its seed."""

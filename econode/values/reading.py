@@ -161,11 +161,6 @@ def _build_text_scalar(text: str | bytes) -> Any:
     return _numpy().str_(text) if type(text) is str else _numpy().bytes_(expect(text, bytes))
 
 
-def _build_read_only(part: Any) -> Any:
-    _as_array(part).flags.writeable = False
-    return part
-
-
 def _as_shape(part: Any) -> tuple[int, ...]:
     return tuple(expect(each, int) for each in expect(part, tuple))
 
@@ -314,7 +309,6 @@ _KINDS: dict[str, Callable[..., Any]] = {
     "dtype": lambda part: part.dtype,
     "big_endian": lambda part: _as_array(part).astype(part.dtype.newbyteorder(">")),
     "fortran": lambda part: _as_array(part).copy("F"),
-    "read_only": _build_read_only,
     "matrix": lambda part: _as_array(part).view(_numpy().matrix),
     "recarray": lambda part: _as_array(part).view(_numpy().recarray),
     "masked": _build_masked,

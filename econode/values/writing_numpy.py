@@ -38,8 +38,7 @@ def describe_numpy(value: Any, describe: Describe) -> Tree:
 
 def _describe_with_layout(array: Any, describe: Describe) -> Tree:
     tree = describe_array(array, describe)
-    tree = ["fortran", tree] if array.flags.fnc else tree
-    return tree if array.flags.writeable else ["read_only", tree]
+    return ["fortran", tree] if array.flags.fnc else tree
 
 
 def describe_array(array: Any, describe: Describe) -> Tree:
