@@ -2,7 +2,8 @@
 
     python -m tests.legacy.record COMMIT
 
-writes `tests/legacy/names/COMMIT.txt`. Each line is a module followed by its names:
+writes `tests/legacy/names/COMMIT.txt`: the names of its Python reference, or all names if it has no
+such page. Each line is a module followed by its names:
 
     NAME               a constant or a class
     name(a,b=,*,c=)    a function; `=` marks a default, `/` and `*` are as in Python
@@ -14,6 +15,7 @@ writes `tests/legacy/names/COMMIT.txt`. Each line is a module followed by its na
 
 import ast
 import io
+import re
 import subprocess
 import sys
 import tarfile
@@ -22,6 +24,7 @@ from pathlib import Path
 
 FOLDER = Path(__file__).with_name("names")
 PACKAGES = ("econode", "identity", "crdt", "protocols", "node", "devnet")
+REFERENCE = "docs/reference-python.md"
 FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
 
 
@@ -109,11 +112,22 @@ def _spell_parameters(function: ast.FunctionDef | ast.AsyncFunctionDef, skipped:
     return f"({','.join(words[skipped:])})"
 
 
+def _keep_public(module: str, entries: list[str], page: str) -> Iterator[str]:
+    public, is_kept = set(re.findall(r"^### (?:\S+\.)?(\w+)$", page, re.MULTILINE)), False
+    for entry in entries if module.partition(".")[0] == "econode" else ():
+        if not entry.startswith("."):
+            name = entry.partition("(")[0].replace("AsyncFiles", "BlockingFiles")
+            is_kept = name in public or module in ("econode", "econode.responses")
+        if is_kept:
+            yield entry
+
+
 def record(commit: str) -> None:
     """Write the record of a commit. Only this function needs the repository's history."""
     archive = subprocess.run(["git", "archive", commit], capture_output=True, check=True).stdout
     lines = []
     with tarfile.open(fileobj=io.BytesIO(archive)) as files:
+        page = files.extractfile(REFERENCE).read().decode() if REFERENCE in files.getnames() else ""
         for file in files:
             parts = file.name.removesuffix(".py").split("/")
             if not file.name.endswith(".py") or parts[0] not in PACKAGES:
@@ -122,6 +136,8 @@ def record(commit: str) -> None:
                 continue
             module = ".".join(parts).removesuffix(".__init__")
             entries = list_entries(files.extractfile(file).read().decode())
+            if page and not (entries := [*_keep_public(module, entries, page)]):
+                continue
             lines.append(" ".join([module, *entries]) + "\n")
     (FOLDER / f"{commit}.txt").write_text("".join(sorted(lines)))
 

@@ -163,7 +163,7 @@ def test_generated_arrays_come_back_as_from_a_pickle(value, order, is_writable):
     value.flags.writeable = is_writable
     pair = send(value), pickle.loads(pickle.dumps(value, 5))
     assert len({(type(x), x.dtype, x.shape, x.flags.fnc, x.tobytes()) for x in pair}) == 1
-    assert pair[0].flags.writeable == is_writable
+    assert pair[0].flags.writeable  # as from a process pool
 
 
 @settings(max_examples=100, derandomize=True, deadline=None)
