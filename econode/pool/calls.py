@@ -62,6 +62,12 @@ class Program:
     has_worked: bool = False
     avoid: set[str] = field(default_factory=set)
     """Workers whose pickles of its results were not accepted."""
+    suspect: "Future[Any] | None" = None
+    """A call that failed in a sandbox before any worked there, and that the own machine repeats."""
+
+    @property
+    def stays_home(self) -> bool:
+        return self.is_pinned or not (self.suspect is None or self.suspect.done())
 
 
 @dataclass(slots=True, eq=False)
@@ -136,7 +142,7 @@ class Queue:
     def count_spare(self, program: Program) -> int:
         """Count the program's calls that the own machine will not do in a moment."""
         with self.changed:
-            count = 0 if program.is_pinned else len(self._waiting.get(program, ()))
+            count = 0 if program.stays_home else len(self._waiting.get(program, ()))
             if not (count and program.runs_here):
                 return count
             is_new = time.monotonic() < self._first_s[program] + ALONE_SECONDS
@@ -166,10 +172,12 @@ class Queue:
         return program.runs_here
 
     def await_own(self) -> Call | None:
-        """Wait for a call that this machine can run; None after `end`."""
+        """Wait for a call that this machine can run; None after `end`. Those that no other may run
+        come first: they show whether the network's results are of any use."""
         with self.changed:
             while True:
-                for program in [*filter(self.is_for_own, self._waiting)]:
+                programs = filter(self.is_for_own, self._waiting)
+                for program in sorted(programs, key=lambda each: not each.is_pinned):
                     if call := self.take(program):
                         return call
                 if self._has_ended:

@@ -84,7 +84,7 @@ class Disputes:
                 call.doubts += 1
                 if again and not error.disputed and call.doubts < _DOUBTS_MAX:
                     self._queue.put(call)
-                elif again:
+                elif again and not error.disputed:
                     self._endings.placement.send_home(call)
                 else:
                     self._endings.fail(call, error)

@@ -39,13 +39,14 @@ class Endings:
         try:
             outcome = get()
             reply = read_result(call, outcome, is_trusted=self.placement.trusts(outcome))
-            is_final = self.placement.review(call, outcome, reply)
+            is_final = self.placement.review(call, outcome, reply, is_new=is_new)
             value, error = reply[:2]
             if self.cache is not None and is_new:
                 is_kept = error is None and not (call.origin or call.program).reads_here
-                self.cache.keep(
-                    call, outcome
-                ) if is_kept and not outcome.left else self.cache.forget(call)
+                if is_kept and not outcome.left:
+                    self.cache.keep(call, outcome)
+                else:
+                    self.cache.forget(call)
             if not is_final:
                 return
             for event in reply.notes.output if is_new else ():
@@ -69,9 +70,10 @@ class Endings:
                 if content is None:
                     raise InvalidFileList("they are too large or too many")
                 path.parent.mkdir(parents=True, exist_ok=True)
-                shutil.move(content, path) if isinstance(content, Path) else path.write_bytes(
-                    content
-                )
+                if isinstance(content, Path):
+                    shutil.move(content, path)
+                else:
+                    path.write_bytes(content)
             except (InvalidFileList, OSError) as error:
                 self._warn(f"{told}; some are lost: {error}. Return their Paths", "lost")
             else:

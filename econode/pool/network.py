@@ -147,7 +147,7 @@ class Network:
     async def _feed(self, lane: _Lane) -> bool:
         """Open further tasks for the lane's calls. Returns whether that got on."""
         program = lane.program
-        if (program.is_pinned and lane.held) or len(program.avoid) > lane.avoided:
+        if (program.stays_home and lane.held) or len(program.avoid) > lane.avoided:
             lane.avoided = len(program.avoid)
             self._reset(lane)
         spare = self._queue.count_spare(program)

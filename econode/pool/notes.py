@@ -72,6 +72,19 @@ def find_class(module: str, name: str, base: type) -> Any:
     return kind if is_fit else None
 
 
+def _log(text: str, name: str, level: int) -> None:
+    logger = logging.getLogger(name if name in logging.root.manager.loggerDict else None)
+    if logger.isEnabledFor(level := min(max(level, 0), 100)):
+        logger.handle(logging.LogRecord(clean(name[:200]), level, "", 0, text, None, None))
+
+
+def _write(stream: Any, text: str) -> None:
+    with suppress(OSError, ValueError, AttributeError):  # a closed terminal must not end the job
+        coding = getattr(stream, "encoding", None) or "utf-8"
+        stream.write(text.encode(coding, "replace").decode(coding))
+        stream.flush()
+
+
 class Speaker:
     """Repeats calls' prints, warnings and log records in this program."""
 
@@ -82,19 +95,15 @@ class Speaker:
         kind, text, *more = event
         text = text.decode(errors="replace") if isinstance(text, bytes) else text
         text = clean(_COLOURS.sub("", text).replace("\r\n", "\n").replace("\r", "\n"))
-        with suppress(OSError, ValueError, Warning):  # a closed terminal must not end the job
+        try:
             if kind == "log":
-                known = more[0] if more[0] in logging.root.manager.loggerDict else None
-                logger, level = logging.getLogger(known), min(max(more[1], 0), 100)
-                if logger.isEnabledFor(level):
-                    name = clean(more[0][:200])
-                    logger.handle(logging.LogRecord(name, level, "", 0, text, None, None))
+                _log(text, *more)
             elif kind == "warning":
                 self._warn(text, *more)
-            elif stream := getattr(sys, kind):
-                coding = getattr(stream, "encoding", None) or "utf-8"
-                stream.write(text.encode(coding, "replace").decode(coding))
-                stream.flush()
+            else:
+                _write(getattr(sys, kind), text)
+        except Exception:  # the program's filters and handlers may raise anything
+            _write(sys.stderr, f"{text}\n")
 
     def _warn(self, text: str, module: str, name: str, file: str, line: int) -> None:
         """The brackets keep Python from printing a line of the file that a stranger names."""

@@ -59,6 +59,10 @@ class OwnWorker:
             raise FunctionFailed(
                 f"the function ended its process on this machine, by {how}"
             ) from None
+        except BaseException:  # the next call would read this one's reply
+            process.child.kill()
+            self.close()
+            raise
         if reply[0] == "short":
             self.close()
             raise FunctionFailed(f"the function ran out of {reply[1]} on this machine")

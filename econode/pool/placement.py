@@ -32,7 +32,7 @@ class Placement:
     def trusts(self, outcome: Outcome) -> bool:
         return outcome.checks == OWN or outcome.executor in self._trusted
 
-    def review(self, call: Call, outcome: Outcome, reply: Reply) -> bool:
+    def review(self, call: Call, outcome: Outcome, reply: Reply, *, is_new: bool = True) -> bool:
         """Whether the reply ends the call. If not, the call waits for the own machine."""
         program, is_own = call.origin or call.program, outcome.checks == OWN
         program.is_tried = True
@@ -49,7 +49,8 @@ class Placement:
         if program.runs_here and any(content is None for _, content in reply.notes.left):
             program.reads_here = True
             self.pin(program, "writes large files without returning their Paths")
-        if is_own:
+        # A cached result may have missed a variable or a file that has come since.
+        if is_own and (is_new or not program.reads_here):
             if call.origin and call.failure and reply.error is None:
                 self.pin(program, f"fails in a sandbox ({call.failure})")
             return True
@@ -59,6 +60,8 @@ class Placement:
         if reply.notes.unloaded or isinstance(reply.error, OSError | ImportError):
             call.failure = clean(f"{type(reply.error).__name__}: {reply.error}"[:200])
         if program.runs_here and (program.reads_here or is_withheld or call.failure):
+            if call.failure and not program.has_worked:
+                program.suspect = call.future
             self.send_home(call)
             return False
         if (is_withheld or reply.notes.unloaded) and not program.has_worked and reply.error:

@@ -28,6 +28,8 @@ from econode.runtime.seeds import SEED_BYTES
 from econode.runtime.settings import Settings, read_settings
 
 _READS_ARGV = frozenset({"argv", "parse_args", "parse_known_args"})
+_SECRET_CHARS_MIN = 12
+"""A shorter text may equal an environment variable by chance."""
 
 
 class Options(NamedTuple):
@@ -155,12 +157,26 @@ class Programs:
         packages = modules.name_packages(reach.needs.modules)
         packages |= modules.name_readers([*packages, *self._options.packages], files)
         own = {*reach.sources, *filter(self._packer.is_own, reach.needs.codes.values())}
+        reach.obstacle = reach.obstacle or self._find_secret(reach, bound.context)
         identity = bound.identity, frozenset(reach.sources.items()), reach.obstacle
         known = self._known.get(identity)
         if known is None or not packages <= known.packages:
             packages |= known.packages if known else set()
             known = self._known[identity] = self._make_job(bound, reach, packages, sorted(own))
         return known
+
+    def _find_secret(self, reach: Reach, context: Context) -> str:
+        """A class takes all its attributes along, and `getattr` all variables of a module."""
+        for place, text in reach.texts.items():
+            if place[-1] in reach.names or len(text) < _SECRET_CHARS_MIN or text.startswith("/"):
+                continue
+            names = [name for name, value in context.variables.items() if value == text]
+            if names and {"TZ", *self._options.variables}.isdisjoint(names):
+                return (
+                    f"{'.'.join(map(str, place))} holds the value of {names[0]}, which travels only"
+                    f" with `env=[{names[0]!r}]`"
+                )
+        return ""
 
     def _make_job(self, bound: _Bound, reach: Reach, packages: set[str], own: list[str]) -> _Known:
         options, sources = self._options, dict(sorted(reach.sources.items()))

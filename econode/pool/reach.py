@@ -36,6 +36,8 @@ class Reach:
         self.variables: dict[object, Variable] = {}
         self.obstacle = ""
         """Why no other machine can run this."""
+        self.texts: dict[Place, str] = {}
+        """The variables that hold a text."""
         self._codes: dict[str, frozenset[CodeType]] = {}
         self._objects: set[str] = set()
         """Own modules that code holds as objects, so that any attribute's name may mean theirs."""
@@ -120,8 +122,9 @@ class Reach:
                 self.obstacle = str(error)
                 continue
             self.sources[name], package = source, parent if source.folders is None else name
-            # The functions of an imported module are followed one by one.
-            waiting += [parent, *sources.list_imports(code, package, name not in sys.modules)]
+            waiting += [parent, *sources.list_imports(code, package, False)]
+            if name not in sys.modules:  # else its functions are followed one by one
+                self._read_code(code, name)
 
     def _visit(self, place: Place, value: Any) -> None:
         if place[-1] in _DEFAULTS:  # one by one, since a variable may hold the same object
@@ -173,6 +176,8 @@ class Reach:
         ]
 
     def _note_variable(self, place: Place, value: Any) -> None:
+        if type(value) is str:
+            self.texts[place] = value
         key = place if is_plain(value) else id(value)
         if (known := self.variables.get(key)) is not None:
             self.variables[key] = known._replace(places=(*known.places, place))

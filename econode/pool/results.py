@@ -15,6 +15,7 @@ from econode.errors import FunctionFailed
 from econode.function_call import PICKLED, RAISED, RETURNED, TEXT_CHARS_MAX
 from econode.pool.calls import Call, Outcome, Source
 from econode.pool.notes import Notes, clean, find_class, read_notes
+from econode.values.tree import expect
 
 _FRAME = re.compile(r'^  File "(.*)", line ([0-9]{1,9}), in (.*)\n(?!    )', re.M)
 """A frame of a traceback that lacks its line of code."""
@@ -96,7 +97,7 @@ def _restore(
     base = next(each for each in kind.__mro__ if each.__module__ == "builtins")
     with suppress(Exception):  # parts that do not fit the class; its `__str__` may raise anything
         given = values.decode(content, (), call.classes) if content else ((_Text(message),), {})
-        error: Exception = base.__new__(kind, *given[0])
+        error: Exception = base.__new__(kind, *expect(given[0], tuple))  # a range could fill memory
         base.__init__(error, *given[0])
         vars(error).update({key: x for key, x in given[1].items() if not hasattr(base, key)})
         for note in vars(error).pop("__notes__", ()):

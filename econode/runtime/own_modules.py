@@ -98,12 +98,15 @@ class OwnModules:
         sys.modules["__main__"] = ModuleType("__main__")
         self.namespaces = {"__main__": vars(sys.modules["__main__"])}
         self.places = {place for each in variables for place in each.places}
-        earlier = ((self._applied.get(x.places[0], x.data), x.data) for x in variables)
-        if sources == self.sources and all(before == now for before, now in earlier):
+        if sources == self.sources and all(map(self._fits, variables)):
             return
         self.forget()
         self.sources = sources
         self.forget()  # the buyer's machine may have imported some from their files
+
+    def _fits(self, variable: Variable) -> bool:
+        """Whether all its places have got this value, or none has got any."""
+        return {*map(self._applied.get, variable.places)} in ({None}, {variable.data})
 
     def forget(self) -> None:
         self._applied.clear()
@@ -124,7 +127,7 @@ class OwnModules:
                 if is_renewed or not all(_is_same(_find(place), value) for place in places):
                     for place in places:
                         _write(place, value)
-            self._applied[places[0]] = data
+            self._applied.update(dict.fromkeys(places, data))
 
 
 MODULES = OwnModules()

@@ -126,14 +126,24 @@ class Surroundings:
             if is_lookup or (not is_pair and self._is_own(_find_caller(sys.stdlib_module_names))):
                 self._note(OTHER, _OTHERS[event])
         elif event in _CHANGES:
-            for path in args[: _CHANGES[event]] if args[-1] in (-1, None) else ():
+            has_paths = event == "os.truncate" or args[-1] in (-1, None)  # else a folder's number
+            for path in args[: _CHANGES[event]] if has_paths else ():
                 self._on_path(path, WRITE)
+            if has_paths and event in ("os.remove", "os.rename"):
+                self._keep_link(os.path.abspath(os.fsdecode(args[0])))
         elif event == "open" and args[2] & _WRITES:
             if not args[2] & (os.O_TRUNC | os.O_EXCL):
                 self._on_path(args[0], READ)
             self._on_path(args[0], WRITE)
         else:
             self._on_path("." if args[0] is None else args[0], READ, is_listed=event in _LISTS)
+
+    def _keep_link(self, path: str) -> None:
+        """Moving or removing a link of `_on_relative` would seem to work, and miss the file."""
+        twin = self._home and path.removeprefix(self._home.mirror)
+        if twin and os.path.islink(path) and os.readlink(path) == twin:
+            told = "a call can move or remove a file of yours only by its absolute path"
+            raise PermissionError(errno.EACCES, told, twin)
 
     def _on_path(self, given: Any, kind: str, *, is_listed: bool = False) -> None:
         if not isinstance(given, str | bytes | os.PathLike) or "\0" in (text := os.fsdecode(given)):
@@ -170,6 +180,8 @@ class Surroundings:
             return
         mirror, links = self._home.mirror, list[str]()
         if not os.path.exists(twin := path.removeprefix(mirror) or "/"):
+            if len(self.notes) < NOTES_MAX // 2:  # a cached result holds only while it is absent
+                self._note(READ, os.path.relpath(path, self._folder))
             return
         self._note(READ, twin)
         while not os.path.lexists(path):

@@ -2,14 +2,17 @@
 
 import enum
 import errno
+import importlib
 import io
+import logging
+import os
 import pickle
 import signal
 import subprocess
 import sys
 import threading
 from concurrent.futures import CancelledError
-from contextlib import redirect_stdout
+from contextlib import closing, redirect_stdout
 from itertools import repeat
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -21,7 +24,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from econode import values
-from econode.errors import FunctionFailed, NotReproducible, NotRunning
+from econode.errors import Error, FunctionFailed, NotReproducible, NotRunning
 from econode.file_list import NamedFile, encode_with_files
 from econode.function_call import RAISED, RETURNED, TEXT_CHARS_MAX
 from econode.pool.cache import Cache, Placed
@@ -30,11 +33,15 @@ from econode.pool.disputes import Disputes
 from econode.pool.endings import Endings
 from econode.pool.executor import _zip
 from econode.pool.network import Network
-from econode.pool.notes import Notes
+from econode.pool.notes import Notes, Speaker
 from econode.pool.own_machine import OwnWorker
 from econode.pool.pickling import Packer
+from econode.pool.placement import Placement
+from econode.pool.programs import Options, Programs
+from econode.pool.progress import Warner
 from econode.pool.purse import Purse
 from econode.pool.results import read_result
+from econode.pool.shared_copies import SharedCopy
 from econode.pool.watcher import Watcher
 from econode.transport import finish
 from econode.work import Terms
@@ -216,3 +223,107 @@ def test_a_strangers_notes_change_no_result_and_stay_in_their_folder(notes):
         assert call.future.result(0) == 7
         assert all(each.is_dir() for each in Path(folder).glob("out/*"))
     assert "\x1b" not in printed.getvalue()
+
+
+@pytest.fixture
+def bind(tmp_path, monkeypatch):
+    """Makes calls of `f` in a module with a given source. The program's folder is `tmp_path`."""
+
+    def put(path):
+        return NamedFile(os.urandom(32), path.stat().st_size, path.name)
+
+    def bind(source, **options):
+        Path("users_module.py").write_text(f"import os, sys\n{source}")
+        monkeypatch.syspath_prepend(tmp_path)
+        programs = Programs(Options(**options), put, tmp_path, Warner())
+        make_call = programs.bind(importlib.import_module("users_module").f, {})
+        return lambda *args: make_call(args, {})
+
+    monkeypatch.chdir(tmp_path)
+    yield bind
+    sys.modules.pop("users_module", None)
+
+
+def test_a_settled_call_is_not_run_again_with_the_rest_of_its_pack(tmp_path):
+    queue = Queue(1)
+    endings = Endings(tmp_path, None, Placement(queue, Warner()))
+    disputes = Disputes(queue, endings, tmp_path, 0.0, False)
+    settled, other = (doubt(make_call(tmp_path), encode_with_files([], SEVEN)) for _ in range(2))
+    other[1].disputed = False
+    with pytest.warns(UserWarning, match="wrong result"):
+        disputes._run(OwnWorker(tmp_path), [settled, other])
+    assert (settled[0].future.result(0), queue.take_all()) == (0, [other[0]])
+
+
+def test_a_listener_that_raises_gives_no_call_the_result_of_another(tmp_path, bind):
+    make_call = bind("def f(n): return print(n) or n if n == 1 else n")
+    with closing(OwnWorker(tmp_path, lambda _: 1 / 0)) as worker:
+        with pytest.raises(ZeroDivisionError):
+            worker.run(make_call(1), Path)
+        call = make_call(2)
+        assert read_result(call, worker.run(call, Path)).value == 2
+
+
+def test_a_log_filter_that_raises_loses_no_result(monkeypatch, capsys):
+    monkeypatch.setattr(logging.getLogger("users"), "filters", [lambda record: record.user])
+    Speaker().repeat(("log", "hello", "users", logging.ERROR))
+    assert capsys.readouterr().err == "hello\n"
+
+
+@pytest.mark.parametrize("look", ["'SCALE' in os.environ", "os.path.exists('scale')"])
+def test_the_cache_notices_what_was_absent_and_has_come(tmp_path, monkeypatch, bind, look):
+    with closing(OwnWorker(tmp_path)) as worker:
+        kept = worker.run(bind(f"def f(): return {look}")(), Path)
+    monkeypatch.setenv("SCALE", "2")
+    Path("scale").touch()
+    queue, call = Queue(1), bind(f"def f(): return {look}")()
+    with pytest.warns(UserWarning, match=r"(?i)reads .*scale"):
+        Endings(tmp_path, None, Placement(queue, Warner())).end(call, lambda: kept, is_new=False)
+    assert (call.future.done(), queue.take_all()) == (False, [call])
+
+
+@pytest.mark.parametrize("change", ["os.replace('a', 'done/a')", "os.remove('a')"])
+def test_a_link_is_not_moved_or_removed_in_place_of_the_users_file(tmp_path, bind, change):
+    Path("done").mkdir()
+    for name in ("a", "done/a"):
+        Path(name).write_text(name)
+    call = bind(f"def f(): os.listdir(); {change}")()
+    with closing(OwnWorker(tmp_path)) as worker:
+        assert "absolute path" in str(read_result(call, worker.run(call, Path)).error)
+    assert [Path(name).read_text() for name in ("a", "done/a")] == ["a", "done/a"]
+
+
+def test_the_original_of_a_shared_file_cannot_be_truncated(tmp_path, bind):
+    (original := tmp_path / "data").write_text("kept")
+    call = bind("def f(path): os.truncate(path, 0)")(str(original))
+    call.copies = {CODE: SharedCopy(original, tmp_path)}
+    with closing(OwnWorker(tmp_path)) as worker:
+        worker.run(call, Path)
+    assert original.read_text() == "kept"
+
+
+@pytest.mark.parametrize("read", ["Config.RATE", "globals()['Config'].RATE"])
+def test_a_key_from_the_environment_does_not_travel_beside_a_setting(monkeypatch, bind, read):
+    monkeypatch.setenv("API_KEY", "0123456789abcdef")
+    source = f"class Config: RATE, KEY = 1, os.environ['API_KEY']\ndef f(): return {read}"
+    with pytest.raises(Error, match=r"Config\.KEY holds .*API_KEY"):
+        bind(source, works_along=False)()
+    assert not bind(source, variables=["API_KEY"])().program.is_pinned
+
+
+def test_a_strangers_exception_cannot_unfold_a_range(tmp_path):
+    notes = {"error": ("builtins:ValueError", values.encode((range(2), {})))}
+    body = values.encode((RAISED, "ValueError", "ValueError", "(0, 1)", "", notes))
+    assert read_result(make_call(tmp_path), Outcome(body)).error.args == ("(0, 1)",)
+
+
+def test_nothing_more_is_bought_until_a_failed_call_is_tried_at_home(tmp_path):
+    queue, failed, waiting = Queue(0), make_call(tmp_path), make_call(tmp_path)
+    endings = Endings(tmp_path, None, Placement(queue, Warner()))
+    program = failed.program = waiting.program
+    queue.put(waiting)
+    body = values.encode((RAISED, "OSError", "OSError", "no", ""))
+    endings.end(failed, lambda: Outcome(body, (), "spot", "ab", "worker"))
+    assert (queue.count_spare(program), queue.await_own()) == (0, failed)
+    endings.end(failed, lambda: Outcome(body))  # the function's own error
+    assert queue.count_spare(program) == 1
