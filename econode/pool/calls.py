@@ -19,7 +19,7 @@ from econode.pool.shared_copies import SharedCopy
 OWN = "own"
 """Stands for the checks of a result that this machine computed."""
 TRIAL_SECONDS = 20.0
-"""A new function has one task at most, until one of its calls has ended or so long has passed."""
+"""A new function has one task at most, until a worker has run it or so long has passed."""
 ALONE_SECONDS = 2.0
 """Work that the own machine does in so long is not worth a task."""
 

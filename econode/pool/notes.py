@@ -9,7 +9,7 @@ from contextlib import suppress
 from itertools import islice
 from typing import Any, NamedTuple
 
-from econode.runtime.output import OUTPUT_BYTES_MAX, Event
+from econode.runtime.output import FIELD_CHARS, OUTPUT_BYTES_MAX, OWN_FIELDS, Event
 from econode.runtime.replies import LEFT_FILES_MAX
 from econode.runtime.surroundings import NOTES_MAX
 
@@ -18,7 +18,7 @@ _SHAPES = {
     "stdout": [str, bytes],
     "stderr": [str, bytes],
     "warning": [str, str, str, str, str, int],
-    "log": [str, str, str, int],
+    "log": [str, str, str, int, dict],
 }
 
 
@@ -31,6 +31,8 @@ class Notes(NamedTuple):
     error: tuple[str, bytes] = ("", b"")
     drew: bool = False
     unloaded: bool = False
+    raised: bytes = b""
+    """The pickle of its exception, which is read only from the own machine."""
 
 
 def read_notes(told: Any = None) -> Notes:
@@ -54,6 +56,7 @@ def read_notes(told: Any = None) -> Notes:
         get("error", tuple) if _shape(get("error", tuple)) == [str, bytes] else ("", b""),
         get("drew", bool),
         get("unloaded", bool),
+        get("raised", bytes),
     )
 
 
@@ -72,10 +75,14 @@ def find_class(module: str, name: str, base: type) -> Any:
     return kind if is_fit else None
 
 
-def _log(text: str, name: str, level: int) -> None:
+def _log(text: str, name: str, level: int, fields: dict[Any, Any]) -> None:
     logger = logging.getLogger(name if name in logging.root.manager.loggerDict else None)
     if logger.isEnabledFor(level := min(max(level, 0), 100)):
-        logger.handle(logging.LogRecord(clean(name[:200]), level, "", 0, text, None, None))
+        record = logging.LogRecord(clean(name[:FIELD_CHARS]), level, "", 0, text, None, None)
+        for key, value in islice(fields.items(), NOTES_MAX):
+            if key.isidentifier() and key not in OWN_FIELDS and type(value) in (str, int, float):
+                vars(record)[key] = clean(value[:FIELD_CHARS]) if type(value) is str else value
+        logger.handle(record)
 
 
 def _write(stream: Any, text: str) -> None:

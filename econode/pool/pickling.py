@@ -237,8 +237,10 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
                 notes.classes.add(value)
                 _name_class(value)
             reduced = NotImplemented if is_named else super().reducer_override(value)
-            if reduced is not NotImplemented and len(reduced) > 2:  # cloudpickle loses this name
-                reduced[2][0]["__qualname__"] = value.__qualname__
+            if reduced is not NotImplemented and len(reduced) > 2:
+                parts = reduced[2][0]
+                parts |= {key: _as_global(x) for key, x in parts.items()}
+                parts["__qualname__"] = value.__qualname__  # cloudpickle loses it
             return reduced
         if is_named:
             return NotImplemented
@@ -257,6 +259,10 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         held, names = function.__globals__, sources.list_names(code)
         is_real = getattr(sys.modules.get(home), "__dict__", None) is held
         self._notes.codes[code] = home if is_real else ""
+        if defaults := slots["__defaults__"]:
+            slots["__defaults__"] = tuple(map(self._stand_in, defaults))
+        if defaults := slots["__kwdefaults__"]:
+            slots["__kwdefaults__"] = {key: self._stand_in(x) for key, x in defaults.items()}
         copies = slots["__globals__"]
         if names & {"globals", "eval", "exec", "query"}:
             copies |= {x: held[x] for x in sorted(names.intersection(held)) if x[:2] != "__"}
@@ -323,7 +329,13 @@ def _has_steady_text(value: Any) -> bool:
 
 
 def _as_global(value: Any) -> Any:
-    return Later(seeds.vary, value) if seeds.is_generator(value) else value
+    """Generators in a list or a dict are left alone: there each call picks its own."""
+    module = type(value).__module__
+    is_own = module == "__main__" or (module != "builtins" and sources.is_own(module))
+    parts = (
+        getattr(value, "__dict__", {}).values() if is_own and not isinstance(value, type) else ()
+    )
+    return Later(seeds.vary, value) if any(map(seeds.is_generator, (value, *parts))) else value
 
 
 def _find_by_name(value: Any) -> bool:

@@ -35,7 +35,6 @@ class Placement:
     def review(self, call: Call, outcome: Outcome, reply: Reply, *, is_new: bool = True) -> bool:
         """Whether the reply ends the call. If not, the call waits for the own machine."""
         program, is_own = call.origin or call.program, outcome.checks == OWN
-        program.is_tried = True
         if not program.reads_here and (found := self._explain_reads(call, reply)):
             program.reads_here = True
             self.pin(program, found, "other machines' results may differ from this one's")
@@ -52,19 +51,25 @@ class Placement:
         # A cached result may have missed a variable or a file that has come since.
         if is_own and (is_new or not program.reads_here):
             if call.origin and call.failure and reply.error is None:
-                self.pin(program, f"fails in a sandbox ({call.failure})")
+                hint = "; see `packages`" * call.failure.startswith(("Module", "Import"))
+                self.pin(program, f"fails in a sandbox ({call.failure}){hint}")
             return True
         is_withheld = reply.unsendable is not None and reply.error is not None
         if is_withheld and self._trusted:
             program.avoid.add(outcome.executor)
         if reply.notes.unloaded or isinstance(reply.error, OSError | ImportError):
             call.failure = clean(f"{type(reply.error).__name__}: {reply.error}"[:200])
-        if program.runs_here and (program.reads_here or is_withheld or call.failure):
+        program.is_tried |= not (is_withheld or call.failure)
+        if program.runs_here and (
+            program.reads_here or is_withheld or call.failure or reply.is_imitated
+        ):
             if call.failure and not program.has_worked:
                 program.suspect = call.future
             self.send_home(call)
             return False
-        if (is_withheld or reply.notes.unloaded) and not program.has_worked and reply.error:
+        is_lacking = reply.notes.unloaded or isinstance(reply.error, ImportError)
+        is_hopeless = is_lacking or (is_withheld and not self._trusted)
+        if is_hopeless and not program.has_worked and reply.error:
             self._give_up(program, reply.error)
         program.has_worked |= reply.error is None
         return True
@@ -97,6 +102,8 @@ class Placement:
             if kind == VARIABLE and name in call.context.variables and name not in self._variables:
                 return f"reads the variable {shown}, which travels only with `env=[{shown}]`"
             if kind == READ and os.path.exists(path) and path != sys.executable:
+                if name.endswith((".py", ".pyc")):
+                    return f"needs {shown}; a module travels only if an import statement names it"
                 return f"reads {shown}, which other machines lack (`share` sends files)"
             if kind == WRITE and os.path.isdir(os.path.dirname(path)):
                 return f"writes {shown}, which other machines cannot"

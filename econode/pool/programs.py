@@ -105,7 +105,7 @@ class Programs:
         parcel = Parcel(code.data, tuple(reach.variables.values()), tuple(_name_classes(reach)))
         settings = read_settings(self._options.variables, bool(reach.names & _READS_ARGV))
         identity = getattr(inner, "__code__", None) or (type(inner), name)
-        digest = _digest(parcel, settings)
+        digest = _digest(parcel, settings._replace(log_levels={}))
         bound = _Bound(identity, name, parcel, reach, settings, self._read_context(), digest)
         return partial(self._make_call, bound, seen)
 

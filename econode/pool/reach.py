@@ -8,20 +8,21 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import cached_property, partialmethod, singledispatchmethod
 from importlib.machinery import SourceFileLoader
-from types import CodeType, FunctionType, ModuleType
+from types import CodeType, FunctionType, MappingProxyType, ModuleType
 from typing import Any
 
 from econode.errors import Error
 from econode.pool import sources
 from econode.pool.pickling import Pickled, is_plain
-from econode.runtime.own_modules import Place, Source, Variable, step
+from econode.runtime.own_modules import REGISTRY, SUBCLASSES, Place, Source, Variable, step
 
 _ANY_NAME = frozenset({"getattr", "vars", "__dict__", "getmembers"})
 _DEFAULTS = ("__defaults__", "__kwdefaults__")
 _WRAPPED: dict[type, tuple[str, ...]] = {
     property: ("fget", "fset", "fdel"),
     **dict.fromkeys((staticmethod, classmethod), ("__func__",)),
-    **dict.fromkeys((cached_property, partialmethod, singledispatchmethod), ("func",)),
+    **dict.fromkeys((cached_property, partialmethod), ("func",)),
+    singledispatchmethod: ("dispatcher",),
 }
 
 
@@ -41,6 +42,8 @@ class Reach:
         self._codes: dict[str, frozenset[CodeType]] = {}
         self._objects: set[str] = set()
         """Own modules that code holds as objects, so that any attribute's name may mean theirs."""
+        self._lists: list[list[type]] = []
+        """Of subclasses, which no name may lead to."""
         self._seen: set[object] = set()
         self._due: list[tuple[Place, Any]] = []
 
@@ -79,6 +82,11 @@ class Reach:
                 self._name_all(module, None if names & {"globals", "eval", "exec"} else names)
         for module in sorted(self._objects):
             self._name_all(module, None if self.names & _ANY_NAME else self.names)
+        for kind in sorted(self.needs.classes, key=repr) if SUBCLASSES in self.names else ():
+            children: list[type] = type.__subclasses__(kind)
+            if children and self._is_new(kind):
+                self._lists.append(children)
+                self._due.append((("__main__", f"{SUBCLASSES}{len(self._lists)}"), children))
         return bool(self._due)
 
     def _is_new(self, key: object) -> bool:
@@ -158,10 +166,7 @@ class Reach:
             return [name for name in _WRAPPED[type(value)] if getattr(value, name)]
         home = getattr(value, "__globals__", {}).get("__name__")
         if home not in self.sources or value.__code__.co_filename.startswith("<"):
-            for each in getattr(value, "registry", {}).values():  # of functools.singledispatch
-                if isinstance(each, FunctionType):
-                    self._read_code(each.__code__, each.__module__)
-            return ["__wrapped__"] if "__wrapped__" in vars(value) else []
+            return [name for name in ("__wrapped__", REGISTRY) if name in vars(value)]
         is_plain_import = type(value.__globals__.get("__loader__")) is SourceFileLoader
         if is_plain_import and value.__code__ not in self._codes[home]:
             self._warn(
@@ -183,7 +188,8 @@ class Reach:
             self.variables[key] = known._replace(places=(*known.places, place))
             return
         try:
-            pickled = self._pack(value)
+            is_view = place[-1] == REGISTRY and isinstance(value, MappingProxyType)
+            pickled = self._pack(dict(value) if is_view else value)
         except Error:
             raise
         except Exception as error:  # the user's classes may raise anything

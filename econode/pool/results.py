@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from econode import values
 from econode.errors import FunctionFailed
 from econode.function_call import PICKLED, RAISED, RETURNED, TEXT_CHARS_MAX
-from econode.pool.calls import Call, Outcome, Source
+from econode.pool.calls import OWN, Call, Outcome, Source
 from econode.pool.notes import Notes, clean, find_class, read_notes
 from econode.values.tree import expect
 
@@ -46,6 +46,8 @@ class Reply(NamedTuple):
     error: BaseException | None
     notes: Notes = Notes()
     unsendable: str | None = None
+    is_imitated: bool = False
+    """The exception has lost its class."""
 
 
 def read_result(call: Call, outcome: Outcome, *, is_trusted: bool = False) -> Reply:
@@ -69,8 +71,16 @@ def read_result(call: Call, outcome: Outcome, *, is_trusted: bool = False) -> Re
             name, base, message, lines = (clean(each[:TEXT_CHARS_MAX]) for each in result[1:5])
             notes = read_notes(*told[:1])
             raised = _restore(call, name, message, *notes.error)
+            if is_trusted and outcome.checks == OWN and notes.raised:
+                with suppress(Exception):  # many exceptions' constructors do not fit their pickles
+                    whole = _unpickle(call, outcome, notes.raised)
+                    is_whole = isinstance(whole, Exception) and (
+                        raised is None or str(whole) == message
+                    )
+                    raised = whole if is_whole else raised
             raised = _imitate(name, base, message) if raised is None else raised
-            return Reply(None, _trace(raised, lines, call.program.sources, outcome.task), notes)
+            raised = _trace(raised, lines, call.program.sources, outcome.task)
+            return Reply(None, raised, notes, is_imitated=type(raised).__name__ != name)
     return Reply(None, _refuse(outcome, "expected a returned value or an exception"))
 
 

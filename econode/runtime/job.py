@@ -74,13 +74,16 @@ class Job(Runner):
                     called, (args, kwargs) = load(function.data), load(given.data)
                     SEEDS.begin(seed)
                     notes["began"], lasting = True, _count_lasting()
-                    with OUTPUT.unmute(settings.log_level):
+                    with OUTPUT.unmute(settings.log_levels):
                         settings.apply_to_libraries()
                         value = called(*args, **kwargs)
                 head = self._describe(value, attach, classes, home is not None)
             except BaseException as error:  # whatever the buyer's code raises is its result
                 head, attach.files = values.describe(describe_failure(error)), []
                 notes["error"] = replies.describe_error(error, classes)
+                if home is not None:
+                    with suppress(Exception):  # then it comes back as a worker's would
+                        notes["raised"] = replies.dump_result(error, None, classes)
             if lasting == _count_lasting():
                 for namespace in MODULES.namespaces.values():  # closes files, and frees memory
                     namespace.clear()

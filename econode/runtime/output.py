@@ -13,7 +13,12 @@ OUTPUT_BYTES_MAX = 64 << 10
 """Of one call in a sandbox."""
 Event = tuple[Any, ...]
 """("stdout" or "stderr", bytes), ("warning", text, module, class, file, line), or ("log", text,
-logger, level)."""
+logger, level, further fields)."""
+OWN_FIELDS = frozenset({*dir(logging.makeLogRecord({})), "message", "asctime"}) - {
+    *("pathname", "filename", "module", "lineno", "funcName")
+}
+"""The program fills in these fields of a log record itself."""
+FIELD_CHARS = 200
 _EVENT_BYTES = 16
 
 
@@ -59,7 +64,11 @@ class Output(logging.Handler):
 
     def emit(self, record: logging.LogRecord) -> None:
         try:
-            self.add("log", self.format(record), record.name, record.levelno)
+            kept = ((key, x) for key, x in vars(record).items() if key not in OWN_FIELDS)
+            fields = {
+                key: x if type(x) in (int, float) else str(x)[:FIELD_CHARS] for key, x in kept
+            }
+            self.add("log", self.format(record), record.name, record.levelno, fields)
         except Exception:  # as in every handler, a bad format does not end the program
             self.handleError(record)
 
@@ -80,12 +89,14 @@ class Output(logging.Handler):
             self.listen = None
 
     @contextmanager
-    def unmute(self, log_level: int | None) -> Iterator[None]:
-        root = logging.getLogger()
-        if log_level is not None:
-            root.handlers = [self]
-            if root.level != log_level:
-                root.setLevel(log_level)
+    def unmute(self, log_levels: dict[str, int]) -> Iterator[None]:
+        if log_levels:
+            logging.root.handlers = [self]
+        for name, level in log_levels.items():
+            if (logger := logging.getLogger(name)).level != level:
+                logger.setLevel(level)
+            if logger is not logging.root:  # the program has the handlers that its modules add
+                logger.handlers, logger.propagate = [], True
         self._flush()
         self.is_muted = False
         try:

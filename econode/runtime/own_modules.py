@@ -1,6 +1,7 @@
 """Imports the buyer's own modules from their source, and gives their variables the values that they
 had at a call's submission. Each call has a `__main__` of its own."""
 
+import gc
 import importlib
 import io
 import linecache
@@ -13,10 +14,12 @@ from importlib.machinery import ModuleSpec
 from types import CodeType, ModuleType
 from typing import Any, NamedTuple
 
-from econode.runtime.loading import load
+from econode.runtime.loading import load, register_all
 
 Place = tuple[Any, ...]
 """A module's name, and the steps from it to a value: names, and numbers of cells or defaults."""
+REGISTRY, SUBCLASSES = "registry", "__subclasses__"
+"""The table of a `singledispatch` function; and the prefix of variables that keep classes alive."""
 _ABSENT = object()
 
 
@@ -118,6 +121,8 @@ class OwnModules:
         due = [x for x in variables if x.is_renewed or x.places[0] not in self._applied]
         for name in dict.fromkeys(place[0] for each in due for place in each.places):
             importlib.import_module(name)  # first: an import may copy another module's value
+        if any(each.places[0][1].startswith(SUBCLASSES) for each in due):
+            gc.collect()  # else the last call's classes would be listed, too
         for variable in due:
             places, data, is_renewed = variable
             if isinstance(data, str):
@@ -165,6 +170,8 @@ def _write(place: Place, value: Any) -> None:
         _write(place[:-1], (*holder[:name], value, *holder[name + 1 :]))
     elif type(holder) is dict:
         holder[name] = value
+    elif name == REGISTRY and hasattr(holder, "_clear_cache"):
+        register_all(holder, value)
     elif isinstance(name, int):
         holder.__closure__[name].cell_contents = value
     else:

@@ -20,7 +20,9 @@ def name_class(kind: type) -> str:
     return f"{kind.__module__}:{kind.__qualname__}"
 
 
-def dump_result(value: Any, attach: Callable[[PurePath], int], classes: Collection[str]) -> bytes:
+def dump_result(
+    value: Any, attach: Callable[[PurePath], int] | None, classes: Collection[str]
+) -> bytes:
     """Pickle a value. The buyer's `classes` go by name, and written files by number."""
     import cloudpickle
 
@@ -28,7 +30,7 @@ def dump_result(value: Any, attach: Callable[[PurePath], int], classes: Collecti
         def persistent_id(self, part: Any) -> str | int | None:
             if isinstance(part, type) and name_class(part) in classes:
                 return name_class(part)
-            if isinstance(part, PurePath):
+            if isinstance(part, PurePath) and attach is not None:
                 with suppress(values.Unsendable):
                     return attach(part)
             return None

@@ -8,6 +8,8 @@ from collections import Counter
 from typing import Any
 
 SEED_BYTES = 16
+_CHILDREN = 4_096
+"""So many children of a global SeedSequence are one call's."""
 _seed_plainly = random.Random.seed
 
 
@@ -68,18 +70,22 @@ def _draw_from_globals() -> list[float]:
 
 def is_generator(value: Any) -> bool:
     numpy = sys.modules.get("numpy.random")
-    kinds = (random.Random, numpy.Generator, numpy.RandomState) if numpy else (random.Random,)
-    return type(value) in kinds
+    names = ("Generator", "RandomState", "SeedSequence") if numpy else ()
+    return type(value) in (random.Random, *(getattr(numpy, name) for name in names))
 
 
 def vary(generator: Any) -> Any:
     """Give a copy of a global generator its own series, except in the first call. Otherwise all
     calls would draw the same numbers."""
-    if SEEDS.number:
-        words = [SEEDS.number, *(int(generator.random() * 2**32) for _ in range(4))]
-        if isinstance(generator, random.Random):
-            generator.seed(str(words))
-        else:
-            bits = generator._bit_generator
-            bits.state = type(bits)(words).state
-    return generator
+    if not (number := SEEDS.number):
+        return generator
+    kind = type(generator)
+    if not is_generator(generator):  # an object of the buyer's that holds some
+        held = vars(generator)
+        held.update({name: vary(part) for name, part in held.items() if is_generator(part)})
+        return generator
+    if kind.__name__ == "SeedSequence":
+        spawned = (generator.n_children_spawned + number * _CHILDREN) % (2**31 - 1)
+        return kind(**generator.state | {"n_children_spawned": spawned})
+    words = [number, *(int(generator.random() * 2**32) for _ in range(4))]
+    return kind(str(words) if kind is random.Random else type(generator._bit_generator)(words))

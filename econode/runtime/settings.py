@@ -25,7 +25,7 @@ _PLAIN = (type(None), bool, int, float, str)
 
 class Settings(NamedTuple):
     """`zone` is a value of TZ, with the content of the file that it names. `filters` are those of
-    warnings, if any turns them into errors. `log_level` is None if logging is not set up."""
+    warnings, if any turns them into errors. `log_levels` is empty without logging."""
 
     zone: tuple[str, bytes]
     variables: dict[str, str | None]
@@ -33,7 +33,7 @@ class Settings(NamedTuple):
     limits: tuple[int, int]
     decimals: tuple[Any, ...]
     filters: list[tuple[Any, ...]]
-    log_level: int | None
+    log_levels: dict[str, int]
     libraries: list[tuple[str, str, dict[str, Any]]]
 
     def apply(self) -> None:
@@ -60,7 +60,7 @@ class Settings(NamedTuple):
 
 
 def read_settings(variables: Iterable[str], with_argv: bool) -> Settings:
-    context, root = decimal.getcontext(), logging.getLogger()
+    context = decimal.getcontext()
     traps = [signal for signal, is_set in context.traps.items() if is_set]
     is_strict = any(
         each[0] == "error" and each[2].__module__ == "builtins" for each in warnings.filters
@@ -82,9 +82,18 @@ def read_settings(variables: Iterable[str], with_argv: bool) -> Settings:
         (sys.getrecursionlimit(), sys.get_int_max_str_digits()),
         (context.prec, context.rounding, context.Emin, context.Emax, 1, context.clamp, [], traps),
         filters,
-        root.level if root.handlers else None,
+        _read_levels(),
         libraries,
     )
+
+
+def _read_levels() -> dict[str, int]:
+    loggers: list[Any] = [logging.root, *logging.root.manager.loggerDict.values()]
+    handlers = (each for logger in loggers for each in getattr(logger, "handlers", ()))
+    if all(isinstance(each, logging.NullHandler) for each in handlers):
+        return {}
+    levels = {logger.name: logger.level for logger in loggers if getattr(logger, "level", 0)}
+    return {"root": 0} | dict(sorted(levels.items()))
 
 
 def _spell(pattern: Any) -> str:
