@@ -141,6 +141,8 @@ class TokenMeter(ByteMeter):
             raise InvalidSchema(f"expected one of {', '.join(PATHS)} on the first line")
         self.path = paths[0]
         self.asked: Asked = decode_request(_ASKED, self.body)
+        if 0 in (self.asked.max_tokens, self.asked.max_completion_tokens):
+            raise InvalidSchema("expected a limit of at least 1 token, got 0")
         choices = 0 if self.path == "embeddings" else self.asked.count_choices()
         self.is_streamed = bool(self.asked.stream and choices)
         sizes = (found.end() - found.start() for found in PICTURE.finditer(self.body))

@@ -127,13 +127,17 @@ def test_errors_have_the_form_of_that_api(network, sell):
             client.with_options(api_key="wrong").models.list()
         with pytest.raises(openai.BadRequestError, match="Expected `int"):
             chat(client, name, max_tokens="many")
+        with pytest.raises(openai.BadRequestError, match="at least 1 token"):
+            chat(client, name, max_tokens=0)
         picture = [{"type": "image_url", "image_url": {"url": server.url}}]
         with pytest.raises(openai.BadRequestError, match="fetches no addresses"):
             chat(client, name, picture)
         server.script.key = "changed"
         with pytest.raises(openai.InternalServerError, match="answered 401") as failed:
             chat(client, name)
+        assert "key is wrong" not in failed.value.response.text
         assert KEY not in failed.value.response.text
+        server.serving.wait_for("answered 401: the key is wrong")
     assert wait_agreed(network) == before
 
 

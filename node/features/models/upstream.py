@@ -12,6 +12,7 @@ import msgspec
 import trio
 
 from econode.calling import REJECTING_STATUSES
+from node.features.calls.market import make_plain
 from node.features.calls.wares import CallFailed, Work
 from node.features.models.forwarding import make_request
 from node.features.models.schemas import ModelOfferRequest, ServedModel
@@ -77,7 +78,7 @@ class SoldModel:
                 await self._ask_to_fit(work, meter, request)
         except CallFailed as failed:
             server.failed += 1
-            server.failure = failed.detail
+            server.failure = ": ".join([failed.detail, *getattr(failed, "__notes__", ())])
             raise
         else:
             server.done += 1
@@ -109,11 +110,12 @@ class SoldModel:
             async with self.server.client.stream("POST", url, content=body, headers=headers) as got:
                 await reader.read(got)
         except httpx.HTTPError as error:
-            self.server.failure = f"the server at {offer.url} failed: {name_cause(error)}"
-            raise CallFailed("failed", "the seller's model server is down, or hung up") from None
+            reader.failed = CallFailed("failed", "the seller's model server is down, or hung up")
+            reader.failed.add_note(name_cause(error))
         if reader.failed is not None:
             told = reader.failed.detail.replace(self._id, self.name)
-            raise CallFailed(reader.failed.failure, told.replace(offer.key or "\0", "[key]"))
+            reader.failed.detail = told.replace(offer.key or "\0", "[key]")
+            raise reader.failed
 
 
 class _Reader:
@@ -216,12 +218,15 @@ def _encode_vectors(data: msgspec.Raw) -> msgspec.Raw:
 
 
 def _explain(status: int, body: bytes) -> CallFailed:
-    """Only the text of a rejection is for the buyer: other errors may hold the owner's secrets."""
-    if status not in (*REJECTING_STATUSES, 501):
-        return CallFailed("failed", f"the seller's model server answered {status}")
+    """Only the text of a rejection is for the buyer: other errors may hold the owner's secrets.
+    Theirs is a note, which only the owner reads."""
     said: Any = body.decode(errors="replace")
     with suppress(ValueError, RecursionError, AttributeError):
         said = msgspec.json.decode(body)
         said = said.get("error", said)
         said = said.get("message", said)
-    return CallFailed("rejected", str(said), f"http {status}")
+    if status in (*REJECTING_STATUSES, 501):
+        return CallFailed("rejected", str(said))
+    failed = CallFailed("failed", f"the seller's model server answered {status}")
+    failed.add_note(make_plain(str(said)[:300]))
+    return failed
