@@ -140,7 +140,7 @@ def test_a_light_node_refuses_calls_in_words(town):
         with pytest.raises(econode.Refused, match="light"):
             node.call("word-count", "a b")
         with pytest.raises(econode.Refused, match="light"):
-            node.ask("POST", "/v1/models", {"url": "http://127.0.0.1:1/v1", "models": []})
+            node.ask("POST", "/v1/models", body={"url": "http://127.0.0.1:1/v1", "models": []})
 
 
 def test_a_light_node_has_private_notes_and_no_shared_space(town):
