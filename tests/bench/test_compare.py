@@ -39,6 +39,7 @@ def test_each_side_runs_its_own_code_in_turn(tmp_path, monkeypatch):
         assert raised.value.type == f"bench-{kind}"
 
 
+@pytest.mark.full
 def test_both_peers_carry_each_load(tmp_path):
     found = peers.measure_peers(4, 0.5, 1, tmp_path, print)
     assert "crash faults only" in found.settings["other"]
@@ -49,6 +50,7 @@ def test_both_peers_carry_each_load(tmp_path):
     assert not list(tmp_path.iterdir())
 
 
+@pytest.mark.full
 def test_tasks_run_beside_dask_and_ray_is_skipped_unless_named(tmp_path):
     found = peers.measure_peers(4, 0.1, 1, tmp_path, print, ["tasks"])
     assert (found.settings["ray"], found.settings["dask"]) == ("skipped: no --ray", "measured")

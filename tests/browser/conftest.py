@@ -88,6 +88,8 @@ def open_page(network, browser):
 
     yield open_
     for context in contexts:
+        for page in context.pages:  # a handler that still runs would fail the next test
+            page.unroute_all(behavior="ignoreErrors")
         context.close()
     assert errors == []
 

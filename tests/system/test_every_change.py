@@ -416,5 +416,6 @@ def test_each_change_whose_response_is_lost_is_done_once(tmp_path, client):
     walk(tmp_path, client, is_largest=False)
 
 
+@pytest.mark.full
 def test_each_route_takes_its_largest_request(tmp_path):
     walk(tmp_path, ask_as_program, is_largest=True)

@@ -45,7 +45,7 @@ QUICK = ("pool.md",)
 """The pages that `make test-networks` follows on a network each; `make test-full` takes all."""
 SHARING = (
     *("programs.md", "packs.md", "scripts.md", "graphs.md", "integrations.md"),
-    *("models.md", "calls.md", "memory.md", "selling.md"),
+    *("models.md", "calls.md", "selling.md"),
 )
 """It follows these too. They restart no node and change no member, so they share one network."""
 MOOD = Capability(

@@ -42,9 +42,11 @@ def expected(tmp_path_factory):
 
 
 @pytest.mark.parametrize("way", ["home", "away"])
-@pytest.mark.parametrize("seed", [1, pytest.param(2, marks=pytest.mark.full)])
+@pytest.mark.parametrize("seed", [0, *(pytest.param(x, marks=pytest.mark.full) for x in (1, 2))])
 def test_all_programs_give_the_same(market, expected, tmp_path, way, seed):  # noqa: F811
     names = random.Random(f"{way} {seed}").sample(list(PROGRAMS), len(PROGRAMS))
+    if not seed:  # the short form runs each program in one of the two ways
+        names = [x for x in names if (list(PROGRAMS).index(x) % 3 == 0) == (way == "away")]
     places = {"ECONODE_HOME": market.nodes[0].home.path, "ECONODE_CACHE": tmp_path.parent / "cache"}
     wrong = [
         f"{name}: expected {expected[name]}, got {output}\n{errors}"

@@ -2,17 +2,20 @@
 with pandas and scikit-learn, through `econode.Executor`."""
 
 import importlib
+import shutil
+import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from importlib.util import find_spec
+from importlib.util import find_spec, module_from_spec, spec_from_file_location
 from pathlib import Path
+from types import ModuleType
 from typing import Any
 
 import econode
+from devnet.bench.jobs import readings
 from devnet.bench.jobs.batch import NAMES, SELLERS, Progress, read_free
 from devnet.bench.jobs.lab import Lab, open_lab
-from devnet.bench.jobs.readings import station_mean
 from devnet.bench.jobs.result import Part
 from devnet.bench.work import others
 from econode import values
@@ -35,15 +38,32 @@ def _run_data(lab: Lab, full: bool, progress: Progress) -> Iterator[Part]:
     stations, size = (200, 500_000_000) if full else (40, 20_000_000)
     progress(f"data: writing {size // 1_000_000} MB, and running {stations} calls here alone")
     path = _write_readings(lab.folder / "readings.parquet", stations, size)
-    expected, alone_s = _time(lambda: [station_mean(path, each) for each in range(stations)])
+    expected, alone_s = _time(
+        lambda: [readings.station_mean(path, each) for each in range(stations)]
+    )
 
     def on_network(pool: econode.Executor) -> list[Any]:
         table = pool.share(path)
-        return list(pool.map(station_mean, [table] * stations, range(stations)))
+        return list(
+            pool.map(_adopt(lab, readings).station_mean, [table] * stations, range(stations))
+        )
 
     progress(f"data: {stations} calls")
     yield from _run_twice(lab, "data", on_network, expected, alone_s, packages=["pandas"])
     yield from _run_short(lab, full, progress)
+
+
+def _adopt(lab: Lab, module: ModuleType) -> ModuleType:
+    """Import a copy of a module as a user's own. The original would take all of Econode along."""
+    name = f"own_{module.__name__.rpartition('.')[2]}"
+    spec = spec_from_file_location(
+        name, shutil.copy(str(module.__file__), lab.folder / f"{name}.py")
+    )
+    assert spec is not None
+    assert spec.loader is not None
+    sys.modules[name] = module_from_spec(spec)
+    spec.loader.exec_module(sys.modules[name])
+    return sys.modules[name]
 
 
 def _run_short(lab: Lab, full: bool, progress: Progress) -> Iterator[Part]:
@@ -54,7 +74,7 @@ def _run_short(lab: Lab, full: bool, progress: Progress) -> Iterator[Part]:
         inputs, least_s = others.make_inputs(size), others.BUSY_S * max(1, size / count_cores())
 
         def on_network(pool: econode.Executor, inputs: list[bytes] = inputs) -> list[Any]:
-            return list(pool.map(others.busy, inputs))
+            return list(pool.map(_adopt(lab, others).busy, inputs))
 
         part = _run(lab, "data", name, on_network, inputs, least_s, local=0)
         if full and size > 1:
