@@ -8,9 +8,9 @@ from node.features.calls.totals import TotalFile
 from node.services import orders
 from protocols.calls import selling
 from protocols.calls.metering import TokenMeter
-from protocols.calls.rates import MICRO
+from protocols.calls.rates import MICRO, compute_most
 from protocols.calls.tabs import UNSPENT_MAX
-from tests.features.calls.world import PRICE, Simulation
+from tests.features.calls.world import PRICE, RATES, REQUEST, Simulation
 
 SESSIONS_OF_A_CHEAT = 2
 """A buyer that stops signing is forgiven once; its pause then outlasts these calls."""
@@ -41,10 +41,13 @@ def check_world(seed, folder):
     if sim.fault == "overcount":
         assert found.whole_after_fault <= found.window, about
     if sim.fault in ("committee", "link"):
-        assert found.whole_after_fault > 0, f"{about}: {found.problems}"
+        is_dry = sim.fault == "committee" and found.unspent < compute_most(
+            RATES, TokenMeter(REQUEST)
+        )
+        assert found.whole_after_fault > 0 or is_dry, f"{about}: {found.problems}"
 
 
-@pytest.mark.parametrize("first", range(0, 24, 6))
+@pytest.mark.parametrize("first", [*range(0, 24, 6), 288])
 def test_worlds(first, tmp_path):
     for seed in range(first, first + 6):
         check_world(seed, tmp_path)

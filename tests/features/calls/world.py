@@ -24,7 +24,7 @@ from node.problem import Problem
 from node.service_set import ServiceSet
 from protocols.calls import messages
 from protocols.calls.metering import TokenMeter, compute_model_id, join_request
-from protocols.calls.rates import Rates
+from protocols.calls.rates import MICRO, Rates
 from protocols.calls.selling import choose_window
 from protocols.calls.tabs import read_cover
 from tests.economy.world import START_MS, World, digest
@@ -116,6 +116,8 @@ class Outcome:
     whole: int = 0
     whole_after_fault: int = 0
     window: int = 0
+    unspent: int = 0
+    """Before the committee is back."""
     problems: list = field(default_factory=list)
 
 
@@ -306,6 +308,7 @@ class Simulation:
             await pass_time(4)
             self._is_calling = False
             await pass_time(25)
+            self.outcome.unspent = self.read_cover() * MICRO - self.read_tab("alice")[0]
             self._is_ordering = True
             if self.fault not in ("overcount", "unsigned"):
                 await self.call()  # honest parties go on, and then agree
