@@ -2,6 +2,7 @@
 available credits allow."""
 
 import time
+import uuid
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
@@ -10,7 +11,7 @@ from typing import Any, Generic, NamedTuple, TypeVar
 
 from econode.blobs import put_all
 from econode.caller import Caller
-from econode.errors import Error, Refused
+from econode.errors import Error, NoAnswer, NotRunning, Refused
 from econode.file_calls import find_files
 from econode.file_list import FILES_MAX
 from econode.files import FileCalls
@@ -42,11 +43,15 @@ TOO_MUCH = (
 """Refusals of a pack that smaller tasks may not meet. Each says that nothing was opened."""
 AWAY_S_MAX, AWAY_RETRY_S = 120.0, 5.0
 """How long a batch that has begun waits for sellers that withdrew, and how often it tries again."""
-_ABSENT = (
-    *("not-offered", "too-few-verifiers", "too-few-judges", "too-few-to-compare"),
-    *("not-served", "needs-not-met", "too-few-fit"),
-)
+_CHARGED = ("not-offered", "too-few-verifiers", "too-few-judges", "too-few-to-compare")
+"""The committee gives these refusals, for a fee."""
+_ABSENT = (*_CHARGED, "not-served", "needs-not-met", "too-few-fit")
 T = TypeVar("T")
+
+
+def is_away(error: Error) -> bool:
+    """Whether the node or its committee did not respond, so that a request is still undecided."""
+    return isinstance(error, NoAnswer | NotRunning) or getattr(error, "status", 0) in (429, 503)
 
 
 class Absence:
@@ -144,6 +149,10 @@ class Feeder(Generic[T]):
         """The node's response to the last request that opened tasks."""
         self.is_split = False
         """Whether the node has left tasks of the last request for another committee."""
+        self.charged = 0
+        """The number of refused requests that cost a fee."""
+        self.undecided: tuple[str, dict[str, Any]] | None = None
+        """The key and the body of a request without a response. `advance` repeats it."""
 
     @property
     def has_more(self) -> bool:
@@ -171,7 +180,8 @@ class Feeder(Generic[T]):
             faulty = await self._store(Room(min(room.tasks, TASKS_PER_REQUEST), room.items))
             if faulty or not self._stored:
                 return faulty
-        part, self.is_split = list(self._stored)[: room.tasks], False
+        count = len(self.undecided[1]["tasks"]) if self.undecided else room.tasks
+        part, self.is_split = list(self._stored)[:count], False
         try:
             done = self.opened = await self._open(part)
         except Refused as refused:
@@ -187,6 +197,7 @@ class Feeder(Generic[T]):
         return [self._stored.popleft() for _ in done["tasks"]]
 
     def _note_refusal(self, refused: Refused, part: list[Parcel[T]]) -> list[Parcel[T]] | None:
+        self.charged += refused.type in _CHARGED
         has_begun = self.position is not None and self._key is None  # a key keeps its refusal
         if refused.type == MUST_WAIT or (has_begun and self._absence.may_pass(refused.type)):
             return None
@@ -268,11 +279,13 @@ class Feeder(Generic[T]):
         if self.reserve_max is not None:
             body["reserve_max"] = self.reserve_max
         key = None if self._key is None else f"{self._key}.{part[0].inputs[0].number}"
+        (sent, body), self.undecided = self.undecided or (key or uuid.uuid4().hex, body), None
         try:
             return await self._caller.ask_json(
-                "POST", "/v1/tasks", self._params, body=body, key=key
+                "POST", "/v1/tasks", self._params, body=body, key=sent
             )
         except Error as error:
+            self.undecided = (sent, body) if is_away(error) else None
             if error.type == "invalid-request" and "unknown field `paced`" in error.detail:
                 detail = "the node runs an older release than this client, and opened no task"
                 remedy = "upgrade Econode on the node's machine, and restart the node"

@@ -22,6 +22,8 @@ from econode import values
 from econode.file_list import FILES_MAX, NamedFile, check_name
 
 CAPABILITY = "native"
+ACCEPTED_CAPABILITY = "native-accepted"
+"""The same work without verifiers, for a buyer that has only one seller."""
 TOLERANCE = 1e-9
 """The default share by which the floats of two runs may differ."""
 RETURNED, RAISED, PICKLED = "returned", "raised", "pickled"

@@ -12,6 +12,7 @@ import trio
 
 from identity.errors import EconodeError
 from identity.keys import PrivateKey, compute_peer_id
+from node.agents.lone_seller import add_accepted_native
 from node.api import server as api
 from node.api.guard import Hosts, Limits
 from node.api.node_service import NodeService
@@ -43,6 +44,7 @@ def run_node(home: Home, config: Config) -> int:
     for shift in list_shifts():
         logger.warning("%s", shift, extra=about("clock_shifted"))
     config = keep_ready(config, {native.TARGET: (native.NAME, lambda: check_fitness(home.path))})
+    config = add_accepted_native(config)
     key = home.load_key(ask_passphrase)
     return trio.run(_run, home, config, key, home.load_genesis())
 

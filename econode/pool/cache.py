@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from econode.errors import Error
-from econode.pool.calls import OWN, Call, Outcome
+from econode.pool.calls import BY_BUYER, OWN, UNCHECKED, Call, Outcome
 from econode.pool.progress import warn
 
 UNUSED_SECONDS_MAX = 30 * 86_400
@@ -90,7 +90,7 @@ class Cache:
     def keep(self, call: Call, outcome: Outcome) -> None:
         """Record a call's outcome, with copies of its files."""
         names = json.dumps([path.name for path in outcome.files])
-        checks = OWN if outcome.checks == OWN else self._checks
+        checks = {OWN: OWN, BY_BUYER: "spot", UNCHECKED: "none"}.get(outcome.checks, self._checks)
         result = outcome.executor, names, outcome.body
         with self._writing():
             if outcome.files:  # an earlier row must not name copies that are half written

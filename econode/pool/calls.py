@@ -1,27 +1,22 @@
-"""The calls of an Executor's functions, and the queue from which the own machine and the network
-take them."""
+"""The calls of an Executor's functions, and their outcomes."""
 
 import os
 import sys
 import threading
-import time
-from collections import deque
 from collections.abc import Mapping, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass, field
-from math import inf
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from econode.errors import NotReproducible
 from econode.file_list import NamedFile
 from econode.pool.shared_copies import SharedCopy
 
 OWN = "own"
 """Stands for the checks of a result that this machine computed."""
-TRIAL_SECONDS = 20.0
-"""A new function has one task at most, until a worker has run it or so long has passed."""
-ALONE_SECONDS = 2.0
-"""Work that the own machine does in so long is not worth a task."""
+BY_BUYER, UNCHECKED = "spot_by_buyer", "none"
+"""Stand for the checks of a lone seller's result: this machine ran a sample again, or nobody."""
 
 
 class Source(NamedTuple):
@@ -46,7 +41,7 @@ def read_context() -> Context:
 
 @dataclass(slots=True, eq=False)
 class Program:
-    """A pickled function with its environment. `runs_here`: this machine has its packages.
+    """A pickled function with its environment. `runs_here`: this machine takes its calls.
     `sources` are the places of its code."""
 
     lock: NamedFile
@@ -54,6 +49,8 @@ class Program:
     runs_here: bool
     sources: frozenset[Source]
     name: str = "the function"
+    is_installed: bool = True
+    """This machine has its packages, whether or not it works along."""
     is_pinned: bool = False
     """Only the own machine gets its calls."""
     reads_here: bool = False
@@ -62,12 +59,20 @@ class Program:
     has_worked: bool = False
     avoid: set[str] = field(default_factory=set)
     """Workers whose pickles of its results were not accepted."""
+    doubt: NotReproducible | None = None
+    """A lone seller and this machine have disagreed on a result."""
     suspect: "Future[Any] | None" = None
     """A call that failed in a sandbox before any worked there, and that the own machine repeats."""
 
     @property
     def stays_home(self) -> bool:
         return self.is_pinned or not (self.suspect is None or self.suspect.done())
+
+
+class CallFuture(Future[Any]):
+    """The future of a call. Once it has an outcome, `checks` says which checks that had."""
+
+    checks = ""
 
 
 @dataclass(slots=True, eq=False)
@@ -87,15 +92,25 @@ class Call:
     origin: Program | None = None
     """Its first program, after it was sent home; `failure` says how it failed in a sandbox."""
     failure: str = ""
-    future: "Future[Any]" = field(default_factory=Future)
+    future: CallFuture = field(default_factory=CallFuture)
     doubts: int = 0
-    """How often its task has ended as not reproducible."""
+    """How often its task was not reproducible, or its files did not come."""
+    is_taken_back: bool = False
+    """The own machine runs it although the network has it, and ends it unless a result comes."""
+    lock: "threading.RLock" = field(default_factory=threading.RLock)
+    """Held while the call is being ended."""
+
+    @property
+    def needs_run(self) -> bool:
+        return not (self.is_taken_back or self.future.done())
 
     def __bytes__(self) -> bytes:
         return self.data
 
     def begin(self) -> bool:
-        """Mark the call as running. Returns False if it was cancelled."""
+        """Mark the call as running. Returns False if it was cancelled, or has ended."""
+        if self.future.done() and not self.future.cancelled():
+            return False
         return self.future.running() or self.future.set_running_or_notify_cancel()
 
 
@@ -111,97 +126,3 @@ class Outcome:
     executor: str = ""
     left: Mapping[str, Path] = field(default_factory=dict)
     """The files that a call on this machine wrote and did not return."""
-
-
-class Queue:
-    """The calls that wait, by program. The own machine has so many `workers`. `changed` guards the
-    queue, and is notified of all that a taker waits for."""
-
-    def __init__(self, workers: int) -> None:
-        self.changed = threading.Condition()
-        self.is_closed = self._has_ended = False
-        self.puts = 0
-        self._workers, self._idle = workers, 0
-        self._first_s: dict[Program, float] = {}
-        self._run_s: dict[Program, float] = {}
-        self._waiting: dict[Program, deque[Call]] = {}
-
-    def put(self, call: Call, *, is_first: bool = False) -> None:
-        with self.changed:
-            calls = self._waiting.setdefault(call.program, deque())
-            (calls.appendleft if is_first else calls.append)(call)
-            self.puts += 1
-            self._first_s.setdefault(call.program, time.monotonic())
-            if len(calls) <= self._idle + 1:  # else all who could take it know of the others
-                self.changed.notify_all()
-
-    def list_programs(self) -> list[Program]:
-        with self.changed:
-            return list(self._waiting)
-
-    def count_spare(self, program: Program) -> int:
-        """Count the program's calls that the own machine will not do in a moment."""
-        with self.changed:
-            count = 0 if program.stays_home else len(self._waiting.get(program, ()))
-            if not (count and program.runs_here):
-                return count
-            is_new = time.monotonic() < self._first_s[program] + ALONE_SECONDS
-            run_s = self._run_s.get(program, 0.0 if is_new else inf)
-            if count * run_s < self._workers * ALONE_SECONDS:
-                return 0
-            return max(0, count - self._idle)
-
-    def note_run(self, program: Program, seconds: float) -> None:
-        """Record how long a call took on the own machine."""
-        with self.changed:
-            self._run_s[program] = (seconds + self._run_s.get(program, 0.0)) / 2
-
-    def take(self, program: Program) -> Call | None:
-        """Take the program's next call that was not cancelled."""
-        with self.changed:
-            while calls := self._waiting.get(program):
-                call = calls.popleft()
-                if not calls:
-                    del self._waiting[program]
-                    self.changed.notify_all()
-                if call.begin():
-                    return call
-            return None
-
-    def is_for_own(self, program: Program) -> bool:
-        return program.runs_here
-
-    def await_own(self) -> Call | None:
-        """Wait for a call that this machine can run; None after `end`. Those that no other may run
-        come first: they show whether the network's results are of any use."""
-        with self.changed:
-            while True:
-                programs = filter(self.is_for_own, self._waiting)
-                for program in sorted(programs, key=lambda each: not each.is_pinned):
-                    if call := self.take(program):
-                        return call
-                if self._has_ended:
-                    return None
-                self._idle += 1
-                self.changed.wait()
-                self._idle -= 1
-
-    def take_all(self) -> list[Call]:
-        """Empty the queue, and begin none of its calls."""
-        with self.changed:
-            calls = [call for each in self._waiting.values() for call in each]
-            self._waiting.clear()
-            self.changed.notify_all()
-            return calls
-
-    def close(self) -> None:
-        """Record that no new calls will come. The network may still put some back."""
-        with self.changed:
-            self.is_closed = True
-            self.changed.notify_all()
-
-    def end(self) -> None:
-        """Record that the network has ended."""
-        with self.changed:
-            self._has_ended = True
-            self.changed.notify_all()

@@ -13,14 +13,15 @@ from tempfile import mkdtemp
 
 from econode.errors import FunctionFailed, NotReproducible
 from econode.file_list import decode_with_files
-from econode.pool.calls import Call, Outcome, Queue
+from econode.pool.calls import Call, Outcome
 from econode.pool.endings import Endings
 from econode.pool.own_machine import OwnWorker
 from econode.pool.progress import warn
+from econode.pool.queue import Queue
 from econode.pool.results import read_result
 from econode.values import find_difference
 
-_DOUBTS_MAX = 2
+DOUBTS_MAX = 2
 """A call that was in so many disputed packs is not sent again."""
 
 
@@ -82,7 +83,7 @@ class Disputes:
             worker.close()
             for call, error in doubted:
                 call.doubts += 1
-                if again and not error.disputed and call.doubts < _DOUBTS_MAX:
+                if again and not error.disputed and call.doubts < DOUBTS_MAX:
                     self._queue.put(call)
                 elif again and not error.disputed:
                     self._endings.placement.send_home(call)
@@ -98,7 +99,7 @@ class Disputes:
             first, second = (worker.run(call, self._make_path) for _ in range(2))
         except (FunctionFailed, OSError):
             return False
-        if self._differ(first.body, second.body) or not _have_equal_files(first, second):
+        if self._differ(first.body, second.body) or not have_equal_files(first, second):
             return False
         self._endings.placement.review(call, second, read_result(call, second))
         if not call.program.reads_here and self._is_contradicted(second, error.output):
@@ -122,6 +123,6 @@ class Disputes:
             return True
 
 
-def _have_equal_files(first: Outcome, second: Outcome) -> bool:
+def have_equal_files(first: Outcome, second: Outcome) -> bool:
     pairs = zip(first.files, second.files, strict=True)
     return all(filecmp.cmp(*pair, shallow=False) for pair in pairs)

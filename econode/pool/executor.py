@@ -22,24 +22,32 @@ from econode.connection import Connection
 from econode.function_call import TOLERANCE
 from econode.pool import setup, travelling
 from econode.pool.cache import Cache, Placed
-from econode.pool.calls import Call, Outcome, Program, Queue
+from econode.pool.calls import OWN, Call, Outcome, Program
 from econode.pool.disputes import Disputes
 from econode.pool.endings import Endings
+from econode.pool.market import Market
 from econode.pool.network import Network
+from econode.pool.open_tasks import OpenTasks
 from econode.pool.own_machine import OwnWorker
 from econode.pool.pickling import Seen, Shared
 from econode.pool.placement import Placement
 from econode.pool.programs import Options, Programs
 from econode.pool.progress import Progress, Warner, is_watched
 from econode.pool.purse import Purse
+from econode.pool.queue import Queue
 from econode.pool.results import read_result
+from econode.pool.sampling import Sampler
+from econode.runtime.output import Event
 from econode.transport import finish
-from econode.work import Terms
 
 P = ParamSpec("P")
 T = TypeVar("T")
 _DASK_TASKS = 256
 """Dask submits as many tasks at once as an executor's `_max_workers` says."""
+_NEEDLESS_SECONDS = 2.0
+"""A run that a partner has beaten may go on so long: a new process must import everything anew."""
+_CLOSING_SECONDS, _SETTLING_SECONDS = 1.5, 10.0
+"""How long the end of a job waits for its last tasks; and how long Ctrl-C and `spent` wait."""
 
 
 class Executor(concurrent.futures.Executor):
@@ -59,7 +67,8 @@ class Executor(concurrent.futures.Executor):
         budget: The most credits for all calls together, including checks and fees. Default: no
             limit.
         checks: Whether other nodes run a `"spot"` sample of the calls again, or `"all"` of them.
-            With `"none"` no values are compared, for work that cannot repeat. Default: `"spot"`.
+            With only one seller, this machine runs the sample. With `"none"` no values are
+            compared, for work that cannot repeat. Default: `"spot"`.
         tolerance: How far floats may differ between two runs, as a share of the largest in their
             array. Default: 1e-9.
         cache: Whether to use this user's earlier results of the same calls, and to save new ones.
@@ -67,7 +76,7 @@ class Executor(concurrent.futures.Executor):
         local: The number of this machine's processes that run calls, at no cost. Default: one for
             each core, as far as `needs` allows.
         sealed: Whether to encrypt functions, files and results for all but the nodes that run or
-            check them. Each call is then a task, and all are checked. Default: False.
+            check them. Each call is then a task, and a second seller checks all. Default: False.
         seconds: The time that each task has, in seconds. Default: the node chooses, usually a week.
         progress: Whether to show a progress bar on standard error. Default: in a terminal or a
             notebook.
@@ -78,8 +87,11 @@ class Executor(concurrent.futures.Executor):
             run any code on this machine.** Default: none.
 
     Raises:
-        Error: Too few nodes offer to run such calls, or the requirements cannot be read.
+        Error: Neither this machine nor another can run such calls, or the requirements cannot be
+            read.
     """
+
+    _checks_here = True
 
     def __init__(
         self,
@@ -100,51 +112,67 @@ class Executor(concurrent.futures.Executor):
         env: Sequence[str] = (),
         trust: Sequence[str] = (),
     ) -> None:
-        checks = "all" if sealed and checks == "spot" else checks
-        terms = Terms(
-            checks=("all" if sealed else "spot") if checks == "none" else checks,
-            tolerance=tolerance,
-            sealed=sealed,
-            seconds=seconds,
-        )
+        terms = setup.make_terms(checks, sealed)
+        terms.update({"tolerance": tolerance, "seconds": seconds})
         terms.update({"needs": needs or {}, "avoid": avoid})
         setup.check_counts(budget=budget, local=local)
         setup.check_names(env=env, trust=trust)
         with ExitStack() as stack:
             client = stack.enter_context((node or Connection(None, None, None, None)).copy())
-            caller = client._caller
-            self._sellers = finish(setup.check_market(caller, terms))
+            market = Market(caller := client._caller, terms, may_sample=checks != "all")
+            self._sellers, count, absence = finish(setup.count_workers(market, needs, local))
             requirements = setup.read_packages(packages)
-            scratch = Path(tempfile.mkdtemp(prefix="econode-pool-"))
-            stack.callback(shutil.rmtree, scratch, ignore_errors=True)
             kept = Cache(find_cache() / "results", checks, tolerance, avoid) if cache else None
             if kept is not None:
                 stack.callback(kept.close)
+            self._scratch = scratch = Path(tempfile.mkdtemp(prefix="econode-pool-"))
             self._cleanup = stack.pop_all()
-        count = setup.count_own_workers(needs) if local is None else local
-        put = partial(client.files.put, sealed=sealed)
         self._is_checked, self._repeats, warn = checks != "none", Counter[bytes](), Warner()
         options = Options(requirements, sorted(env), count > 0, bool(trust), self._is_checked)
-        self._programs = Programs(options, put, scratch, warn)
-        self._queue, self._purse = Queue(count), Purse(budget)
+        self._programs = Programs(options, partial(client.files.put, sealed=sealed), scratch, warn)
+        self._queue, self._purse, self._own = Queue(count), Purse(budget), count
         placement = Placement(self._queue, warn, env, frozenset(trust))
-        self._endings = Endings(Path(folder).absolute(), kept, placement)
+        self._endings = endings = Endings(Path(folder).absolute(), kept, placement)
         is_shown = is_watched() if progress is None else progress
-        self._progress = Progress((lambda: f"{self.spent} credits") if is_shown else None)
-        self._disputes = Disputes(self._queue, self._endings, scratch, tolerance, sealed)
-        self._network = Network(
-            caller, terms, self._queue, self._endings, self._purse, self._disputes, self._is_checked
-        )
-        self._workers = [OwnWorker(scratch, self._endings.speaker.repeat) for _ in range(count)]
-        self._max_workers = _DASK_TASKS
+        self._progress = Progress(self._describe if is_shown else None)
+        self._disputes = Disputes(self._queue, endings, scratch, tolerance, sealed)
+        count = count or min(self._checks_here, setup.count_own_workers(needs))
+        sampler = partial(Sampler, endings, checks=checks, tolerance=tolerance, may_run=count > 0)
+        tasks = OpenTasks(caller, endings, self._purse, self._disputes, sampler, self._is_checked)
+        self._network = Network(caller, market, endings, self._purse, tasks)
+        if absence is not None:
+            self._network.tell_alone(absence)
+        self._start([OwnWorker(scratch, endings.speaker.repeat) for _ in range(count)])
+
+    def _start(self, workers: list[OwnWorker]) -> None:
+        self._workers, self._max_workers, self._is_stopped = workers, _DASK_TASKS, False
+        self._has_ended, self._ended_s = threading.Event(), 0.0
+        self._buying = threading.Thread(target=self._buy, name="econode-buyer", daemon=True)
         self._closing = threading.Thread(target=self._work, name="econode-pool", daemon=True)
+        self._buying.start()
         self._closing.start()
         atexit.register(self.shutdown)
 
     @property
     def spent(self) -> int:
-        """The credits that the ended tasks have cost, including checks and fees."""
-        return self._purse.spent
+        """The credits that the ended tasks have cost, including checks and fees. After the
+        shutdown it waits up to 10 seconds for the last tasks, and counts all that they hold."""
+        if not self._has_ended.is_set():
+            return self._purse.spent
+        self._buying.join(self._ended_s + _SETTLING_SECONDS - time.monotonic())
+        return self._purse.spent + self._purse.reserved
+
+    @property
+    def checks(self) -> dict[str, int]:
+        """The number of results by their checks, which each future names as its `checks`, too:
+        `"own"` (this machine ran the call), `"spot_by_buyer"` (it ran a sample of the only seller's
+        calls again), `"none"`, or those of `Result.checks`."""
+        with self._queue.changed:
+            return dict(sorted(self._endings.checks.items()))
+
+    def _describe(self) -> str:
+        away = sum(count for kind, count in self._endings.checks.copy().items() if kind != OWN)
+        return f"{away} by partners, {self._purse.spent} credits"
 
     def share(self, data: Any) -> Shared:
         """Have a file or a value travel to each worker once, however many calls use it.
@@ -217,7 +245,7 @@ class Executor(concurrent.futures.Executor):
 
         from econode.pool.joblib_backend import Backend
 
-        backend = Backend(self._bind_batches, len(self._workers) + self._sellers)
+        backend = Backend(self._bind_batches, self._own + self._sellers)
         config: AbstractContextManager[Any] = parallel_config(backend)
         return config
 
@@ -243,8 +271,11 @@ class Executor(concurrent.futures.Executor):
                 self.shutdown()
         finally:
             if self._closing.is_alive():  # nobody will read the results, and they cost credits
+                self._is_stopped = True
+                if self._endings.cache is not None:
+                    self._network.leave_tasks()
                 self.shutdown(wait=False, cancel_futures=True)
-                self._network.stop()
+                self._endings.fail_all(concurrent.futures.CancelledError())
                 for worker in self._workers:
                     worker.stop()
                 self._closing.join()
@@ -297,25 +328,42 @@ class Executor(concurrent.futures.Executor):
             self._endings.end(call, partial(self._endings.copy_out, found), is_new=False)
         return call.future
 
-    def _work(self) -> None:
-        threads = [
-            threading.Thread(target=self._work_along, args=(x,), daemon=True) for x in self._workers
-        ]
+    def _buy(self) -> None:
         with self._cleanup:
-            for thread in threads:
-                thread.start()
-            try:
-                finish(self._network.run())
-            finally:
-                self._queue.end()
-                for thread in threads:
-                    thread.join()
+            finish(self._network.run())
+            self._has_ended.wait()
+
+    def _work(self) -> None:
+        queue, workers = self._queue, self._workers
+        threads = [
+            threading.Thread(target=self._work_along, args=[x], daemon=True) for x in workers
+        ]
+        for thread in threads:
+            thread.start()
+        for thread in threads:
+            while thread.is_alive():
+                for worker in workers:
+                    worker.drop_needless(0.0 if queue.is_drained else _NEEDLESS_SECONDS)
+                thread.join(0.1)
+        with queue.changed:
+            queue.changed.wait_for(lambda: queue.is_drained)
+        self._disputes.stop()
+        self._network.end()
+        self._ended_s = time.monotonic()
+        self._has_ended.set()
+        shutil.rmtree(self._scratch, ignore_errors=True)
+        self._buying.join(_SETTLING_SECONDS if self._is_stopped else _CLOSING_SECONDS)
         atexit.unregister(self.shutdown)
 
     def _work_along(self, worker: OwnWorker) -> None:
         while call := self._queue.await_own():
-            began_s, run = time.monotonic(), partial(worker.run, call, self._endings.make_path)
-            self._endings.end(call, run)
+            if not isinstance(call, Call):
+                call(worker)
+                continue
+            began_s, held = time.monotonic(), list[Event]()
+            listen = held.append if call.is_taken_back else None  # only the first result prints
+            run = partial(worker.run, call, self._endings.make_path, listen)
+            self._endings.end(call, run, output=held)
             self._queue.note_run(call.program, time.monotonic() - began_s)
         worker.close()
 

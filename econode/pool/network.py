@@ -1,34 +1,30 @@
-"""Runs an Executor's calls on the network: opens tasks as the sellers have room, and ends the
-calls' futures. One thread does all of it."""
+"""Opens tasks for an Executor's calls as the sellers have room. One thread does all of it, and
+the own machine never waits for that thread."""
 
 import time
 from collections import deque
-from collections.abc import Callable, Iterator
-from concurrent.futures import CancelledError
-from contextlib import suppress
-from functools import partial
+from collections.abc import Iterator
 from math import inf
-from typing import Any
+from typing import Any, cast
 
 from econode import work
-from econode.batches import Feeder, Item, Parcel
+from econode.batches import Feeder, Parcel, is_away
 from econode.caller import Caller
-from econode.errors import Error, NoAnswer, NotReproducible, Refused, TaskFailed
-from econode.file_list import InvalidFileList, decode_with_files
-from econode.files import has_fetched
-from econode.node import Node
-from econode.outcomes import OpenTask, Result
+from econode.errors import Error
+from econode.outcomes import OpenTask
 from econode.packing import LIKE_MAX, SIZE_PATH, Room
 from econode.pool.cache import Placed
-from econode.pool.calls import TRIAL_SECONDS, Call, Outcome, Program, Queue
-from econode.pool.disputes import Disputes
+from econode.pool.calls import Call, Program
+from econode.pool.downloads import AWAY_SECONDS_MAX
 from econode.pool.endings import Endings
-from econode.pool.progress import warn
+from econode.pool.market import LONE, Market, Way
+from econode.pool.open_tasks import OpenTasks
+from econode.pool.progress import Warner
 from econode.pool.purse import Purse
-from econode.pool.setup import NATIVE, check_market
-from econode.pool.watcher import Watcher
-from econode.transport import finish
+from econode.pool.queue import Queue
 
+TRIAL_SECONDS = 20.0
+"""A new function has one task at most, until some machine has run it or so long has passed."""
 FIRST_TASKS = 4
 """The tasks that are opened before the node has said how many the sellers hold."""
 _UNPACKED_SLOTS = 32
@@ -36,315 +32,263 @@ _UNPACKED_SLOTS = 32
 _LOOK_SECONDS = 0.25
 _REFUSED_SECONDS = 30.0
 """After a refusal the own machine works alone for so long."""
+_MARKET_SECONDS = 10.0
+"""How often a job looks for sellers that have come or gone."""
 
 
 class _Lane:
     """The calls of one program on their way into tasks. As an iterator it takes calls from the
     queue, and has more again when the queue has."""
 
-    def __init__(self, queue: Queue, program: Program, make_feeder: Callable[[Any], Any]) -> None:
+    def __init__(self, queue: Queue, program: Program) -> None:
         self._queue, self.program = queue, program
-        self.held: set[Call] = set()
+        self.held: dict[Call, None] = {}
         """The calls that were taken, and are in no open task."""
         self.like: deque[str] = deque(maxlen=LIKE_MAX)
         self.allowed, self.paused_s = 0, 0.0
-        self.trial_ends_s, self.avoided = inf, 0
-        self.feeder = make_feeder(self)
+        self.trial_ends_s, self.tasks = inf, 0
+        self.feeder: Feeder[Any] | None = None
+        self.order: tuple[str, work.Terms] = "", {}
+        """The capability and the terms of the feeder."""
 
     def __iter__(self) -> Iterator[Call]:
         return self
 
     def __next__(self) -> Call:
-        if self.allowed < 1 or (call := self._queue.take(self.program)) is None:
+        if self.allowed < 1 or (call := self._queue.take_out(self.program)) is None:
             raise StopIteration
         self.allowed -= 1
-        self.held.add(call)
+        self.held[call] = None
         return call
+
+    @property
+    def is_undecided(self) -> bool:
+        """Whether its last request may have opened tasks. It is then repeated as it was."""
+        return self.feeder is not None and self.feeder.undecided is not None
+
+    def reset(self) -> None:
+        """Put back the calls that are in no task."""
+        held, self.held, self.feeder = self.held, {}, None
+        for call in reversed(held):
+            self._queue.put(call, is_first=True)
+
+    def note_ended(self, opened: OpenTask, unfinished: list[Any]) -> None:
+        self.tasks -= 1
+        if opened.task not in self.like:
+            self.like.append(opened.task)
+        if opened.state == "failed" and self.program.runs_here and not self.program.has_worked:
+            self.paused_s = time.monotonic() + _REFUSED_SECONDS
+        unfinished = [item for item in unfinished if item.given.needs_run]
+        if self.feeder is None:
+            for item in unfinished:
+                self._queue.put(item.given, is_first=True)
+        else:
+            self.held.update(dict.fromkeys(item.given for item in unfinished))
+            self.feeder.put_back(unfinished)
 
 
 class Network:
-    """Buys runs on these `terms` for the calls in `queue`."""
+    """Buys runs for the calls that `endings` ends."""
 
     def __init__(
-        self,
-        caller: Caller,
-        terms: work.Terms,
-        queue: Queue,
-        endings: Endings,
-        purse: Purse,
-        disputes: Disputes,
-        is_checked: bool = True,
+        self, caller: Caller, market: Market, endings: Endings, purse: Purse, tasks: OpenTasks
     ) -> None:
-        self._is_checked = is_checked
-        self._caller, self._queue, self._endings, self._purse = caller, queue, endings, purse
-        self._terms, self._disputes, self._wrong_known = terms, disputes, 0
-        self._watcher = Watcher(caller, queue.changed)
+        self._caller, self._endings, self._purse, self._tasks = caller, endings, purse, tasks
+        self._market, self._queue, self._warn = market, endings.placement.queue, Warner()
         self._lanes: dict[Program, _Lane] = {}
-        self._open: dict[str, tuple[OpenTask, _Lane | None]] = {}
         self._adopted: list[tuple[Call, Placed]] = []
-        self._slots = FIRST_TASKS
-        self._is_stopped = self._has_warned = False
+        self._slots, self._away_s = FIRST_TASKS, inf
+        self._way: Way | None = None
+        self._chosen_s, self._shunned = 0.0, 0
+        self._has_ended = self._leaves_tasks = False
 
-    def _make_feeder(self, lane: Any) -> Feeder[Any]:
-        terms = self._terms.copy()
-        terms["avoid"] = list(dict.fromkeys([*terms.get("avoid", ()), *lane.program.avoid]))
-        return work.make_feeder(self._caller, NATIVE, lane, terms, None)
+    def tell_alone(self, error: Error) -> None:
+        self._warn(f"this machine works alone for now: {error}", "alone")
 
     def adopt(self, call: Call, placed: Placed) -> None:
         """From another thread: wait for a task that an earlier program opened for the call."""
         with self._queue.changed:
+            call.begin()
+            self._queue.lend(call)
             self._adopted.append((call, placed))
             self._queue.changed.notify_all()
 
-    def stop(self) -> None:
-        """From another thread: cancel the open tasks, or leave them to the cache."""
+    def leave_tasks(self) -> None:
+        """From another thread: let the open tasks go on, for the program's next run."""
+        self._leaves_tasks = True
+
+    def end(self) -> None:
+        """From another thread: all calls have ended."""
         with self._queue.changed:
-            self._is_stopped = True
+            self._has_ended = True
             self._queue.changed.notify_all()
 
     async def run(self) -> None:
-        """Work until the queue is closed and all its calls have ended, or until stopped."""
-        reason: BaseException = CancelledError()
+        """Work until all calls and their tasks have ended."""
         try:
-            while not self._is_stopped and await self._step():
-                pass
+            while not (self._leaves_tasks or (self._has_ended and not self._is_busy())):
+                try:
+                    await self._step()
+                except Error as error:
+                    if self._has_ended or not is_away(error):
+                        raise
+                    self._note_away(error)
         except Exception as error:  # a future that never ends would hang its program
-            reason = error
-            self._queue.close()
-        await self._abandon(reason)
+            self._endings.fail_all(error)
 
-    async def _step(self) -> bool:
-        """Do what is due, or else wait a moment. Returns False when all is done."""
-        queue = self._queue
-        with queue.changed:
-            puts = queue.puts
+    def _is_busy(self) -> bool:
+        self._tasks.leave_adopted()
+        return bool(self._tasks) or any(lane.is_undecided for lane in self._lanes.values())
+
+    def _note_away(self, error: Error) -> None:
+        """The open tasks go on without the node; their results are collected when it is back."""
+        self._warn(f"partners' results wait until the node responds again: {error}", "away")
+        self._away_s = min(self._away_s, time.monotonic())
+        if time.monotonic() >= self._away_s + AWAY_SECONDS_MAX:
+            for call in self._queue.list_out():
+                self._endings.rescue(call, error)
+            for program in self._queue.list_programs():
+                self._fail_waiting(program, error)
+        self._tasks.look_again()
+
+    async def _step(self) -> None:
+        """Do what is due, or else wait a moment."""
+        queue, tasks, had_ended = self._queue, self._tasks, self._has_ended
+        puts = queue.puts
         if self._adopted:
-            await self._take_over()
-        for task in self._watcher.take_news():
-            await self._collect(task)
-        if len(self._disputes.wrong) > self._wrong_known:
-            await self._avoid()
+            position = (await self._caller.ask_json("GET", "/v1/status"))["position"]
+            with queue.changed:
+                while self._adopted:
+                    tasks.adopt(*self._adopted.pop(), position)
+        if not self._leaves_tasks:
+            tasks.cancel_needless()
+        await tasks.collect()
         has_opened = False
         for program in dict.fromkeys([*self._lanes, *queue.list_programs()]):
             if program not in self._lanes:
-                self._lanes[program] = _Lane(queue, program, self._make_feeder)
+                self._lanes[program] = _Lane(queue, program)
             has_opened |= await self._feed(self._lanes[program])
+        self._away_s = inf
         with queue.changed:
-            is_busy = self._open or self._adopted or any(x.held for x in self._lanes.values())
-            if queue.is_closed and not (is_busy or self._disputes.workers or queue.list_programs()):
-                return False
-            has_news = self._watcher.has_news or self._adopted or self._is_stopped
-            if not (has_news or has_opened):
+            is_ending = self._has_ended and not (had_ended and tasks)
+            if not (tasks.watcher.has_news or self._adopted or has_opened or is_ending):
                 queue.changed.wait(_LOOK_SECONDS if queue.puts == puts else _LOOK_SECONDS / 10)
-        return True
-
-    # --- opening ---------------------------------------------------------------------------------
 
     def _has_room(self) -> bool:
         """Tasks are opened several at a time, since each request costs the committee a batch."""
-        return self._slots - len(self._open) >= max(1, self._slots // 4)
+        return self._slots - len(self._tasks) >= max(1, self._slots // 4)
 
     async def _feed(self, lane: _Lane) -> bool:
         """Open further tasks for the lane's calls. Returns whether that got on."""
-        program = lane.program
-        if (program.stays_home and lane.held) or len(program.avoid) > lane.avoided:
-            lane.avoided = len(program.avoid)
-            self._reset(lane)
-        spare = self._queue.count_spare(program)
-        if not (spare or lane.held) or not self._has_room() or time.monotonic() < lane.paused_s:
-            return False
         try:
-            room = await self._find_room(lane, spare)
-            if room is None:
+            room = Room(1) if (is_repeated := lane.is_undecided) else await self._prepare(lane)
+            if room is None or (feeder := lane.feeder) is None:
                 return False
-            # The own machine gets its part of the last calls.
-            lane.allowed = -(-spare // 2) if lane.program.runs_here else spare
-            lane.feeder.read_on()
-            lane.feeder.reserve_max = self._purse.left
-            with self._watcher.adding():
-                parcels = await lane.feeder.advance(room)
-                self._note_opened(lane, parcels or [])
+            feeder.read_on()
+            feeder.reserve_max, feeder.charged = self._purse.left, 0
+            try:
+                with self._tasks.watcher.adding():
+                    parcels = await feeder.advance(room)
+                    self._note_opened(lane, parcels or [], feeder.opened)
+            finally:
+                self._purse.note_fees(feeder.charged)
         except Error as error:
+            if is_away(error):
+                raise
             self._note_refusal(lane, error)
             return False
+        if is_repeated:
+            self._tasks.look_again()
         if parcels is None:
             lane.paused_s = time.monotonic() + work.WAIT_S
         return parcels is not None
 
-    async def _find_room(self, lane: _Lane, spare: int) -> Room | None:
+    async def _prepare(self, lane: _Lane) -> Room | None:
+        """Give the lane a feeder, and say what it may open now."""
+        program = lane.program
+        if program.doubt or program.stays_home or not all(x.needs_run for x in lane.held):
+            lane.reset()
+        if program.doubt:
+            self._fail_waiting(program, program.doubt)
+        is_due = self._has_room() and time.monotonic() >= lane.paused_s
+        if not (is_due and (lane.held or self._queue.count_spare(program))):
+            return None
+        way = await self._choose_way()
+        terms = way.terms.copy()
+        terms["avoid"] = list(dict.fromkeys([*terms.get("avoid", ()), *sorted(program.avoid)]))
+        if lane.feeder is None or lane.order != (way.capability, terms):
+            lane.reset()
+            if lane.order[0] != way.capability:
+                lane.like.clear()
+            lane.order, calls = (way.capability, terms), cast(Any, lane)
+            lane.feeder = work.make_feeder(self._caller, way.capability, calls, terms, None)
+        spare = self._queue.count_spare(program)
+        # The own machine gets its part of the last calls.
+        lane.allowed = -(-spare // 2) if program.runs_here else spare
+        return await self._find_room(lane, spare, way)
+
+    async def _choose_way(self) -> Way:
+        shunned, now_s = self._tasks.shunned, time.monotonic()
+        if len(shunned) > self._shunned:
+            self._way, self._shunned = None, len(shunned)
+        if self._way is None or now_s > self._chosen_s + _MARKET_SECONDS:
+            self._chosen_s = now_s
+            try:
+                self._way = await self._market.choose(shunned)
+            except Error:
+                if self._way is None:  # else the feeder waits for sellers that restart
+                    raise
+        self._purse.fee = self._way.fee
+        return self._way
+
+    async def _find_room(self, lane: _Lane, spare: int, way: Way) -> Room | None:
         if not lane.program.is_tried and time.monotonic() < lane.trial_ends_s:
-            return None if any(each is lane for _, each in self._open.values()) else Room(1, 1)
+            return None if lane.tasks else Room(1, 1)
         items = 1
         if lane.like:
             params = {"like": ",".join(lane.like), "left": spare + len(lane.held)}
             size = await self._caller.ask_json("GET", SIZE_PATH, params)
-            items, self._slots = size["items"], max(FIRST_TASKS, size["slots"] or _UNPACKED_SLOTS)
-        free = self._slots - len(self._open)
+            items, slots = size["items"], size["slots"] or _UNPACKED_SLOTS
+            # A lone seller has no checks to run while the next task is being opened.
+            self._slots = max(FIRST_TASKS, slots * 3 // 2 if way.capability == LONE else slots)
+        free = self._slots - len(self._tasks)
         paid = self._purse.count_items(free * items)
-        if free < 1 or (paid < items and self._open):
+        if free < 1 or (paid < items and self._tasks):
             lane.paused_s = time.monotonic() + _LOOK_SECONDS
             return None
         return Room(max(1, paid // items), max(1, min(items, paid)))
 
-    def _note_opened(self, lane: _Lane, parcels: list[Parcel[Call]]) -> None:
+    def _note_opened(self, lane: _Lane, parcels: list[Parcel[Call]], done: Any) -> None:
         opened, cache = [each for each in parcels if each.fault is None], self._endings.cache
         if opened:
             lane.trial_ends_s = min(lane.trial_ends_s, time.monotonic() + TRIAL_SECONDS)
-            done, items = lane.feeder.opened, sum(len(each.inputs) for each in opened)
+            items = sum(len(each.inputs) for each in opened)
             self._purse.note_opened(done["tasks"], done["reserved"], done["fees"], items)
         for parcel in parcels:
-            for number, item in enumerate(parcel.inputs):
-                lane.held.discard(item.given)
+            for number, (_, call, _) in enumerate(parcel.inputs):
+                lane.held.pop(call, None)
                 if parcel.fault is not None:
-                    self._endings.fail(item.given, parcel.fault)
-                elif cache is not None:
-                    cache.note_placed(item.given, Placed(parcel.task, number, len(parcel.inputs)))
+                    self._endings.rescue(call, parcel.fault)
+                elif cache is not None and not call.is_taken_back:
+                    cache.note_placed(call, Placed(parcel.task, number, len(parcel.inputs)))
         for parcel in opened:
-            self._open[parcel.task] = OpenTask(parcel.task, parcel.inputs), lane  # type: ignore[arg-type]
-            self._watcher.add(parcel.task, lane.feeder.opened["position"])
+            self._tasks.add(parcel.task, parcel.inputs, done["position"], lane.note_ended)
+            lane.tasks += 1
             if len(lane.like) < LIKE_MAX:
                 lane.like.append(parcel.task)
 
     def _note_refusal(self, lane: _Lane, error: Error) -> None:
         """The own machine takes over if it can. Else the program's calls fail."""
-        is_spent = error.type == "limit-reached" and self._purse.budget is not None
-        if isinstance(error, NoAnswer):  # tasks may be open that nobody counts
-            self._purse.spent += self._purse.left or 0
-        if is_spent and self._open:
+        if error.type == "limit-reached" and self._purse.budget is not None and self._tasks:
             lane.paused_s = time.monotonic() + work.WAIT_S
             return
-        self._reset(lane)
+        lane.reset()
+        self._fail_waiting(lane.program, error)
         if lane.program.runs_here:
-            lane.paused_s = time.monotonic() + _REFUSED_SECONDS
-            if not self._has_warned:
-                self._has_warned = True
-                warn(f"this machine works alone for now: {error}")
-            return
-        while call := self._queue.take(lane.program):
+            lane.paused_s = time.monotonic() + (_REFUSED_SECONDS if self._way else _MARKET_SECONDS)
+            self.tell_alone(error)
+        self._way = None
+
+    def _fail_waiting(self, program: Program, error: Error) -> None:
+        while not program.runs_here and (call := self._queue.take_out(program)):
             self._endings.fail(call, error)
-
-    async def _avoid(self) -> None:
-        """Send no more calls to workers that were wrong. If too few others are left, have every
-        result checked instead."""
-        wrong = self._disputes.wrong[:]
-        self._wrong_known, terms = len(wrong), self._terms.copy()
-        terms["avoid"] = list(dict.fromkeys([*terms["avoid"], *wrong]))
-        try:
-            await check_market(self._caller, terms, warns=False)
-        except Error:
-            terms = self._terms.copy()
-            terms["checks"] = "all"
-        self._terms = terms
-        for lane in self._lanes.values():
-            self._reset(lane)
-
-    def _reset(self, lane: _Lane) -> None:
-        """Put back the calls that the lane has taken, and that are in no task."""
-        held, lane.held, lane.feeder = lane.held, set(), self._make_feeder(lane)
-        for call in held:
-            self._queue.put(call, is_first=True)
-
-    async def _take_over(self) -> None:
-        position = (await self._caller.ask_json("GET", "/v1/status"))["position"]
-        with self._queue.changed:
-            adopted, self._adopted = self._adopted, []
-        with self._watcher.adding():
-            for call, (task, number, count) in adopted:
-                if not call.begin():
-                    continue
-                if task not in self._open:
-                    inputs = [Item(at, b"", b"") for at in range(count)]
-                    self._open[task] = OpenTask(task, inputs), None  # type: ignore[arg-type]
-                    self._watcher.add(task, position)
-                places: Any = self._open[task][0].inputs
-                if places[number].given:  # an equal call has that place
-                    self._queue.put(call)
-                else:
-                    places[number] = Item(number, call, call.data)
-        for task in {placed.task for _, placed in adopted}.intersection(self._open):
-            await self._collect(task)
-
-    # --- ending ----------------------------------------------------------------------------------
-
-    async def _collect(self, task: str) -> None:
-        """End the task's calls if it has ended."""
-        (opened, lane), paid = self._open[task], None
-        outcomes: list[tuple[Any, Result | Error]]
-        try:
-            found = await self._caller.ask_json("GET", f"/v1/tasks/{task}", {"paid": "true"})
-            if found["state"] not in work.FINAL_STATES:
-                return
-            opened.update(found)
-            paid, (dones, unfinished) = found["paid"], await opened.end_all(self._caller)
-            outcomes = [(done.input, done.outcome) for done in dones]
-        except Error as error:
-            outcomes, unfinished = [(item.given, error) for item in opened.inputs], []
-        self._purse.note_ended(task, paid)
-        self._watcher.drop(task)
-        if lane is None:  # what the earlier program's task did not give is run anew
-            again = [call for call, each in outcomes if isinstance(each, Error)]
-            outcomes = [pair for pair in outcomes if pair[0] and not isinstance(pair[1], Error)]
-            for call in filter(None, [*again, *(item.given for item in unfinished)]):
-                self._queue.put(call)
-        else:
-            lane.held.update(item.given for item in unfinished)  # type: ignore[misc]
-            lane.feeder.put_back(unfinished)
-            if task not in lane.like:
-                lane.like.append(task)
-        for agent in opened.outvoted:
-            self._disputes.note_wrong(agent)
-        self._end_calls(outcomes)
-        del self._open[task]
-
-    def _end_calls(self, outcomes: list[tuple[Any, Result | Error]]) -> None:
-        doubted = []
-        for call, each in outcomes:
-            if (
-                isinstance(each, NotReproducible)
-                and not self._is_checked
-                and call.program.runs_here
-            ):
-                self._endings.placement.pin(call.program, "returns files that differ between runs")
-                self._queue.put(call)
-            elif isinstance(each, NotReproducible):
-                if self._is_checked:
-                    each.remedy = 'for work that cannot repeat, use Executor(checks="none")'
-                doubted.append((call, each))
-            elif isinstance(each, Error) or self._disputes.admit(each.executor, each.checks):
-                self._endings.end(call, partial(self._read, each))
-            else:
-                self._queue.put(call, is_first=True)
-        if doubted:
-            self._disputes.settle(doubted)
-
-    def _read(self, result: Result | Error) -> Outcome:
-        """Fetch the files that a result names. Raises Error."""
-        if isinstance(result, Error):
-            raise result
-        try:
-            files, body = decode_with_files(result)
-        except InvalidFileList as error:
-            raise TaskFailed(result.task, f"its result cannot be read: {error}") from None
-        paths = [self._endings.make_path(file.name) for file in files]
-        for file, path in zip(files, paths, strict=True):
-            while not (self._is_stopped or finish(has_fetched(self._caller, file, result.task))):
-                continue
-            if self._is_stopped:  # its holder decides how long a file takes
-                raise CancelledError
-            Node(self._caller).files.get(file, path, task=result.task)
-        return Outcome(body, paths, result.checks, result.task, result.executor)
-
-    async def _abandon(self, reason: BaseException) -> None:
-        self._disputes.stop()
-        calls: list[Any] = [call for lane in self._lanes.values() for call in lane.held]
-        calls += (call for call, _ in self._adopted)
-        for opened, _ in self._open.values():
-            calls += (item.given for item in opened.inputs if item.given)
-        for call in [*calls, *self._queue.take_all()]:
-            self._endings.fail(call, reason)
-        with suppress(Error):  # the node has gone
-            for task in self._open:
-                self._purse.note_ended(task, None)
-                if self._endings.cache is None:
-                    with suppress(Refused):  # it has ended, or its result is being checked
-                        await self._caller.ask_json("POST", f"/v1/tasks/{task}/cancel")

@@ -6,6 +6,7 @@ import shutil
 import subprocess
 import sys
 import threading
+import time
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
@@ -40,11 +41,40 @@ class OwnWorker:
         self._mirror = self._scratch
         self._profile = {} if list_missing_flags() else dict(NUMERIC_PROFILE)
         self._lock = threading.Lock()
-        self._is_stopped = False
+        self._is_stopped = self._has_dropped = False
+        self._call: Call | None = None
+        self._needless_s: float | None = None
 
-    def run(self, call: Call, make_path: Callable[[str], Path]) -> Outcome:
+    def run(
+        self,
+        call: Call,
+        make_path: Callable[[str], Path],
+        listen: Callable[[Event], None] | None = None,
+    ) -> Outcome:
         """Run a call, and move each file that it returns to `make_path` of its name. Raises
         FunctionFailed if the process dies, a resource runs out, or a shared file has changed."""
+        with self._lock:
+            self._call, self._needless_s, self._has_dropped = call, None, False
+        try:
+            return self._run(call, make_path, listen or self._listen)
+        finally:
+            with self._lock:
+                self._call = None
+            if self._has_dropped:
+                self.close()
+
+    def drop_needless(self, after_s: float) -> None:
+        """From another thread: kill a run whose call has had another result for so long."""
+        with self._lock:
+            if self._call and self._call.future.done() and self._process:
+                self._needless_s = self._needless_s or time.monotonic()
+                if time.monotonic() >= self._needless_s + after_s:
+                    self._has_dropped = True
+                    self._process.child.kill()
+
+    def _run(
+        self, call: Call, make_path: Callable[[str], Path], listen: Callable[[Event], None]
+    ) -> Outcome:
         process = self._start()
         folder = Path(f"{self._mirror}{call.context.folder}")
         request = self._make_request(call, folder)
@@ -52,7 +82,7 @@ class OwnWorker:
             pickle.dump(request, process.requests)
             process.requests.flush()
             while (reply := pickle.load(process.replies))[0] not in ("done", "short"):
-                self._listen(reply)
+                listen(reply)
         except (OSError, EOFError, pickle.UnpicklingError):
             code = self.close()
             how = f"signal {-code}" if code < 0 else f"exit code {code}"

@@ -6,9 +6,10 @@ from collections.abc import Collection
 from dataclasses import replace
 
 from econode.errors import FunctionFailed
-from econode.pool.calls import OWN, Call, Outcome, Program, Queue
+from econode.pool.calls import OWN, Call, Outcome, Program
 from econode.pool.notes import clean
 from econode.pool.progress import Warner
+from econode.pool.queue import Queue
 from econode.pool.results import Reply
 from econode.runtime.surroundings import OTHER, READ, VARIABLE, WRITE
 
@@ -25,7 +26,7 @@ class Placement:
         variables: Collection[str] = (),
         trusted: Collection[str] = (),
     ) -> None:
-        self._queue, self._warn, self._trusted = queue, warn, trusted
+        self.queue, self._warn, self._trusted = queue, warn, trusted
         self._variables = {"TZ", *variables}
         self._twins: dict[Program, Program] = {}
 
@@ -53,11 +54,12 @@ class Placement:
             if call.origin and call.failure and reply.error is None:
                 hint = "; see `packages`" * call.failure.startswith(("Module", "Import"))
                 self.pin(program, f"fails in a sandbox ({call.failure}){hint}")
+            program.is_tried |= reply.error is None and reply.unsendable is None
             return True
         is_withheld = reply.unsendable is not None and reply.error is not None
         if is_withheld and self._trusted:
             program.avoid.add(outcome.executor)
-        if reply.notes.unloaded or isinstance(reply.error, OSError | ImportError):
+        if _is_of_sandbox(reply):
             call.failure = clean(f"{type(reply.error).__name__}: {reply.error}"[:200])
         program.is_tried |= not (is_withheld or call.failure)
         if program.runs_here and (
@@ -74,6 +76,11 @@ class Placement:
         program.has_worked |= reply.error is None
         return True
 
+    def may_differ(self, call: Call, reply: Reply) -> bool:
+        """Whether the reply shows a reason for which a sandbox and this machine may disagree."""
+        is_local = call.program.reads_here or self._explain_reads(call, reply)
+        return bool(is_local) or _is_of_sandbox(reply)
+
     def pin(self, program: Program, why: str, otherwise: str = "", topic: str = "") -> None:
         """Keep a program's calls on the own machine, if that can run them."""
         if program.is_pinned:
@@ -82,13 +89,14 @@ class Placement:
         self._warn(f"{program.name} {why}; {_ONLY_HERE if program.runs_here else otherwise}", topic)
 
     def send_home(self, call: Call) -> None:
+        self.queue.reserve(call)
         call.origin = program = call.origin or call.program
         call.program = self._twins.setdefault(program, replace(program, is_pinned=True))
-        self._queue.put(call)
+        self.queue.put(call)
 
     def _give_up(self, program: Program, error: BaseException) -> None:
         """The waiting calls would be paid, and fail alike."""
-        while call := self._queue.take(program):
+        while call := self.queue.take(program):
             failed = FunctionFailed(
                 f"not run, since the first call of {program.name} failed: {error}"
             )
@@ -110,3 +118,9 @@ class Placement:
             if kind == OTHER:
                 return f"uses {clean(name[:40])}, which a sandbox cannot"
         return ""
+
+
+def _is_of_sandbox(reply: Reply) -> bool:
+    """Whether a call failed in a way that a sandbox or a worker may have caused."""
+    is_lacking = isinstance(reply.error, OSError | ImportError)
+    return reply.notes.unloaded or is_lacking or reply.is_unreadable

@@ -180,7 +180,7 @@ class Programs:
 
     def _make_job(self, bound: _Bound, reach: Reach, packages: set[str], own: list[str]) -> _Known:
         options, sources = self._options, dict(sorted(reach.sources.items()))
-        lock, locked, runs_here = self._lock_packages(bound.name, packages, reach.obstacle)
+        lock, locked, is_installed = self._lock_packages(bound.name, packages, reach.obstacle)
         imports = [
             x
             for x in sorted(reach.needs.modules)
@@ -192,7 +192,8 @@ class Programs:
         job = Job(self._nonce, *parts, options.may_pickle, options.is_checked)
         files = self._store(lock, "lock.json"), self._store(pickle.dumps(job), "function")
         places = frozenset(reach.needs.sources)
-        program = Program(files[0][0], files[1][0], runs_here, places, bound.name)
+        runs_here = is_installed and options.works_along
+        program = Program(files[0][0], files[1][0], runs_here, places, bound.name, is_installed)
         program.is_pinned = program.reads_here = not locked
         return _Known(job, _digest(lock, sources), frozenset(packages), program, dict(files))
 
@@ -228,7 +229,7 @@ class Programs:
             return b"{}", set(), True
         if told:
             self._warn(f"workers get other versions than this program has: {', '.join(told)}")
-        return lock, set(locked), works_along and not differing & named
+        return lock, set(locked), not differing & (named | packages)
 
     def _store(self, data: bytes, name: str) -> tuple[NamedFile, Path]:
         digest = hashlib.sha256(data).digest()

@@ -48,6 +48,7 @@ class Reply(NamedTuple):
     unsendable: str | None = None
     is_imitated: bool = False
     """The exception has lost its class."""
+    is_unreadable: bool = False
 
 
 def read_result(call: Call, outcome: Outcome, *, is_trusted: bool = False) -> Reply:
@@ -57,7 +58,7 @@ def read_result(call: Call, outcome: Outcome, *, is_trusted: bool = False) -> Re
     except ImportError as error:
         return Reply(None, error)
     except values.InvalidValue as error:
-        return Reply(None, _refuse(outcome, str(error)))
+        return _refuse(outcome, str(error))
     match result if type(result) is tuple else ():
         case (str(kind), value, *told) if kind == RETURNED:
             return Reply(value, None, read_notes(*told[:1]))
@@ -81,7 +82,7 @@ def read_result(call: Call, outcome: Outcome, *, is_trusted: bool = False) -> Re
             raised = _imitate(name, base, message) if raised is None else raised
             raised = _trace(raised, lines, call.program.sources, outcome.task)
             return Reply(None, raised, notes, is_imitated=type(raised).__name__ != name)
-    return Reply(None, _refuse(outcome, "expected a returned value or an exception"))
+    return _refuse(outcome, "expected a returned value or an exception")
 
 
 def _unpickle(call: Call, outcome: Outcome, data: bytes) -> Any:
@@ -92,8 +93,9 @@ def _unpickle(call: Call, outcome: Outcome, data: bytes) -> Any:
     return Unpickler(io.BytesIO(data)).load()
 
 
-def _refuse(outcome: Outcome, why: str) -> FunctionFailed:
-    return FunctionFailed(f"the result of task {outcome.task} cannot be read: {clean(why)}")
+def _refuse(outcome: Outcome, why: str) -> Reply:
+    error = FunctionFailed(f"the result of task {outcome.task} cannot be read: {clean(why)}")
+    return Reply(None, error, is_unreadable=True)
 
 
 def _restore(

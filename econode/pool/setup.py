@@ -3,20 +3,14 @@
 import os
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
 from econode import environments
-from econode.caller import Caller
-from econode.errors import Error, Refused
-from econode.function_call import CAPABILITY
+from econode.errors import Error
 from econode.machine_size import count_cores, read_memory_bytes
-from econode.pool.progress import warn
+from econode.pool.market import Market
 from econode.work import Terms
 
-NATIVE = f"{CAPABILITY}@{environments.CAPABILITY_VERSION}"
-"""The capability that runs this Python's pickles."""
-_TOO_FEW = ("unknown-capability", "not-offered", "too-few-")
-_NAMED = 3
 _UNITS = {"k": 1, "m": 2, "g": 3, "t": 4}
 
 
@@ -34,57 +28,29 @@ def check_names(**lists: Sequence[str]) -> None:
             raise TypeError(f"expected a list of names as `{name}`, got a {type(given).__name__}")
 
 
-async def check_market(caller: Caller, terms: Terms, *, warns: bool = True) -> int:
-    """Raise Error unless the network would take a task with these terms now. Returns the
-    number of its workers. `warns`: of those that another release makes useless."""
-    options = {key: value for key, value in terms.items() if key not in ("sealed", "seconds")}
-    body = {"capability": NATIVE, "count": 1, "options": options}
-    remedy = "their owners offer it by `econode config offer native --buyers YOUR_PEERID`"
-    passed_over = await _explain_releases(caller)
+def make_terms(checks: Literal["spot", "all", "none"], sealed: bool) -> Terms:
+    """Two sellers always run a sample again, and of sealed calls every one."""
+    bought = "spot" if checks == "none" else checks
+    return Terms(checks="all" if sealed and bought == "spot" else bought, sealed=sealed)
+
+
+async def count_workers(
+    market: Market, needs: Mapping[str, Any] | None, local: int | None
+) -> tuple[int, int, Error | None]:
+    """The numbers of sellers and of own processes, and why there is no seller. Raises that Error
+    if this machine cannot do the work either."""
+    sellers, absence = 0, None
     try:
-        plan = await caller.ask_json("POST", "/v1/tasks/plan", body=body)
-    except Refused as refused:
-        if refused.type in ("unknown-capability", "not-offered"):
-            refused.remedy = f"two nodes with your minor version of Python must offer it: {remedy}"
-        if passed_over and refused.type.startswith(_TOO_FEW):
-            refused.remedy = passed_over
-        raise
-    if plan["obstacles"]:
-        detail = f"the network cannot run {NATIVE} now: {'; '.join(plan['obstacles'])}"
-        raise Error("cannot-run", detail, remedy=passed_over or "see `econode task plan native`")
-    if passed_over and warns:
-        warn(passed_over)
-    return len(plan["asks"])
-
-
-async def _explain_releases(caller: Caller) -> str:
-    """Say which workers of this platform run functions as another release does; empty if none."""
-    platform, _, own = environments.CAPABILITY_VERSION.rpartition("-")
-    older, newer, params = list[str](), list[str](), dict[str, str]()
-    while True:
-        page = await caller.ask_json("GET", "/v1/capabilities", params)
-        for each in page["capabilities"]:
-            theirs, _, number = each["version"].rpartition("-")
-            is_alike = (each["name"], theirs) == (CAPABILITY, platform) and number.isdecimal()
-            if is_alike and number != own:
-                (older if int(number) < int(own) else newer).extend(each["agents"])
-        if not page.get("next"):
-            break
-        params["cursor"] = page["next"]
-    return "; ".join(
-        f"workers with {age} Econode are passed over, since their results may differ from those of"
-        f" {NATIVE} ({_name_some(agents)}): {remedy}"
-        for agents, age, remedy in (
-            (older, "an older", "their owners must upgrade Econode and restart their nodes"),
-            (newer, "a newer", "upgrade Econode here to use them"),
-        )
-        if agents
-    )
-
-
-def _name_some(agents: list[str]) -> str:
-    more = len(agents) - _NAMED
-    return ", ".join(agents[:_NAMED]) + (f" and {more} more" if more > 0 else "")
+        sellers = (await market.open()).sellers
+    except Error as error:
+        is_of_market = error.type == "cannot-run" or getattr(error, "status", 0) in (404, 409)
+        if not is_of_market or (needs or {}).get("gpus"):
+            raise
+        absence = error
+    own = count_own_workers(needs) if local is None else local
+    if absence is not None and not own:
+        raise absence
+    return sellers, own, absence
 
 
 def read_packages(packages: Sequence[str] | str | os.PathLike[str]) -> list[str]:

@@ -1,4 +1,4 @@
-"""Tells which of an Executor's tasks have ended, by following the committee's log in a thread."""
+"""Tells which of an Executor's tasks have ended or await an answer, by following the log."""
 
 import threading
 import time
@@ -74,12 +74,13 @@ class Watcher:
         params, seen = {"topic": "tasks", "from": position + 1}, set[str]()
         async with aclosing(self._caller.follow("/v1/events", params, queues=False)) as events:
             async for _, event in events:
-                if event["fact"]["kind"] != "task_ended":
+                if (kind := event["fact"]["kind"]) not in ("task_ended", "output_held"):
                     continue
                 with self._changed:
                     if self._is_adding or event["id"] in self._watched:
                         self._ended.add(event["id"])
-                        seen = (seen & self._watched) | self._ended
+                        if kind == "task_ended":
+                            seen = (seen & (self._watched | self._ended)) | {event["id"]}
                         self._changed.notify_all()
                     if not self._is_adding and self._watched <= seen:
                         self._is_following = False

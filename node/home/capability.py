@@ -12,6 +12,7 @@ from msgspec import UNSET, UnsetType
 
 from crdt.facts.tasks import Verification
 from crdt.facts.votes import AnswerForm
+from econode.function_call import ACCEPTED_CAPABILITY
 from identity import cbor
 from identity.errors import EconodeError
 from node.home.config import Capability, Config
@@ -115,7 +116,9 @@ class CapabilitySpec:
         check_tolerance(self.name, self.verification, self.tolerance)
         if self.tolerance is not None:
             object.__setattr__(self, "verification", "judged")
-        if self.target == native.TARGET and (self.kind != "python" or self.tolerance is None):
+        is_twin = (self.name, self.verification) == (ACCEPTED_CAPABILITY, "accepted")
+        fines_nobody = is_twin or self.tolerance is not None
+        if self.target == native.TARGET and (self.kind != "python" or not fines_nobody):
             raise self._wrong("native code needs kind python and a tolerance")
         if self.kind == "python":
             if not isinstance(self.target, str) or not _PYTHON_TARGET.fullmatch(self.target):

@@ -22,7 +22,7 @@ def select_offerable(
         capabilities = tuple(
             replace(each, packs=UNSET, files=UNSET)
             for each in capabilities
-            if each.way != "tolerance"
+            if each.way != "tolerance" and each.name != "native-accepted"  # that needs files
         )
     if state.committee.semantics >= VOTES_SINCE:
         return capabilities

@@ -6,11 +6,15 @@ import pytest
 
 from econode.environments import CAPABILITY_VERSION
 from econode.errors import Error, Refused
-from econode.pool.setup import check_market
+from econode.pool.market import Market
 
 PLATFORM = CAPABILITY_VERSION.rpartition("-")[0]
 TOLD = r"older Econode .*\(bob\): their owners must upgrade"
-ENOUGH = {"obstacles": [], "asks": [1, 2]}
+ENOUGH = {"obstacles": [], "asks": [1, 2], "fees": 1}
+
+
+async def count_sellers(caller):
+    return (await Market(caller, {}).open()).sellers
 
 
 def make_caller(plan, version=f"{PLATFORM}-1"):
@@ -26,20 +30,22 @@ def make_caller(plan, version=f"{PLATFORM}-1"):
     return SimpleNamespace(ask_json=ask_json)
 
 
-@pytest.mark.parametrize("plan", ["unknown-capability", "too-few-to-compare", {"obstacles": ["x"]}])
+@pytest.mark.parametrize(
+    "plan", ["unknown-capability", "too-few-to-compare", {"obstacles": ["x"], "bidders": ["bob"]}]
+)
 async def test_the_error_names_those_who_must_upgrade(plan):
     with pytest.raises(Error, match=TOLD):
-        await check_market(make_caller(plan), {})
+        await count_sellers(make_caller(plan))
 
 
 @pytest.mark.parametrize(("number", "told"), [(1, TOLD), (99, "upgrade Econode here")])
 async def test_with_enough_others_there_is_one_warning(number, told):
     with pytest.warns(UserWarning, match=told) as given:
-        assert await check_market(make_caller(ENOUGH, f"{PLATFORM}-{number}"), {}) == 2
+        assert await count_sellers(make_caller(ENOUGH, f"{PLATFORM}-{number}")) == 2
     assert len(given) == 1
 
 
 @pytest.mark.parametrize("version", [CAPABILITY_VERSION, "1", f"{PLATFORM}-x"])
 async def test_other_offers_cause_no_warning(version, recwarn):
-    await check_market(make_caller(ENOUGH, version), {})
+    await count_sellers(make_caller(ENOUGH, version))
     assert not recwarn

@@ -15,7 +15,7 @@ from types import ModuleType
 import numpy  # noqa: F401 (imported once for all scripts)
 
 from econode import Executor
-from econode.pool.calls import Queue
+from econode.pool.queue import Queue
 
 AT_ONCE = 4
 

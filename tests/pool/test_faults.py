@@ -11,7 +11,6 @@ import signal
 import subprocess
 import sys
 import threading
-from concurrent.futures import CancelledError
 from contextlib import closing, redirect_stdout
 from itertools import repeat
 from pathlib import Path
@@ -27,24 +26,27 @@ from econode import values
 from econode.errors import Error, FunctionFailed, NotReproducible, NotRunning
 from econode.file_list import NamedFile, encode_with_files
 from econode.function_call import RAISED, RETURNED, TEXT_CHARS_MAX
+from econode.outcomes import Result
 from econode.pool.cache import Cache, Placed
-from econode.pool.calls import Call, Outcome, Program, Queue
+from econode.pool.calls import Call, Outcome, Program
 from econode.pool.disputes import Disputes
+from econode.pool.downloads import Downloads
 from econode.pool.endings import Endings
 from econode.pool.executor import _zip
 from econode.pool.network import Network
 from econode.pool.notes import Notes, Speaker
+from econode.pool.open_tasks import OpenTasks
 from econode.pool.own_machine import OwnWorker
 from econode.pool.pickling import Packer
 from econode.pool.placement import Placement
 from econode.pool.programs import Options, Programs
 from econode.pool.progress import Warner
 from econode.pool.purse import Purse
+from econode.pool.queue import Queue
 from econode.pool.results import read_result
 from econode.pool.shared_copies import SharedCopy
 from econode.pool.watcher import Watcher
 from econode.transport import finish
-from econode.work import Terms
 from tests.waiting import wait_until
 
 CODE = NamedFile(bytes(32), 1, "function")
@@ -64,10 +66,9 @@ def make_call(folder, function=int):
     return Call(Program(CODE, CODE, True, frozenset()), data, {CODE: folder / CODE.name})
 
 
-def make_network(folder, caller, sealed=False):
-    queue, endings = Queue(0), Endings(folder, None)
-    disputes = Disputes(queue, endings, folder, 0.0, sealed)
-    return Network(caller, Terms(), queue, endings, Purse(None), disputes), disputes
+def make_disputes(folder, sealed=False):
+    endings = Endings(folder, None)
+    return Disputes(endings.placement.queue, endings, folder, 0.0, sealed)
 
 
 def doubt(call, output=None):
@@ -75,34 +76,82 @@ def doubt(call, output=None):
     return call, NotReproducible("ab", "it differs", "worker", True, "", output, ())
 
 
-def test_a_call_of_an_earlier_run_fails_if_the_node_has_gone(tmp_path):
-    (network, _), call = make_network(tmp_path, Gone()), make_call(tmp_path)
+def test_a_call_of_an_earlier_run_fails_if_the_node_stays_away(tmp_path, monkeypatch):
+    monkeypatch.setattr("econode.pool.network.AWAY_SECONDS_MAX", 0)
+    endings, purse, call = Endings(tmp_path, None), Purse(None), make_call(tmp_path)
+    tasks = OpenTasks(Gone(), endings, purse, make_disputes(tmp_path), lambda _: None, True)
+    network, call.program.runs_here = Network(Gone(), None, endings, purse, tasks), False
+    call.future.add_done_callback(lambda _: network.end())
     network.adopt(call, Placed("ab", 0, 1))
-    finish(network.run())
+    with pytest.warns(UserWarning, match="until the node responds again"):
+        finish(network.run())
     assert isinstance(call.future.exception(0), NotRunning)
 
 
-def test_a_dispute_ends_with_the_network(tmp_path):
-    network, disputes = make_network(tmp_path, Gone())
-    call = make_call(tmp_path, lambda: signal.pause())
+def test_a_dispute_can_be_stopped(tmp_path):
+    disputes, call = make_disputes(tmp_path), make_call(tmp_path, lambda: signal.pause())
     disputes.settle([doubt(call)])
-    network.stop()
-    finish(network.run())
+    disputes.stop()
     assert isinstance(call.future.exception(0), NotReproducible)
 
 
-def test_a_file_that_never_comes_does_not_keep_a_stopped_executor(tmp_path):
+def test_a_slow_file_delays_only_its_call_which_then_runs_again(tmp_path, monkeypatch):
     class Slow:
         async def ask_json(self, *_, **__):
-            network.stop()
             return {"whole": False}
 
-    class Returned(bytes):
-        task = "ab"
+    endings, got = Endings(tmp_path, None), []
+    downloads, calls = Downloads(Slow(), endings), [make_call(tmp_path) for _ in range(2)]
+    for call, files in zip(calls, ([CODE], []), strict=True):
+        result = Result(encode_with_files(files, SEVEN))
+        result.task, result.executor, result.checks = "ab", "worker", "spot"
+        downloads.fetch(call, result, got.append)
+    assert [each.body for each in got] == [SEVEN]
+    monkeypatch.setattr("econode.pool.downloads.warn", got.append)
+    monkeypatch.setattr("econode.pool.downloads.WAIT_SECONDS", 0)
+    wait_until(lambda: got[-1] is None, "the end of the wait", 10)
+    assert "did not deliver a file" in got[1]
+    assert (endings.placement.queue.take_all(), downloads.withholding) == (calls[:1], ["worker"])
 
-    network, _ = make_network(tmp_path, Slow())
-    with pytest.raises(CancelledError):
-        network._read(Returned(encode_with_files([CODE], SEVEN)))
+
+@given(st.lists(st.booleans(), min_size=1, max_size=30))
+def test_the_own_machine_keeps_a_process_pools_order_whatever_is_out(lends):
+    queue, program = Queue(1), Program(CODE, CODE, True, frozenset())
+    calls, begun = [Call(program, b"", {}) for _ in lends], []
+    for call in calls:
+        queue.put(call)
+    queue.close()
+    for is_lent in lends:
+        queue.take_out(program) if is_lent else begun.append(queue.await_own())
+    assert [*begun, *iter(queue.await_own, None)] == calls
+
+
+def test_the_first_result_counts_and_only_it_prints_and_leaves_files(tmp_path, capsys):
+    endings, call = Endings(tmp_path / "out", None), make_call(tmp_path)
+    queue, late = endings.placement.queue, endings.make_path("late")
+    queue.put(call)
+    assert queue.take_out(call.program) is queue.await_own()
+    endings.rescue(call, OSError("its task failed"))
+    endings.fail(call, OSError("its task was not reproducible"))
+    assert (call.future.done(), queue.take_all()) == (False, [])
+    endings.end(call, lambda: Outcome(SEVEN, (), "spot", "ab", "worker"))
+    endings.end(call, lambda: Outcome(b"", [late]), output=[("stdout", b"again")])
+    assert (call.future.result(0), call.future.checks, endings.checks) == (7, "spot", {"spot": 1})
+    assert (capsys.readouterr().out, list((tmp_path / "out").iterdir())) == ("", [])
+
+
+def test_a_needless_run_is_killed_and_the_next_call_is_not(tmp_path, bind):
+    make_call = bind("import signal\ndef f(n): return n or print(n, flush=True) or signal.pause()")
+
+    def beat(_):
+        beaten.future.cancel()
+        worker.drop_needless(0)
+
+    with closing(OwnWorker(tmp_path, beat)) as worker:
+        beaten, call = make_call(0), make_call(2)
+        with pytest.raises(FunctionFailed, match="signal 9"):
+            worker.run(beaten, Path)
+        assert read_result(call, worker.run(call, Path)).value == 2
 
 
 def test_tasks_are_polled_whatever_ends_the_event_stream():
@@ -118,7 +167,7 @@ def test_tasks_are_polled_whatever_ends_the_event_stream():
 @pytest.mark.filterwarnings("ignore:worker worker gave a wrong result")
 @pytest.mark.parametrize("sealed", [False, True])
 def test_the_size_of_a_sealed_file_blames_no_worker(tmp_path, sealed):
-    _, disputes = make_network(tmp_path, Gone(), sealed)
+    disputes = make_disputes(tmp_path, sealed)
     call = make_call(tmp_path, lambda: (Path("out").write_text("x"), Path("out"))[1])
     body = values.encode((RETURNED, Path("out")), lambda _: 0)
     disputes.settle([doubt(call, encode_with_files([NamedFile(bytes(32), 97, "out")], body))])

@@ -130,7 +130,7 @@ def _open_lab(directory: Path | None, progress: Progress, *modules: str) -> Iter
             lab.type(name, "config", "offer", CAPABILITY, "--buyers", lab.peer_ids[NAMES[0]])
 
     with open_lab(NAMES, directory, offer) as lab:
-        lab.wait_offers(len(SELLERS))
+        lab.wait_offers(2 * len(SELLERS))  # each also as a lone seller
         yield lab
 
 

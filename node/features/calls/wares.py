@@ -6,6 +6,7 @@ from typing import Protocol
 import trio
 
 from crdt.facts import OfferedCapability
+from econode.function_call import ACCEPTED_CAPABILITY
 from node.agents.offers import Offers
 from node.native.promise import NAME as NATIVE
 from node.place import NodeContext
@@ -64,7 +65,7 @@ class Ware(Protocol):
 
 def takes_calls(offered: OfferedCapability) -> bool:
     """False for the capabilities that need a task's files or environment."""
-    return not offered.files and offered.name != NATIVE
+    return not offered.files and offered.name not in (NATIVE, ACCEPTED_CAPABILITY)
 
 
 def make_rates(cost: Cost) -> Rates:

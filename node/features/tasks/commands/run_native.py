@@ -15,7 +15,7 @@ from econode.pool import travelling
 from node.problem import Problem
 
 _REWORDED = {
-    r"^run_script ": "the script ",
+    r"\brun_script\b": "the script",
     r"travels only with `env=.*`": "other machines lack (pass its value as an argument)",
     r"`share` sends": "--file sends",
     r"^workers get other versions than this program has.*": "",
@@ -31,6 +31,20 @@ class Ran:
     output: bytes
     errors: str
     files: dict[str, Path | bytes]
+
+
+class _Away(econode.Executor):
+    """Whoever runs a script expects a sandbox, so this machine never runs it as a check."""
+
+    _checks_here = False
+
+
+def _open_pool(packages: Sequence[str], options: dict[str, Any]) -> econode.Executor:
+    try:
+        return _Away(packages, local=0, **options)
+    except econode.Error as error:
+        error.remedy = error.remedy.replace('use checks="spot"', "do without: --checks spot")
+        raise
 
 
 @contextmanager
@@ -56,7 +70,7 @@ def run_native(
     """`given` is the script's standard input, and `options` are those of `econode.Executor`. Raises
     econode.Error, or Problem for a file that cannot be read."""
     packages = read_script_header(source)
-    with _reword_warnings(), econode.Executor(packages, local=0, **options) as pool:
+    with _reword_warnings(), _open_pool(packages, options) as pool:
         if isinstance(given, bytes):
             spooled = Path(options["folder"], "input")
             spooled.write_bytes(given)

@@ -1,0 +1,107 @@
+"""Fetches the files that workers' results name, so that a slow one delays only its call."""
+
+import threading
+import time
+from collections import Counter, deque
+from collections.abc import Callable
+from pathlib import Path
+
+from econode.batches import is_away
+from econode.caller import Caller
+from econode.errors import Error, TaskFailed
+from econode.file_list import InvalidFileList, NamedFile, decode_with_files
+from econode.files import has_fetched
+from econode.node import Node
+from econode.outcomes import Result
+from econode.pool.calls import Call, Outcome
+from econode.pool.disputes import DOUBTS_MAX
+from econode.pool.endings import Endings
+from econode.pool.progress import warn
+from econode.transport import finish
+
+AT_ONCE = 8
+"""The results of one seller whose files are fetched at a time."""
+WAIT_SECONDS, BYTES_PER_SECOND_MIN = 120.0, 10_000
+"""A file that takes longer than these give it counts as withheld."""
+AWAY_SECONDS_MAX = 3_600.0
+"""Calls that only the network can run wait so long for a node that does not respond."""
+_UNAVAILABLE = "file-unavailable"
+
+Then = Callable[[Outcome | None], None]
+
+
+class Downloads:
+    """`withholding` are the sellers whose files did not come."""
+
+    def __init__(self, caller: Caller, endings: Endings) -> None:
+        self._caller, self._endings, self._lock = caller, endings, threading.Lock()
+        self._waiting: dict[str, deque[tuple[Call, Result, Then]]] = {}
+        self._threads = Counter[str]()
+        self.withholding: list[str] = []
+
+    def fetch(self, call: Call, result: Result, then: Then) -> None:
+        """Give `then` the call's outcome, now or from another thread. It gets None if the call has
+        ended, or waits for another run."""
+        if not result.files:
+            then(self._get(call, result))
+            return
+        with self._lock:
+            self._waiting.setdefault(result.executor, deque()).append((call, result, then))
+            if self._threads[result.executor] < AT_ONCE:
+                self._threads[result.executor] += 1
+                threading.Thread(target=self._work, args=(result.executor,), daemon=True).start()
+
+    def _work(self, seller: str) -> None:
+        while True:
+            with self._lock:
+                if not self._waiting[seller]:
+                    self._threads[seller] -= 1
+                    return
+                call, result, then = self._waiting[seller].popleft()
+            then(self._get(call, result))
+
+    def _get(self, call: Call, result: Result) -> Outcome | None:
+        paths: list[Path] = []
+        try:
+            files, body = decode_with_files(result)
+            if all(self._download(call, result, file, paths) for file in files):
+                return Outcome(body, paths, result.checks, result.task, result.executor)
+        except InvalidFileList as error:
+            unread = TaskFailed(result.task, f"its result cannot be read: {error}")
+            self._endings.rescue(call, unread)
+        except Exception as error:  # a future that never ends would hang its program
+            self._give_up(call, result.executor, error)
+        self._endings.discard(paths)
+        return None
+
+    def _download(self, call: Call, result: Result, file: NamedFile, paths: list[Path]) -> bool:
+        """Add the file's copy to `paths`, unless the call ends first."""
+        began_s, known, away_s = time.monotonic(), len(paths), 0.0
+        while not call.future.done():
+            asked_s = time.monotonic()
+            try:
+                if finish(has_fetched(self._caller, file, result.task)):
+                    if len(paths) == known:
+                        paths.append(self._endings.make_path(file.name))
+                    Node(self._caller).files.get(file, paths[-1], task=result.task)
+                    return True
+            except Error as error:
+                away_s += time.monotonic() - asked_s
+                if not is_away(error) or away_s > AWAY_SECONDS_MAX:
+                    raise
+            waited_s = time.monotonic() - began_s - away_s
+            if waited_s > WAIT_SECONDS + file.size / BYTES_PER_SECOND_MIN:
+                raise Error(_UNAVAILABLE, f"{file.name!r} did not come in {waited_s:.0f} s")
+        return False
+
+    def _give_up(self, call: Call, seller: str, error: Exception) -> None:
+        if is_withheld := isinstance(error, Error) and error.type == _UNAVAILABLE:
+            with self._lock:
+                if seller not in self.withholding:
+                    self.withholding.append(seller)
+                    warn(f"worker {seller} did not deliver a file; such calls run again: {error}")
+            call.doubts += 1
+        if is_withheld and call.doubts <= DOUBTS_MAX:
+            self._endings.placement.queue.put(call, is_first=True)
+        else:
+            self._endings.rescue(call, error)

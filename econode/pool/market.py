@@ -1,0 +1,145 @@
+"""Chooses how an Executor buys, by the sellers that there are: with two or more they check each
+other, and the results of a lone one are checked by the buyer."""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import NamedTuple
+
+from econode import environments
+from econode.batches import is_away
+from econode.caller import Caller
+from econode.errors import Error, Refused
+from econode.function_call import ACCEPTED_CAPABILITY, CAPABILITY
+from econode.pool.progress import warn
+from econode.work import Terms
+
+NATIVE = f"{CAPABILITY}@{environments.CAPABILITY_VERSION}"
+"""The capability that runs this Python's pickles."""
+LONE = f"{ACCEPTED_CAPABILITY}@{environments.CAPABILITY_VERSION}"
+ACCEPT_MS = 30_000
+"""A task that awaits the answer of a killed program takes up its seller's room for so long."""
+NEEDS_SECOND = "the only seller's results cannot all be checked by another"
+_NOBODY = ("unknown-capability", "not-offered")
+_AVOIDED_MAX, _NAMED = 16, 3
+
+
+class Way(NamedTuple):
+    """What to order, from how many sellers, and the fee of one request."""
+
+    capability: str
+    terms: Terms
+    sellers: int
+    fee: int
+
+
+class Market:
+    """Finds sellers for tasks with these `terms`. `may_sample`: not all results need a check."""
+
+    def __init__(self, caller: Caller, terms: Terms, *, may_sample: bool = True) -> None:
+        self._caller, self._terms, self._may_sample = caller, terms, may_sample
+
+    async def open(self) -> Way:
+        """`choose`, with a word on the workers that another release makes useless."""
+        passed_over = await _explain_releases(self._caller)
+        try:
+            way = await self.choose()
+        except Error as error:
+            if error.type.startswith((*_NOBODY, "too-few-", "cannot-run")):
+                error.remedy = passed_over or error.remedy
+            raise
+        if passed_over:
+            warn(passed_over)
+        return way
+
+    async def choose(self, shunned: Sequence[str] = ()) -> Way:
+        """The way to buy now. If it takes `shunned` sellers, all is checked. Raises Error."""
+        terms = self._terms.copy()
+        terms["avoid"] = list(dict.fromkeys([*terms.get("avoid", ()), *shunned]))
+        try:
+            if not shunned or len(terms["avoid"]) <= _AVOIDED_MAX:
+                return await self._choose(terms)
+        except Error as error:
+            if not shunned or is_away(error):
+                raise
+        try:
+            return await self._plan(NATIVE, {**self._terms, "checks": "all"})
+        except Error as error:
+            if is_away(error):
+                raise
+            detail = f"no seller is left beside {_name_some([*shunned])}, which failed this job"
+            raise Error("cannot-run", detail, remedy="a new Executor tries again") from None
+
+    async def _choose(self, terms: Terms) -> Way:
+        alone: Terms = {**terms, "verification": "accepted", "accept_ms": ACCEPT_MS}
+        alone.pop("checks", None)
+        alone.pop("tolerance", None)
+        try:
+            way = await self._plan(NATIVE, terms)
+        except Error as error:
+            if not (error.detail == NEEDS_SECOND or error.type.startswith("too-few-")):
+                raise
+            if not self._may_sample:
+                error.remedy = 'let a third machine offer `native`, or use checks="spot"'
+                raise
+            try:
+                return await self._plan(LONE, alone)
+            except Refused as refused:
+                raise error if refused.type in _NOBODY else refused from None
+        if way.sellers < 2 and self._may_sample:  # the others are paused
+            with suppress(Error):
+                return await self._plan(LONE, alone)
+        return way
+
+    async def _plan(self, capability: str, terms: Terms) -> Way:
+        options = {key: value for key, value in terms.items() if key not in ("sealed", "seconds")}
+        body = {"capability": capability, "count": 1, "options": options}
+        try:
+            plan = await self._caller.ask_json("POST", "/v1/tasks/plan", body=body)
+        except Refused as refused:
+            if refused.type not in _NOBODY:
+                raise
+            raise _explain_nobody(refused.status, refused.type) from None
+        if not plan["obstacles"]:
+            return Way(capability, terms, len(plan["asks"]), plan["fees"])
+        if not plan["bidders"]:
+            raise _explain_nobody(409, "not-offered")
+        if "too_few_to_compare" in plan["obstacles"]:
+            raise Error("cannot-run", NEEDS_SECOND, remedy="its owner must upgrade Econode")
+        told = "; ".join(plan["obstacles"]).replace("_", " ")
+        remedy = f"see `econode task plan --capability {capability}`"
+        raise Error("cannot-run", f"the network cannot run functions now: {told}", remedy=remedy)
+
+
+def _explain_nobody(status: int, kind: str) -> Refused:
+    remedy = "a partner with your minor version of Python offers it by `econode up --share`"
+    return Refused(status, kind, f"no other machine offers {NATIVE}", "", remedy)
+
+
+async def _explain_releases(caller: Caller) -> str:
+    """Say which workers of this platform run functions as another release does; empty if none."""
+    platform, _, own = environments.CAPABILITY_VERSION.rpartition("-")
+    older, newer, params = list[str](), list[str](), dict[str, str]()
+    while True:
+        page = await caller.ask_json("GET", "/v1/capabilities", params)
+        for each in page["capabilities"]:
+            theirs, _, number = each["version"].rpartition("-")
+            is_alike = (each["name"], theirs) == (CAPABILITY, platform) and number.isdecimal()
+            if is_alike and number != own:
+                (older if int(number) < int(own) else newer).extend(each["agents"])
+        if not page.get("next"):
+            break
+        params["cursor"] = page["next"]
+    return "; ".join(
+        f"workers with {age} Econode are passed over, since their results may differ from those of"
+        f" {NATIVE} ({_name_some(agents)}): {remedy}"
+        for agents, age, remedy in (
+            (older, "an older", "their owners must upgrade Econode and restart their nodes"),
+            (newer, "a newer", "upgrade Econode here to use them"),
+        )
+        if agents
+    )
+
+
+def _name_some(agents: list[str]) -> str:
+    more = len(agents) - _NAMED
+    return ", ".join(agents[:_NAMED]) + (f" and {more} more" if more > 0 else "")

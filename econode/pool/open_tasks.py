@@ -1,0 +1,220 @@
+"""Follows an Executor's open tasks: answers them, cancels those that nobody needs, counts their
+cost, and passes their results on."""
+
+import threading
+import time
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import Any
+
+from econode.batches import Item, is_away
+from econode.caller import Caller
+from econode.errors import Error, NotReproducible, Refused
+from econode.outcomes import OpenTask, Result
+from econode.pool.cache import Placed
+from econode.pool.calls import UNCHECKED, Call, Outcome
+from econode.pool.disputes import Disputes
+from econode.pool.downloads import Downloads
+from econode.pool.endings import Endings
+from econode.pool.purse import Purse
+from econode.pool.sampling import Sampler
+from econode.pool.watcher import Watcher
+from econode.transport import finish
+from econode.work import FINAL_STATES
+
+_CANCELS_AT_ONCE = 16
+
+Ended = Callable[[OpenTask, list[Any]], None]
+"""Gets a task that has ended, and its items that have no outcome and were not paid for."""
+
+
+@dataclass(slots=True)
+class _Open:
+    """`ended` is None for a task of an earlier program."""
+
+    task: OpenTask
+    ended: Ended | None
+    opened_s: float = field(default_factory=time.monotonic)
+    is_cancelled: bool = False
+
+    @property
+    def is_needless(self) -> bool:
+        calls: Iterable[Any] = (item.given for item in self.task.inputs)
+        return all(call.future.done() for call in calls if call)
+
+
+class OpenTasks:
+    """Its methods are for one thread, and raise Error only while the node is away."""
+
+    def __init__(
+        self,
+        caller: Caller,
+        endings: Endings,
+        purse: Purse,
+        disputes: Disputes,
+        make_sampler: Callable[[Downloads], Sampler],
+        is_checked: bool,
+    ) -> None:
+        self._caller, self._endings, self._purse = caller, endings, purse
+        self._queue, self._is_checked = endings.placement.queue, is_checked
+        self._disputes, self._downloads = disputes, Downloads(caller, endings)
+        self._sampler = make_sampler(self._downloads)
+        self.watcher = Watcher(caller, self._queue.changed)
+        self._open: dict[str, _Open] = {}
+        self._due: set[str] = set()
+
+    def __len__(self) -> int:
+        return len(self._open)
+
+    @property
+    def shunned(self) -> list[str]:
+        """The workers that were wrong, or kept their files."""
+        return [*self._disputes.wrong, *self._downloads.withholding]
+
+    def add(self, task: str, inputs: Sequence[Any], position: int, ended: Ended | None) -> None:
+        """Follow a task that ends after this position of the log."""
+        self._open[task] = _Open(OpenTask(task, inputs), ended)
+        self.watcher.add(task, position)
+
+    def look_again(self) -> None:
+        """Look at every task: the node was away, and their events may have been missed."""
+        self._due.update(self._open)
+
+    def adopt(self, call: Call, placed: Placed, position: int) -> None:
+        """Follow the task that an earlier program opened for the call."""
+        task, number, count = placed
+        if task not in self._open:
+            self.add(task, [Item(at, b"", b"") for at in range(count)], position, None)
+        places: Any = self._open[task].task.inputs
+        if places[number].given:  # an equal call has that place
+            self._queue.put(call)
+        else:
+            places[number] = Item(number, call, call.data)
+        self._due.add(task)
+
+    def leave_adopted(self) -> None:
+        for task in [task for task, each in self._open.items() if each.ended is None]:
+            self._drop(task)
+
+    def cancel_needless(self) -> None:
+        """Cancel the tasks whose calls have all ended. Requests at one time share a batch."""
+        own = (each for each in self._open.values() if each.ended and not each.is_cancelled)
+        needless, errors = [each for each in own if each.is_needless], list[Error]()
+        coming = iter(needless)
+
+        def cancel() -> None:
+            for each in coming:
+                try:
+                    self._cancel(each)
+                except Error as error:
+                    errors.append(error)
+                    return
+
+        threads = [
+            threading.Thread(target=cancel, daemon=True) for _ in needless[:_CANCELS_AT_ONCE]
+        ]
+        for thread in threads:
+            thread.start()
+        for thread in threads:
+            thread.join()
+        if errors:
+            raise errors[0]
+
+    def _cancel(self, each: _Open) -> None:
+        task = each.task.task
+        try:
+            finish(self._caller.send("POST", f"/v1/tasks/{task}/cancel", key=f"cancel-{task}"))
+            self._purse.note_fees()
+        except Refused as refused:
+            self._note_refused(refused)
+        each.is_cancelled = True
+        self._due.add(task)
+
+    def _note_refused(self, refused: Refused) -> None:
+        if is_away(refused):
+            raise refused
+        if refused.status == 409 and not refused.detail.startswith("the task has ended: it is"):
+            self._purse.note_fees()  # the committee has refused it, and not the node
+
+    async def collect(self) -> None:
+        """End the calls of the tasks that have ended."""
+        self._due |= self.watcher.take_news()
+        for task in list(self._due):
+            await self._collect(self._open[task])
+            self._due.discard(task)
+
+    async def _collect(self, each: _Open) -> None:
+        opened, paid = each.task, None
+        outcomes: list[tuple[Any, Result | Error]]
+        try:
+            if (found := await self._look(opened))["state"] not in FINAL_STATES:
+                return
+            paid = found["paid"]
+            dones, unfinished = ([], []) if each.is_needless else await opened.end_all(self._caller)
+            outcomes = [(done.input, done.outcome) for done in dones if done.input]
+        except Error as error:
+            if is_away(error):
+                raise
+            outcomes, unfinished = [(x.given, error) for x in opened.inputs if x.given], []
+        self._purse.note_ended(opened.task, paid)
+        self._drop(opened.task)
+        if each.ended is None:  # what the earlier program's task did not give is run anew
+            again = [call for call, outcome in outcomes if isinstance(outcome, Error)]
+            outcomes = [pair for pair in outcomes if not isinstance(pair[1], Error)]
+            for call in filter(None, [*again, *(item.given for item in unfinished)]):
+                self._queue.put(call)
+        else:
+            each.ended(opened, unfinished)
+        for agent in opened.outvoted:
+            self._disputes.note_wrong(agent)
+        seconds = (time.monotonic() - each.opened_s) / len(opened.inputs)
+        self._end_calls([pair for pair in outcomes if not pair[0].future.done()], seconds)
+
+    async def _look(self, opened: OpenTask) -> Any:
+        """The task's state. A lone seller is paid at once: withheld pay would only be burned."""
+        read = partial(self._caller.ask_json, "GET", f"/v1/tasks/{opened.task}", {"paid": "true"})
+        opened.update(found := await read())
+        if (found["state"], found["verification"]) == ("delivered", "accepted"):
+            try:
+                await opened.answer(self._caller, None)
+                self._purse.note_fees()
+            except Refused as refused:  # silence pays, too
+                self._note_refused(refused)
+            opened.update(found := await read())
+        return found
+
+    def _drop(self, task: str) -> None:
+        self.watcher.drop(task)
+        self._due.discard(task)
+        del self._open[task]
+
+    def _end_calls(self, outcomes: list[tuple[Call, Result | Error]], seconds: float) -> None:
+        doubted, accepted = [], []
+        for call, each in outcomes:
+            if isinstance(each, NotReproducible):
+                if not self._is_checked and call.program.runs_here:
+                    why = "returns files that differ between runs"
+                    self._endings.placement.pin(call.program, why)
+                    self._queue.put(call)
+                    continue
+                if self._is_checked:
+                    each.remedy = 'for work that cannot repeat, use Executor(checks="none")'
+                doubted.append((call, each))
+            elif isinstance(each, Error):
+                self._endings.rescue(call, each)
+            elif not self._disputes.admit(each.executor, each.checks):
+                self._queue.put(call, is_first=True)
+            elif each.checks == "accepted":
+                accepted.append((call, each))
+            else:
+                self._downloads.fetch(call, each, partial(self._deliver, call))
+        if accepted:
+            self._sampler.take(accepted, seconds)
+        if doubted:
+            self._disputes.settle(doubted)
+
+    def _deliver(self, call: Call, outcome: Outcome | None) -> None:
+        if outcome is not None:
+            checks = outcome.checks if self._is_checked else UNCHECKED
+            self._endings.end(call, lambda: replace(outcome, checks=checks))

@@ -1,0 +1,175 @@
+"""The queue from which the own machine and the network take an Executor's calls.
+
+The own machine takes calls from the front, as a process pool would, and the network from the back.
+Once none waits, the own machine takes back those that are out, in their order. So it never begins a
+call later than it would alone, except for the checks of results that it was spared.
+"""
+
+import threading
+import time
+from collections import deque
+from collections.abc import Callable
+from math import inf
+
+from econode.pool.calls import Call, Program
+from econode.pool.own_machine import OwnWorker
+
+ALONE_SECONDS = 2.0
+"""Work that the own machine does in so long is not worth a task."""
+
+Check = Callable[[OwnWorker], None]
+
+
+class Queue:
+    """The calls that wait, by program. The own machine has so many `workers`. `changed` guards the
+    queue, and is notified of all that a taker waits for."""
+
+    def __init__(self, workers: int) -> None:
+        self.changed = threading.Condition()
+        self.is_closed = False
+        self.puts = 0
+        self._workers, self._idle = workers, 0
+        self._first_s: dict[Program, float] = {}
+        self._run_s: dict[Program, float] = {}
+        self._waiting: dict[Program, deque[Call]] = {}
+        self._out: set[Call] = set()
+        self._lent: dict[Program, dict[Call, None]] = {}
+        """The calls that are out and may be taken back, in the order in which they left."""
+        self._checks: deque[Check] = deque()
+
+    @property
+    def is_drained(self) -> bool:
+        """Whether all calls that will ever come have ended, or run on the own machine."""
+        return self.is_closed and not (self._waiting or self._out)
+
+    def put(self, call: Call, *, is_first: bool = False) -> None:
+        """Have a call wait, unless it needs no further run. `is_first`: for the network."""
+        with self.changed:
+            self.release(call)
+            if not call.needs_run:
+                return
+            calls = self._waiting.setdefault(call.program, deque())
+            (calls.appendleft if is_first and not call.program.runs_here else calls.append)(call)
+            self.puts += 1
+            self._first_s.setdefault(call.program, time.monotonic())
+            if len(calls) <= self._idle + 1:  # else all who could take it know of the others
+                self.changed.notify_all()
+
+    def list_programs(self) -> list[Program]:
+        with self.changed:
+            return list(self._waiting)
+
+    def count_spare(self, program: Program) -> int:
+        """Count the program's calls that the own machine will not do in a moment."""
+        with self.changed:
+            count = 0 if program.stays_home else len(self._waiting.get(program, ()))
+            if not (count and program.runs_here):
+                return count
+            is_new = time.monotonic() < self._first_s[program] + ALONE_SECONDS
+            run_s = self._run_s.get(program, 0.0 if is_new else inf)
+            if count * run_s < self._workers * ALONE_SECONDS:
+                return 0
+            return max(0, count - self._idle)
+
+    def note_run(self, program: Program, seconds: float) -> None:
+        """Record how long a call took on the own machine."""
+        with self.changed:
+            self._run_s[program] = (seconds + self._run_s.get(program, 0.0)) / 2
+
+    def is_quick(self, program: Program) -> bool:
+        """Whether the own machine has run the program's calls, each in a moment."""
+        return self._run_s.get(program, inf) < ALONE_SECONDS
+
+    def take(self, program: Program, *, is_last: bool = False) -> Call | None:
+        """Take the program's next call that was not cancelled."""
+        with self.changed:
+            while calls := self._waiting.get(program):
+                call = calls.pop() if is_last else calls.popleft()
+                if not calls:
+                    del self._waiting[program]
+                    self.changed.notify_all()
+                if call.begin():
+                    return call
+            return None
+
+    def take_out(self, program: Program) -> Call | None:
+        """`take` for the network."""
+        with self.changed:
+            if call := self.take(program, is_last=program.runs_here):
+                self.lend(call)
+            return call
+
+    def lend(self, call: Call) -> None:
+        """Record that the network has a call."""
+        with self.changed:
+            self._out.add(call)
+            self._lent.setdefault(call.program, {})[call] = None
+            if self._idle and call.program.runs_here:
+                self.changed.notify_all()
+
+    def reserve(self, call: Call) -> bool:
+        """Keep the own machine from taking a call back. Returns False if it is too late."""
+        with self.changed:
+            if call in (lent := self._lent.get(call.program, {})):
+                del lent[call]
+                if not lent:
+                    del self._lent[call.program]
+            return call.needs_run
+
+    def release(self, call: Call) -> None:
+        """Record that a call is no longer out."""
+        with self.changed:
+            if call in self._out:
+                self.reserve(call)
+                self._out.remove(call)
+                if self.is_drained:
+                    self.changed.notify_all()
+
+    def add_check(self, check: Check) -> None:
+        """Have the next free process of the own machine do this."""
+        with self.changed:
+            self._checks.append(check)
+            self.changed.notify_all()
+
+    def is_for_own(self, program: Program) -> bool:
+        return program.runs_here
+
+    def await_own(self) -> Call | Check | None:
+        """Wait for work for this machine; None once there will be no more. Checks, and calls that
+        no other may run, come first: they show whether the network's results are of any use."""
+        with self.changed:
+            while not self.is_drained:
+                if self._checks:
+                    return self._checks.popleft()
+                programs = filter(self.is_for_own, self._waiting)
+                for program in sorted(programs, key=lambda each: not each.is_pinned):
+                    if call := self.take(program):
+                        return call
+                for program in filter(self.is_for_own, self._lent):
+                    call = next(reversed(self._lent[program]))
+                    call.is_taken_back = True
+                    self.release(call)
+                    return call
+                if not self.is_drained:
+                    self._idle += 1
+                    self.changed.wait()
+                    self._idle -= 1
+            return None
+
+    def list_out(self) -> list[Call]:
+        with self.changed:
+            return list(self._out)
+
+    def take_all(self) -> list[Call]:
+        """Empty the queue, and begin none of its calls."""
+        with self.changed:
+            calls = [call for each in self._waiting.values() for call in each]
+            self._waiting.clear()
+            self.changed.notify_all()
+            return calls
+
+    def close(self) -> None:
+        """Record that no new calls will come. The network may still put some back."""
+        with self.changed:
+            self.is_closed = True
+            self.changed.notify_all()
