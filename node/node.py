@@ -216,7 +216,7 @@ async def open_node(
 
     Raises Problem, LedgerError, VoteLogError or ListenError when it cannot start or go on.
     """
-    _check_size(genesis, config)
+    _check_size(genesis, config, key)
     check_writable(home.path)
     network = genesis.compute_network_id()
     retention_ms = config.ledger.retention_hours * HOUR_MS
@@ -228,6 +228,7 @@ async def open_node(
                 reserve_log(home.ledger_path)
                 node = Node(home, config, key, genesis, ledger, vote_log, grants, hooks)
                 await node.start()
+                _tell_size(node)
                 async with trio.open_nursery() as nursery:
                     await nursery.start(node.executor.run)
                     await nursery.start(node.transport.run)
@@ -241,8 +242,9 @@ async def open_node(
                 vote_log.close()
 
 
-def _check_size(genesis: Genesis, config: Config) -> None:
-    if len(genesis.members) == 1 and not config.consensus.allow_single:
+def _check_size(genesis: Genesis, config: Config, key: PrivateKey) -> None:
+    is_alone = [member.peer for member in genesis.members] == [compute_peer_id(key.public)]
+    if is_alone and not config.consensus.allow_single:
         raise Problem(
             "single-member",
             "a committee of one member survives no fault (f = 0), and nobody checks it",
@@ -250,11 +252,15 @@ def _check_size(genesis: Genesis, config: Config) -> None:
             remedy="add members (econode genesis add), or ask for it: "
             "econode start --set consensus.allow_single=true",
         )
-    if len(genesis.members) < 4:
+
+
+def _tell_size(node: Node) -> None:
+    """Only a member knows its committee at the start: others may have yet to read of changes."""
+    committee = node.main.committee
+    if committee.f == 0 and committee.is_member(node.key.public):
         logger.warning(
-            "this network has only %d members, so it tolerates no faulty or lying member (f = 0);"
-            " 4 members tolerate one",
-            len(genesis.members),
+            "a committee of %d survives no faulty or lying member (f = 0); 4 members survive one",
+            committee.n,
             extra=about("no_fault_survived"),
         )
 

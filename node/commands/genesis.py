@@ -1,6 +1,7 @@
 """econode genesis new, add, show: found a network."""
 
 import time
+from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -21,6 +22,7 @@ from node.home.credits import FOUNDER_BOND, FOUNDER_FREE
 from node.text.quantities import Unclear, read_whole
 
 if TYPE_CHECKING:
+    from node.home.folder import Home
     from protocols.genesis import Genesis
 
 BOND_DEFAULT, FREE_DEFAULT = FOUNDER_BOND, FOUNDER_FREE
@@ -67,24 +69,36 @@ def new(
     Example:
       econode genesis new village
     """
-    from protocols.economy.semantics import SUPPORTED
-    from protocols.genesis import Genesis, Member
-
     node_home = open_home(home)
     node_home.check_initialised()
     with node_home.lock():
-        if node_home.genesis_path.exists():
-            raise _exists(node_home.genesis_path)
-        peer, own = _find_own(node_home, address)
-        genesis = Genesis(
-            name=name,
-            created_ms=int(time.time() * 1000),
-            members=(Member(peer, own, bond, free),),
-            accounts=tuple(_parse_account(text) for text in add_account or []),
-            semantics=SUPPORTED,
-        )
-        node_home.write_genesis(_check(genesis, node_home.genesis_path))
+        genesis = found_network(node_home, name, bond, free, address, add_account or ())
     _show(genesis, node_home.genesis_path, json)
+
+
+def found_network(
+    home: "Home",
+    name: str,
+    bond: int = BOND_DEFAULT,
+    free: int = FREE_DEFAULT,
+    address: str | None = None,
+    accounts: Sequence[str] = (),
+) -> "Genesis":
+    """Write a genesis whose only member is the home's node. The caller holds the home's lock."""
+    from protocols.economy.semantics import SUPPORTED
+    from protocols.genesis import Genesis, Member
+
+    if home.genesis_path.exists():
+        raise _exists(home.genesis_path)
+    genesis = Genesis(
+        name=name,
+        created_ms=int(time.time() * 1000),
+        members=(Member(*_find_own(home, address), bond, free),),
+        accounts=tuple(map(_parse_account, accounts)),
+        semantics=SUPPORTED,
+    )
+    home.write_genesis(_check(genesis, home.genesis_path))
+    return genesis
 
 
 @app.command("add")

@@ -1,6 +1,8 @@
 """econode init, id: make a home directory, and prepare it for running a node."""
 
+import contextlib
 import gc
+import os
 import signal
 from collections.abc import Mapping
 from pathlib import Path
@@ -24,6 +26,7 @@ if TYPE_CHECKING:
     from node.home.config import Config
     from node.home.folder import Home
 
+_PORTS_TRIED = 100
 ListenOption = Annotated[
     list[str] | None,
     typer.Option(metavar="MULTIADDR", help="Address to listen on; may be repeated."),
@@ -127,6 +130,21 @@ def choose_listening(home: "Home", listen: list[str]) -> list[str]:
                 status=409,
             )
     return wanted
+
+
+def avoid_busy_port(home: "Home") -> list[str]:
+    """An address to listen on for a new home, if another program has the default port."""
+    import socket
+
+    from node.home.config import Network
+
+    if home.config_path.exists() or os.environ.get("ECONODE_NETWORK_LISTEN"):
+        return []
+    stem, _, default = Network().listen[0].rpartition("/")
+    for port in range(int(default), int(default) + _PORTS_TRIED):
+        with contextlib.suppress(OSError), socket.create_server(("", port)):
+            return [] if port == int(default) else [f"{stem}/{port}"]
+    return []  # the start then says that the port is in use
 
 
 def make_files(
@@ -247,15 +265,14 @@ def _check_runnable(home: "Home", config: "Config") -> None:
     from node.home.folder import check_member_addresses, check_network
     from node.ledger.file import read_network
     from node.problem import Problem
-    from protocols.committee import compute_faults
 
     genesis = home.load_genesis()
     if not home.has_history():  # later it can no longer be corrected
         check_member_addresses(genesis, home.genesis_path)
     if home.ledger_path.exists():
         check_network(genesis, read_network(home.ledger_path), home.ledger_path)
-    n = len(genesis.members)
-    if n == 1 and not config.consensus.allow_single:
+    is_alone = [member.peer for member in genesis.members] == [home.load_peer_id()]
+    if is_alone and not config.consensus.allow_single:
         raise Problem(
             "single-member",
             "this network has one member: it survives no fault (f = 0) and nobody checks that"
@@ -263,8 +280,6 @@ def _check_runnable(home: "Home", config: "Config") -> None:
             where=str(home.genesis_path),
             remedy="add members (econode genesis add) or accept it: econode start --allow-single",
         )
-    if compute_faults(n) == 0:
-        hint(f"note: n = {n} members survive no fault (f = 0); four or more do", False)
 
 
 def register(app: typer.Typer) -> None:

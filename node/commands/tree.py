@@ -38,13 +38,14 @@ from node.version import get_version
 
 COMMANDS_GROUP = "econode.commands"
 _TITLES = {
-    "Run a node": "init join id start dashboard status peers doctor config token hook completion",
-    "Buy and sell": "ask run task file graph serve reoffer tabs auction market variable mcp a2a",
-    "Credits and members": "stake invite member committee genesis upgrade",
+    "Start here": "up join invite status dashboard run serve task doctor devnet",
+    "Run a node": "init id start peers config token hook completion",
+    "Buy and sell": "ask file graph reoffer tabs auction market variable mcp a2a",
+    "Credits and members": "stake member committee genesis upgrade",
     "Share with others": "memory space doc actor data cell lock elect once barrier count",
     "Know your peers": "directory reputation",
     "Check and prove": "ledger proof evidence trace anomalies debug",
-    "Develop": "devnet bench sim soak vectors",
+    "Develop": "bench sim soak vectors",
 }
 """What the help calls groups of commands; all others stand in a last one."""
 _OTHERS = "More"

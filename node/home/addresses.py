@@ -3,7 +3,7 @@
 import ipaddress
 import re
 import socket
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from identity import keys
@@ -165,13 +165,34 @@ def find_dialable(listen: str) -> str:
 
 
 def _find_own_address(family: socket.AddressFamily, alone: str) -> str:
-    """`alone` where there is no route to anywhere."""
+    """Without a default route, the address of an interface; `alone` where there is none."""
     try:
         with socket.socket(family, socket.SOCK_DGRAM) as probe:
             probe.connect((_SOMEWHERE[family], 9))
             return str(probe.getsockname()[0])
     except OSError:
-        return alone
+        return next(_list_interfaces(family), alone)
+
+
+def _list_interfaces(family: socket.AddressFamily) -> Iterator[str]:
+    import ifaddr
+
+    for adapter in ifaddr.get_adapters():
+        for each in adapter.ips:
+            found = ipaddress.ip_address(each.ip if isinstance(each.ip, str) else each.ip[0])
+            is_wanted = (found.version == 4) == (family == socket.AF_INET)
+            if is_wanted and not found.is_loopback and not found.is_link_local:
+                yield str(found)
+
+
+def describe_reach(address: str) -> str:
+    """Who can dial a multiaddr, as a relative clause."""
+    kind, host = address.split("/")[1:3]
+    if _ALONE.match(address) or host == "localhost":
+        return "which no other machine reaches"
+    if kind in _FAMILIES and not ipaddress.ip_address(host).is_global:
+        return "which only machines in your local network or VPN reach"
+    return "whose port your firewall must let in"
 
 
 def parse_identity(text: str, address: str | None) -> tuple[str, str]:

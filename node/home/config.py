@@ -433,8 +433,8 @@ class Consensus(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
     allow_single: Annotated[
         bool,
         Meta(
-            description="Allow a committee of one member. It tolerates no fault (f = 0) and nobody"
-            " checks it, so this must be enabled explicitly."
+            description="Allow this node to be its network's only founder. A committee of one"
+            " tolerates no fault (f = 0) and nobody checks it. `econode up` sets this."
         ),
     ] = False
 

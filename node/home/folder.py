@@ -80,6 +80,7 @@ class Home:
         self.hooks_path = path / "hooks.sqlite3"
         self.actors_path = path / "actors.sqlite3"
         self.invitations_path = path / "invitations.json"
+        self.asked_path = path / "share.asked"
         self.info_path = path / "node.json"
         self.port_path = path / "api.port"
         self.lock_path = path / "lock"

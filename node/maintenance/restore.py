@@ -221,7 +221,7 @@ def _settle_votes(
     home: Home, manifest: Manifest, genesis: Genesis, votes_are_current: bool
 ) -> None:
     """Bring the vote log to the present schema, and mark it."""
-    if not votes_are_current and len(genesis.members) == 1:
+    if not votes_are_current and [each.peer for each in genesis.members] == [manifest.peer_id]:
         raise Problem(
             "nobody-to-ask",
             "in a committee of one, no other member knows what was signed after the backup, so"

@@ -42,7 +42,7 @@ def test_two_people_found_a_network_by_hand(people, tmp_path):
     for person in people:
         person.start()
     wait_until(lambda: all(person.count_connected() == 1 for person in people), "linked")
-    assert "n = 2 members survive no fault (f = 0)" in alice.read_log()
+    assert "a committee of 2 survives no faulty or lying member (f = 0)" in alice.read_log()
     status = alice.econode("status")
     assert "n = 2, f = 0, q = 2 (it survives no fault)" in status.out
     paid = do(alice, "stake", "transfer", bob.peer_id, "250")

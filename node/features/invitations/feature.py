@@ -6,5 +6,7 @@ from node.features.invitations.book import InvitationBook
 from node.features.invitations.handlers import InvitationHandlers
 
 FEATURE = Feature(
-    handlers=InvitationHandlers, per_node=(InvitationBook,), files={"invitations.json": 1 << 20}
+    handlers=InvitationHandlers,
+    per_node=(InvitationBook,),
+    files={"invitations.json": 1 << 20, "share.asked": 1 << 10},
 )

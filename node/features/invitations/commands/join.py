@@ -2,6 +2,7 @@
 
 import logging
 import sys
+import threading
 import time
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Annotated, Any, TypeVar
@@ -19,6 +20,7 @@ from node.commands.common import (
 )
 from node.commands.home import (
     ListenOption,
+    avoid_busy_port,
     choose_listening,
     describe_home,
     load_for_start,
@@ -26,7 +28,8 @@ from node.commands.home import (
     put_genesis,
     run_home,
 )
-from node.features.invitations.commands.roles import take_roles
+from node.features.invitations.commands.roles import take_roles, tell_dashboard, wait_for_node
+from node.features.invitations.commands.sharing import ShareOption, describe_sharing, settle_sharing
 from node.text.shell import render_command
 
 if TYPE_CHECKING:
@@ -40,8 +43,9 @@ LineArgument = Annotated[
     str | None,
     typer.Argument(
         metavar="LINE",
-        help="The line that `econode invite` printed; - reads it from standard input, which hides"
-        " it from other users of this machine. [list the networks on the local network]",
+        help="The line that `econode up` or `econode invite` printed; - reads it from standard"
+        " input, which hides it from other users of this machine."
+        " [list the networks on the local network]",
         show_default=False,
     ),
 ]
@@ -79,11 +83,13 @@ def join(
     json: JsonOption = False,
     light: LightOption = False,
     buyers: BuyersOption = None,
+    share: ShareOption = None,
 ) -> None:
     """Join a network with an invitation.
 
     Creates a home, downloads the network's genesis, claims the invitation's credits, and runs the
-    node as `econode start` does. If interrupted, the command can safely be run again.
+    node as `econode start` does. If interrupted, the command can safely be run again. On a
+    terminal it asks whether to share this machine. Later, `econode up` starts the same node.
 
     Without an invitation, lists the networks found on the local network.
 
@@ -91,13 +97,14 @@ def join(
     Example:
       econode join
       econode join econode1-...
+      econode join econode1-... --share
       econode join econode1-... --offer file-stats
       econode join econode1-... --light
       econode join -
     """
     offer = offer or []
     if line is None:
-        if listen or offer or member or no_start or light or buyers:
+        if listen or offer or member or no_start or light or buyers or share is not None:
             raise typer.BadParameter(
                 "give the invitation: the line that `econode invite` printed", param_hint="LINE"
             )
@@ -105,7 +112,7 @@ def join(
 
         list_networks(json)
         return
-    _check_roles(offer, buyers, member, no_start)
+    _check_roles(offer, buyers, member, no_start, share)
     from node.home.built_in import add_offers, list_new_offers, price_offers
 
     invitation = read_invitation(sys.stdin.read() if line == "-" else line)
@@ -115,31 +122,56 @@ def join(
     node_home.make_folder()
     with node_home.lock():
         node_home.check_key_kept()
-        credits = enter(node_home, invitation, listen or [], json)
+        listen = listen or ([] if no_start else avoid_busy_port(node_home))
+        credits = enter(node_home, invitation, listen, json)
         if new_offers:
             add_offers(node_home.config_path, price_offers(new_offers, node_home))
+        may_ask = not (offer or member or no_start or json)
+        if settle_sharing(node_home, share, buyers, may_ask=may_ask):
+            offer = list(dict.fromkeys([*offer, "native"]))
+    hint(describe_sharing(node_home), json)
     document = {**describe_home(node_home), "credits": credits}
     if no_start:
         pairs = [*document.items(), ("home", node_home.path)]
         show(document, json, lambda: render_pairs(pairs))
-        hint(f"next: {render_command('start', home=node_home.path)}", json)
+        hint(f"next: {render_command('up' if share else 'start', home=node_home.path)}", json)
         return
     _hint_next(node_home, bool(offer), json)
+    threading.Thread(target=_greet, args=(node_home, json), daemon=True).start()
     take_roles(node_home, credits, offer, member, json)
     code = run_home(node_home, load_for_start(node_home, []))
     show({**document, "stopped": True, "exit_code": code}, json, list)
     raise typer.Exit(code)
 
 
-def _check_roles(offer: list[str], buyers: str | None, member: bool, no_start: bool) -> None:
+def _check_roles(
+    offer: list[str], buyers: str | None, member: bool, no_start: bool, share: bool | None
+) -> None:
+    from node.home.buyers import split_buyers
+
+    if share is False and "native" in offer:
+        raise typer.BadParameter("--offer native shares this machine: omit it or --no-share")
     if (member or offer) and no_start:
         raise typer.BadParameter("--offer and --member need a running node: omit --no-start")
-    if buyers is not None and not offer:
-        raise typer.BadParameter("--buyers says whom an offer serves: add --offer NAME")
+    if buyers is not None and not offer and not share:
+        raise typer.BadParameter("--buyers says whom an offer serves: add --offer NAME or --share")
+    if buyers is not None:
+        split_buyers([buyers])
+
+
+def _greet(home: "Home", as_json: bool) -> None:
+    with wait_for_node(home):
+        tell_dashboard(home, as_json)
 
 
 def _hint_next(home: "Home", is_selling: bool, as_json: bool) -> None:
     hint("next, in another terminal, submit a task: econode task submit", as_json)
+    if len(home.load_genesis().members) == 1:
+        hint(
+            "one founder began this network: until others are members, you trust that node with"
+            " your credits, and nothing is traded while it is off (docs/guide.md)",
+            as_json,
+        )
     if not is_selling:
         bond = home.load_genesis().parameters.bond_min
         hint(f"or sell work: econode stake bond {bond}, then econode serve", as_json)

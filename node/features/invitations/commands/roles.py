@@ -8,8 +8,10 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, TypeVar
 
 from node.commands.common import hint
+from node.machine.interrupts import has_terminal
 
 if TYPE_CHECKING:
+    from node.client.client import NodeClient
     from node.home.folder import Home
 
 LOOK_SECONDS = 0.3
@@ -41,11 +43,10 @@ def take_roles(
 
 def _ask(home: "Home", bond: int, member: bool, offers: Sequence[str], as_json: bool) -> None:
     """Beside the node, once it answers and has read of its credits in the network's log."""
-    from node.client.client import connect
     from node.problem import Problem
 
     me, done = home.load_peer_id(), None
-    with _wait(lambda: connect(home)) as client:
+    with wait_for_node(home) as client:
         _wait(lambda: any(each.free >= bond for each in client.stake(me).accounts))
         while done is None:
             try:
@@ -60,6 +61,35 @@ def _ask(home: "Home", bond: int, member: bool, offers: Sequence[str], as_json: 
         if offers:
             _wait(lambda: "agent" in client.status().roles)
             hint(f"sells {', '.join(offers)}: tasks arrive automatically", as_json)
+
+
+def keep_bond(home: "Home", client: "NodeClient", as_json: bool) -> None:
+    """Post what the running node lacks of a seller's bond, once it has the credits."""
+    from node.problem import Problem
+
+    me, rules = home.load_peer_id(), home.load_genesis().parameters
+    # A node that has not read the log yet knows nothing of its account.
+    (own,) = _wait(lambda: [x for x in client.stake(me).accounts if x.free or x.bonded])
+    if (missing := rules.bond_min - own.bonded) > 0:
+        try:
+            client.bond(missing)
+            hint(f"bonded {missing} credits, which a seller needs", as_json)
+        except Problem as problem:
+            hint(f"no bond, so nothing is sold: {problem.detail}; {problem.remedy}", False)
+
+
+def wait_for_node(home: "Home") -> "NodeClient":
+    """A client of the node that this process is about to run."""
+    from node.client.client import connect
+
+    return _wait(lambda: connect(home))
+
+
+def tell_dashboard(home: "Home", as_json: bool) -> None:
+    """The token goes only to a terminal: logs are kept, and read by others."""
+    if url := home.find_dashboard():
+        bare = f"{url.partition('#')[0]} (`econode dashboard` adds the token)"
+        hint(f"dashboard: {url if has_terminal() else bare}", as_json)
 
 
 def _wait(look: Callable[[], T]) -> T:

@@ -1,0 +1,122 @@
+"""The owner's consent to run others' functions, which `up` and `join` ask for once."""
+
+import os
+import sys
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from node.commands.common import hint, make_printable
+
+if TYPE_CHECKING:
+    from node.home.config import Capability
+    from node.home.folder import Home
+
+ShareOption = Annotated[
+    bool | None,
+    typer.Option(
+        "--share/--no-share",
+        help="Whether to run others' Python functions in a sandbox (the capability native): those"
+        " of every account with credits in the network, or of --buyers. The choice is kept. [ask"
+        " once on a terminal; otherwise do not share]",
+        show_default=False,
+    ),
+]
+_EVERYBODY = "every account with credits in this network"
+_QUESTION = """
+Sharing lets others run their Python functions, with any packages, on this machine.
+  Who:   everybody who has credits in the network {network}, now or later: its founders,
+         those they invite, and anybody whom one of these invites or pays.
+         To name the people instead, use --share --buyers PEERID,PEERID.
+  How:   in a sandbox without your files or the network. A flaw in the kernel or the
+         processor could let code out, so share with people you trust.
+  Gain:  they pay you credits. You can use their machines either way.
+"""
+
+
+def settle_sharing(home: "Home", share: bool | None, buyers: str | None, *, may_ask: bool) -> bool:
+    """Put the owner's choice into the home. Returns whether the owner has chosen to share, now or
+    earlier. The caller holds the home's lock. Raises Problem."""
+    from node.home.config_edits import remove_offers
+    from node.machine.files import write_atomic
+    from node.native.promise import TARGET
+
+    if not _list_shared(home):
+        asks = share is None and may_ask and not home.asked_path.exists() and _is_attended()
+        if (share or asks) and (obstacle := _find_obstacle(home)):
+            hint(f"this machine can buy, but cannot be shared: {obstacle}", False)
+            hint("once that is corrected: econode up --share", False)
+            return False
+        if asks:
+            share = _ask(home)
+    if share is not None:
+        if share:
+            _offer(home, buyers)
+        else:
+            remove_offers(home.config_path, TARGET)
+        write_atomic(home.asked_path, b"The owner has chosen whether to share: see config.toml.\n")
+    return home.asked_path.exists() and bool(_list_shared(home))
+
+
+def describe_sharing(home: "Home") -> str:
+    """Whose code config.toml lets this machine run, and how to change that."""
+    from node.home.config_file import load_config
+
+    named = [buyer for each in _list_shared(home) for buyer in each.buyers or ()]
+    if not named or not load_config(home.config_path).agent.enabled:
+        return "this machine is not shared; to run others' functions: econode up --share"
+    whom = _EVERYBODY if "all" in named else ", ".join(named)
+    return f"sharing is on, for {whom}; to end it: econode up --no-share"
+
+
+def _list_shared(home: "Home") -> list["Capability"]:
+    from node.home.config_file import load_config
+    from node.native.promise import TARGET
+
+    return [each for each in load_config(home.config_path).capability if each.target == TARGET]
+
+
+def _offer(home: "Home", buyers: str | None) -> None:
+    """Without `buyers`, an existing offer keeps its own: --share never widens one."""
+    from node.home.built_in import add_offers, list_new_offers
+    from node.home.buyers import split_buyers
+    from node.home.config_edits import set_buyers
+    from node.native.promise import NAME, TARGET
+
+    if not _list_shared(home):
+        add_offers(home.config_path, list_new_offers(home.config_path, [NAME], buyers or "all"))
+    elif buyers is not None:
+        set_buyers(home.config_path, TARGET, split_buyers([buyers]))
+
+
+def _find_obstacle(home: "Home") -> str | None:
+    from node.home.config_file import load_config
+    from node.native.fitness import check_fitness
+    from node.problem import Problem
+
+    if not load_config(home.config_path).agent.enabled:
+        return "its agent is turned off; set [agent] enabled = true in config.toml"
+    try:
+        check_fitness(home.path)
+    except Problem as problem:
+        return f"{problem.detail}; {problem.remedy}"
+    return None
+
+
+def _is_attended() -> bool:
+    """Whether a person can answer. A job in the background would be stopped by reading."""
+    try:
+        return os.isatty(2) and os.tcgetpgrp(0) == os.getpgrp()
+    except OSError:
+        return False
+
+
+def _ask(home: "Home") -> bool | None:
+    """None if the input ends without an answer."""
+    typer.echo(_QUESTION.format(network=make_printable(home.load_genesis().name)), err=True)
+    while True:
+        typer.echo("Share this machine? [y/N] ", nl=False, err=True)
+        if not (line := sys.stdin.buffer.readline()):
+            return None
+        if (answer := line.strip().lower()) in (b"y", b"yes", b"n", b"no", b""):
+            return answer.startswith(b"y")

@@ -1,0 +1,156 @@
+"""econode up: creates a home and a network if needed, runs the node, and invites a partner."""
+
+import threading
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from node.commands.common import BuyersOption, HomeOption, JsonOption, hint, open_home, show
+from node.commands.first_start import prepare
+from node.commands.genesis import found_network
+from node.commands.home import (
+    ListenOption,
+    avoid_busy_port,
+    choose_listening,
+    describe_home,
+    load_for_start,
+    make_files,
+    run_home,
+)
+from node.features.invitations.commands.roles import keep_bond, tell_dashboard, wait_for_node
+from node.features.invitations.commands.sharing import ShareOption, describe_sharing, settle_sharing
+from node.machine.local_time import tell_day
+
+if TYPE_CHECKING:
+    from node.client.client import NodeClient
+    from node.features.invitations.schemas import InvitationLine
+    from node.home.folder import Home
+
+_PARTNER_PART = 5
+"""The first partner gets this part of the founder's free credits."""
+_VALID_MS = 7 * 86_400_000
+
+
+def _up(
+    share: ShareOption = None,
+    buyers: BuyersOption = None,
+    listen: ListenOption = None,
+    address: Annotated[
+        str | None,
+        typer.Option(
+            metavar="HOST:PORT",
+            help="Where partners reach this machine, such as its address in a VPN or a forwarded"
+            " port. It is kept. [this machine's address on its main route]",
+        ),
+    ] = None,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Start your node and invite a partner.
+
+    Creates a home and a network if there is none, and runs the node until Ctrl-C. Run it again to
+    start the same node, also one that has joined another's network.
+
+    Until a partner has joined, the founder's node prints an invitation, the same one each time. It
+    carries a fifth of the founder's credits. A node that offers work posts the bond that it lacks.
+    With --json, prints one document when the node is ready.
+
+    \b
+    Example:
+      econode up
+      econode up --share --address 192.0.2.7:4710
+    """
+    from node.home.addresses import check_dialable
+    from node.home.buyers import split_buyers
+
+    if buyers is not None:
+        if not share:
+            raise typer.BadParameter("--buyers says whom this machine serves: add --share")
+        split_buyers([buyers])
+    address = None if address is None else check_dialable(address, "--address")
+    node_home = open_home(home)
+    prepare(node_home)
+    node_home.make_folder()
+    with node_home.lock():
+        _complete_home(node_home, listen or [], address, json)
+        settle_sharing(node_home, share, buyers, may_ask=not json)
+        node_home.remove_info()  # that of a killed node may name another port
+    hint(describe_sharing(node_home), json)
+    config = load_for_start(node_home, ["consensus.allow_single=true"])
+    sells = config.agent.enabled and bool(config.capability)
+    threading.Thread(target=_greet, args=(node_home, sells, json), daemon=True).start()
+    raise typer.Exit(run_home(node_home, config))
+
+
+def _complete_home(home: "Home", listen: list[str], address: str | None, as_json: bool) -> None:
+    from node.home.addresses import check_dialable, find_dialable
+    from node.home.config_edits import set_key
+
+    home.check_key_kept()
+    listen = choose_listening(home, listen)
+    is_founding = not home.genesis_path.exists() and not home.has_history()
+    if is_founding and listen and not address:
+        check_dialable(find_dialable(listen[0]), "--listen")
+    if not home.is_initialised():
+        make_files(home, listen or avoid_busy_port(home), seal=False)
+    if address:
+        set_key(home.config_path, "network", "announce", [address])
+    if is_founding:
+        set_key(home.config_path, "consensus", "allow_single", True)
+        genesis = found_network(home, f"net-{home.load_public_key().hex()[:6]}")
+        hint(f"created the network {genesis.name} in {home.path}", as_json)
+
+
+def _greet(home: "Home", sells: bool, as_json: bool) -> None:
+    """Runs beside the node, and tells the owner how to go on once it responds."""
+    from node.problem import Problem
+
+    with wait_for_node(home) as client:
+        tell_dashboard(home, as_json)
+        try:
+            made = _invite(home, client)
+        except Problem as problem:
+            made = None
+            hint(f"no invitation: {problem.detail}; {problem.remedy}", False)
+        document = describe_home(home)
+        if as_json:
+            more = {"invitation": made and made.line, "dashboard": home.find_dashboard()}
+            show(document | more, True, list)
+        elif made:
+            _tell_invitation(made, document["address"])
+        else:
+            hint("to invite somebody, in another terminal: econode invite", False)
+        if sells:
+            keep_bond(home, client, as_json)
+
+
+def _invite(home: "Home", client: "NodeClient") -> "InvitationLine | None":
+    """A lone founder's open invitation, or a new one; None once somebody has joined."""
+    me = home.load_peer_id()
+    if [each.peer for each in home.load_genesis().members] != [me] or client.status().n > 1:
+        return None
+    issued = client.invitations.list().invitations
+    if any(each.state == "used" for each in issued):
+        return None
+    for each in issued:
+        if each.state == "open":
+            return client.invitations.show(each.id)
+    free = client.stake(me).accounts[0].free
+    return client.invitations.make(max(1, free // _PARTNER_PART), _VALID_MS)
+
+
+def _tell_invitation(made: "InvitationLine", address: str) -> None:
+    from node.home.addresses import describe_reach
+
+    hint(
+        f"send this command to one partner, as you would a password; it carries"
+        f" {made.invitation.credits} credits until {tell_day(made.invitation.expires_ms)}:",
+        False,
+    )
+    typer.echo(f"\neconode join {made.line}\n")
+    reach = describe_reach(address)
+    hint(f"it names {address}, {reach}; to name another: econode up --address HOST:PORT", False)
+
+
+def register(app: typer.Typer) -> None:
+    app.command("up")(_up)

@@ -1,0 +1,46 @@
+"""Changes a valid config.toml for its owner, and keeps the comments and the mode."""
+
+import stat
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+import tomlkit
+
+from node.home.config_file import CONFIG_BYTES_MAX, load_config
+from node.machine.files import write_atomic
+from node.text.files import read_text
+
+
+def set_key(path: Path, section: str, key: str, value: object) -> None:
+    """Raises Problem."""
+    with _edit(path) as document:
+        document.setdefault(section, {})[key] = value
+
+
+def remove_offers(path: Path, target: str) -> None:
+    """Remove the capabilities that run `target`, whatever their names. Raises Problem."""
+    with _edit(path) as document:
+        offers = document.get("capability", [])
+        for index in reversed(range(len(offers))):
+            if offers[index].get("target") == target:
+                del offers[index]
+
+
+def set_buyers(path: Path, target: str, buyers: tuple[str, ...]) -> None:
+    """Name the buyers of the capabilities that run `target`. Raises Problem."""
+    with _edit(path) as document:
+        for offer in document.get("capability", []):
+            if offer.get("target") == target:
+                offer["buyers"] = list(buyers)
+
+
+@contextmanager
+def _edit(path: Path) -> Iterator[Any]:
+    load_config(path)
+    before = read_text(path, CONFIG_BYTES_MAX)
+    document = tomlkit.parse(before)
+    yield document
+    if (after := tomlkit.dumps(document)) != before:
+        write_atomic(path, after.encode(), mode=stat.S_IMODE(path.stat().st_mode))
