@@ -8,7 +8,7 @@ FROM ${BASE_IMAGE} AS build
 WORKDIR /app
 COPY requirements requirements
 RUN --mount=type=secret,id=pipconf,target=/etc/pip.conf,required=false \
-    sh requirements/install.sh run
+    sh requirements/install.sh run && sh requirements/install.sh together native scripts mcp
 COPY pyproject.toml README.md LICENSE THIRD-PARTY-NOTICES.txt ./
 COPY econode econode
 COPY identity identity
@@ -16,6 +16,7 @@ COPY crdt crdt
 COPY protocols protocols
 COPY node node
 COPY devnet devnet
+COPY docs/*.md docs/
 # The packages stay where they are; pip, setuptools and wheel served the build alone. Byte code is
 # written now: the root file system may be read-only later.
 RUN --mount=type=secret,id=pipconf,target=/etc/pip.conf,required=false \

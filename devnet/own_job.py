@@ -10,11 +10,17 @@ import sys
 from pathlib import Path
 
 import typer
+from msgspec.structs import replace
 
 from devnet.manifest import Manifest, get_home
 from devnet.orchestrator import Devnet
 from devnet.reporter import PlainReporter
+from node.commands.common import hint
+from node.home.built_in import NATIVE, add_offers
+from node.home.config_file import load_config
 from node.machine.installation import make_command
+from node.native.fitness import check_fitness
+from node.problem import Problem
 
 END_S_MAX = 5.0
 
@@ -36,6 +42,7 @@ def run(folder: Path, plan: Manifest, command: list[str]) -> int:
     """The command's exit code."""
     first, *others = (str(get_home(folder, node).path) for node in plan.nodes)
     told = {"ECONODE_HOME": first, "DEVNET_HOMES": os.pathsep.join(others), "PATH": _make_path()}
+    _offer_native(folder, plan)
     network = Devnet(folder, plan, PlainReporter(sys.stderr))
     try:
         network.start()
@@ -50,6 +57,20 @@ def run(folder: Path, plan: Manifest, command: list[str]) -> int:
         for fault in network.stop():
             typer.echo(fault, err=True)
     return code if code >= 0 else 128 - code
+
+
+def _offer_native(folder: Path, plan: Manifest) -> None:
+    """Have the nodes run each other's functions, so that the command can use an Executor. Only the
+    devnet's own accounts have credits, and it listens on loopback."""
+    homes = [get_home(folder, node) for node in plan.nodes]
+    try:
+        check_fitness(homes[0].path)
+    except Problem as problem:
+        hint(f"note: no node serves an Executor: {problem.detail}; {problem.remedy}", False)
+        return
+    for path in (home.config_path for home in homes):
+        if all(each.name != NATIVE.name for each in load_config(path).capability):
+            add_offers(path, [replace(NATIVE, buyers=("all",))])
 
 
 def _end(process: "subprocess.Popen[bytes]") -> None:
