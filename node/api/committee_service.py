@@ -137,6 +137,20 @@ class CommitteeService(TaskService):
             halts=self._waits.list_halts(),
             dialable=node.transport.reach.is_dialable,
             relays=tuple(map(compute_peer_id, node.transport.reach.relays)),
+            own=self._describe_trade(),
+        )
+
+    def _describe_trade(self) -> service.OwnTrade:
+        state, me = self._place.chain.state, self._node.key.public
+        tasks = state.books.tasks.values()
+        return service.OwnTrade(
+            free=state.stake.get(me, "free"),
+            bonded=state.stake.get(me, "bonded"),
+            held=state.stake.get(me, "locked") + state.stake.get(me, "escrow"),
+            offers=tuple(each.name for each in state.get_offer(me) or ()),
+            selling=sum(task.executor == me for task in tasks),
+            checking=sum(me in task.verifiers for task in tasks),
+            buying=sum(task.requester == me for task in tasks),
         )
 
     async def capabilities(self) -> service.Capabilities:

@@ -19,7 +19,7 @@ from node.commands.common import (
     render_pairs,
     show,
 )
-from node.machine.interrupts import begin_service, end_at_once
+from node.machine.interrupts import begin_service, end_at_once, has_terminal
 from node.text.shell import quote
 
 if TYPE_CHECKING:
@@ -233,14 +233,16 @@ def load_for_start(home: "Home", flags: list[str]) -> "Config":
     return config
 
 
-def run_home(home: "Home", config: "Config") -> int:
-    """The node from its lock to its end; logs go to standard error."""
+def run_home(home: "Home", config: "Config", *, shows_log: bool = False) -> int:
+    """The node from its lock to its end; logs go to standard error. A terminal gets only what
+    concerns the owner, unless `shows_log` or the configuration asks for more."""
     from node.links import leave_out_autotls
     from node.logger.file import keep_log
 
     leave_out_autotls()
     begin_service()
-    with home.lock(), keep_log(home, config.log):
+    shows_log = shows_log or config.log.level == "debug" or config.log.format == "json"
+    with home.lock(), keep_log(home, config.log, is_calm=has_terminal() and not shows_log):
         _check_runnable(home, config)
         if not home.token_path.exists():
             home.write_token()

@@ -1,6 +1,7 @@
 """econode status, peers: the state of the running node and of its links."""
 
-from typing import Annotated
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -18,13 +19,19 @@ from node.commands.common import (
 )
 from node.features.tasks.commands.wait_reasons import tell_halt
 
+if TYPE_CHECKING:
+    from node.schemas.service import OwnTrade
+
+_MEASURE_SECONDS = 0.5
+
 
 def status(
     committee: CommitteeOption = MAIN, home: HomeOption = None, json: JsonOption = False
 ) -> None:
     """Show the state of the running node.
 
-    Includes its committee, log position, connections and memory use.
+    Begins with its credits, offers, running work and disk. Its committee, log position, connections
+    and memory use follow.
 
     \b
     Example:
@@ -58,7 +65,28 @@ def status(
     pairs += [("ALARM", alarm) for alarm in now.alarms]
     if now.frozen_borders:
         pairs.append(("ALARM", f"frozen: the bridge to {', '.join(now.frozen_borders)}"))
-    show(now, json, lambda: render_pairs(pairs))
+    pairs = [(name, value) for name, value in pairs if value != ""]
+    show(now, json, lambda: render_pairs([*_list_own(now.own, open_home(home).path), *pairs]))
+
+
+def _list_own(own: "OwnTrade | None", home: Path) -> list[tuple[str, str]]:
+    """`own` is None while an earlier release still runs the node."""
+    import shutil
+
+    from node.machine.folder_size import measure_folder
+    from node.schemas.needs import tell_size
+
+    used, is_whole = measure_folder(home, _MEASURE_SECONDS)
+    free = tell_size(shutil.disk_usage(home).free)
+    disk = ("disk", f"{'' if is_whole else 'at least '}{tell_size(used)} in {home}, {free} free")
+    if own is None:
+        return [disk]
+    return [
+        ("credits", f"{own.free} free, {own.bonded} bonded, {own.held} held for open trades"),
+        ("offers", ", ".join(own.offers) or "none"),
+        ("work", f"selling {own.selling} tasks, checking {own.checking}, buying {own.buying}"),
+        disk,
+    ]
 
 
 def _tell_reach(dialable: bool | None, relays: tuple[str, ...]) -> str:

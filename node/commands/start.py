@@ -40,8 +40,9 @@ def start(
 ) -> None:
     """Run the node until Ctrl-C or SIGTERM.
 
-    Logs go to standard error. With --json, prints one document on exit. A missing home is created
-    if environment variables describe it (docs/deploy.md).
+    Logs go to standard error and to node.log in the home. A terminal shows only what concerns you,
+    unless you give --log-level. With --json, prints one document on exit. A missing home is created
+    if ECONODE_INVITATION, ECONODE_GENESIS or ECONODE_FOUNDERS describes it.
 
     \b
     Example:
@@ -57,6 +58,7 @@ def start(
     flags += ["consensus.allow_single=true"] if allow_single else []
     flags += [f"log.level={log_level}"] if log_level is not None else []
     flags += [f"log.format={log_format}"] if log_format is not None else []
-    code = run_home(node_home, load_for_start(node_home, flags))
+    shows_log = any(flag.startswith("log.") for flag in flags)
+    code = run_home(node_home, load_for_start(node_home, flags), shows_log=shows_log)
     show({"stopped": True, "exit_code": code}, json, list)
     raise typer.Exit(code)

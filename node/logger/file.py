@@ -2,6 +2,7 @@
 
 import contextlib
 import io
+import itertools
 import logging
 import logging.handlers
 import math
@@ -16,6 +17,7 @@ from node.home.config import Log
 from node.home.folder import Home
 from node.logger.filter import ForeignRecords, OwnRecords
 from node.logger.lines import about, make_formatter
+from node.logger.terminal import Terminal
 from node.machine.files import PRIVATE_MODE
 
 logger = logging.getLogger("econode")
@@ -29,9 +31,9 @@ LOG_FILES_KEPT = 1
 class _Log(logging.handlers.RotatingFileHandler):
     """Makes each line once, and writes it to the home's log file and to standard error."""
 
-    def __init__(self, path: Path, error: TextIO | None) -> None:
+    def __init__(self, path: Path, error: TextIO | None, terminal: Terminal | None = None) -> None:
         super().__init__(path, maxBytes=LOG_BYTES_MAX, backupCount=LOG_FILES_KEPT, delay=True)
-        self._error = error
+        self._error, self._terminal = error, terminal
         self._room = 0.0
         """Bytes that the file still takes."""
         self.is_holding = self._is_failing = False
@@ -53,10 +55,14 @@ class _Log(logging.handlers.RotatingFileHandler):
         """One place that takes nothing, such as a full disk, does not keep the lines from the
         other."""
         records, self._held = self._held, []
-        lines = "".join(map(self._make_line, records))
-        for write in (self._write_file, self._write_error) if lines else ():
+        made = list(map(self._make_line, records))
+        shown = lines = "".join(made)
+        if self._terminal is not None and not self._is_failing:
+            shown = "".join(map(self._terminal.tell, itertools.compress(records, made)))
+        for write, text in ((self._write_file, lines), (self._write_error, shown)):
             try:
-                write(lines)
+                if text:
+                    write(text)
             except (OSError, ValueError) as error:  # what cannot be logged ends nothing
                 if write == self._write_file:
                     self._tell_failure(error)
@@ -137,11 +143,12 @@ def write_together() -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def keep_log(home: Home, log: Log) -> Iterator[None]:
+def keep_log(home: Home, log: Log, *, is_calm: bool = False) -> Iterator[None]:
     """Write what is logged until the end of the block to standard error and to the home's log file,
-    which is of bounded size; once, where standard error leads there already."""
+    which is of bounded size; once, where standard error leads there already. With `is_calm`,
+    standard error gets only what concerns the owner."""
     error = None if _is_standard_error(home.log_path) else sys.stderr
-    handler = _Log(home.log_path, error)
+    handler = _Log(home.log_path, error, Terminal(home.log_path) if is_calm else None)
     handler.setFormatter(make_formatter(log.format, home.load_peer_id()))
     handler.addFilter(ForeignRecords())
     handler.addFilter(OwnRecords(log.lines_per_minute_max))

@@ -110,7 +110,8 @@ def _read_release(version: str | None) -> tuple[int, ...]:
 def describe_extra(name: str, package: str = "") -> str:
     """The commands, either of which installs or lifts the extra `name`. `package` is not used."""
     wanted = " ".join(f"'{each}'" for each in EXTRAS[name])
-    return f"make setup-{name}, or: {_describe_installer()} {wanted}"
+    by_make = f"make setup-{name}, or: " if (_TREE / "Makefile").exists() else ""
+    return f"{by_make}{_describe_installer()} {wanted}"
 
 
 def make_command(module: str) -> list[str]:

@@ -149,15 +149,26 @@ def check_genesis(home: Home) -> Iterator[Finding]:
     if home.ledger_path.exists():
         check_network(genesis, read_network(home.ledger_path), home.ledger_path)
     yield Finding("genesis", "ok", f"network {genesis.name}, {network[:16]}…")
-    n = len(genesis.members)
-    if n < 4:
-        message = (
-            f"{n} founding members survive no fault (f = 0): the network is too small to tolerate"
-            " one faulty member"
-        )
-        yield Finding(
-            "genesis", "warn", message, "add members, to have four or more: econode member join"
-        )
+    n = _count_members(home) if home.has_history() else len(genesis.members)
+    if n is None:
+        yield Finding("genesis", "ok", "members not counted: the node is not running")
+    elif n < 4:
+        message = f"a committee of {n} survives no faulty member (f = 0)"
+        remedy = "have four or more machines that stay on become members: docs/guide.md"
+        yield Finding("genesis", "warn", message, remedy)
+
+
+def _count_members(home: Home) -> int | None:
+    """Today's members, which the genesis does not tell; None without a running node."""
+    from node.client.client import connect
+
+    try:
+        with connect(home) as client:
+            return client.status().n
+    except Problem as problem:
+        if problem.type != "not-running":
+            raise
+        return None
 
 
 def check_disk(home: Home) -> Iterator[Finding]:

@@ -32,12 +32,14 @@ def check_clock(home: Home) -> Iterator[Finding]:
             yield Finding("clock", "ok", "not compared: the node is not running")
         return
     with closing(client.connect(home)) as node:
-        members, agreed_ms = node.members().members, node.status().agreed_time_ms
-    yield from judge_clocks(members)
-    yield judge_agreed(agreed_ms - read_clock_ms())
+        members, status = node.members().members, node.status()
+    yield from judge_clocks(members, is_member="member" in status.roles)
+    yield judge_agreed(status.agreed_time_ms - read_clock_ms())
 
 
-def judge_clocks(members: Sequence[CommitteeMember]) -> Iterator[Finding]:
+def judge_clocks(
+    members: Sequence[CommitteeMember], *, is_member: bool = True
+) -> Iterator[Finding]:
     """Whose clock is wrong, as far as most of the members' clocks can tell."""
     ahead = {m.peer_id: m.clock_ahead_ms for m in members if m.clock_ahead_ms is not None}
     if not ahead:
@@ -47,12 +49,13 @@ def judge_clocks(members: Sequence[CommitteeMember]) -> Iterator[Finding]:
     agreeing = sum(_is_near(each, right_ms) for each in (0, *ahead.values()))
     if 2 * agreeing <= len(ahead) + 1:
         told = ", ".join(f"{peer[-8:]} {_describe(each)}" for peer, each in ahead.items())
-        message = (
-            f"the members' clocks differ, and no majority agrees; offsets from this clock: {told}"
-        )
+        message = f"the clocks differ, and no majority agrees; offsets from this clock: {told}"
         yield Finding("clock", "fail", message, f"on each machine, {_SET_CLOCK}")
         return
-    if _is_near(0, right_ms):
+    if _is_near(0, right_ms) and not is_member:
+        message = f"this clock agrees with {agreeing - 1} of {len(ahead)} members' clocks"
+        yield Finding("clock", "ok", message)
+    elif _is_near(0, right_ms):
         yield Finding("clock", "ok", f"{agreeing} of {len(ahead) + 1} members' clocks agree")
     else:
         message = f"this clock is {_describe(-right_ms)} of most members' clocks"

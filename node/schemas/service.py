@@ -54,6 +54,20 @@ class HaltedMarket(Answer, frozen=True):
     until_ms: int
 
 
+class OwnTrade(Answer, frozen=True):
+    """The node's own credits, offers and unfinished tasks in one committee."""
+
+    free: int
+    bonded: int
+    held: int
+    """Credits in deposits and in escrow."""
+    offers: tuple[str, ...]
+    """The names of the capabilities for which the committee gives it tasks."""
+    selling: int
+    checking: int
+    buying: int
+
+
 class Status(Answer, frozen=True):
     """The current status of the node and its committee."""
 
@@ -103,6 +117,7 @@ class Status(Answer, frozen=True):
     """Members through which others reach this node if it cannot be dialled."""
     warnings: tuple[str, ...] = ()
     """Less urgent messages for the owner, such as the fines of the last day."""
+    own: OwnTrade | None = None
 
 
 class Peer(Answer, frozen=True):

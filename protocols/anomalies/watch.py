@@ -21,6 +21,7 @@ from crdt.facts import (
     BiddingOpened,
     BidRevealed,
     Fact,
+    Paid,
     Settled,
     TaskEnded,
     TaskOpened,
@@ -121,6 +122,9 @@ class Watch:
         self._net: dict[bytes, int] = {}
         self._most: dict[bytes, tuple[int, int]] = {}
         """An account's net gain since it was first seen, and the most that was, and when."""
+        self._passing: dict[bytes, bool] = {}
+        """Accounts that were first seen being paid, and have since made at most one payment, as an
+        invitation's does; and whether they have made it."""
         self._place: tuple[int, int] | None = None
 
     def apply(self, fact: Fact, time_ms: int) -> None:
@@ -220,11 +224,20 @@ class Watch:
             for account, gain in gains:
                 if account == COMMON or is_transit_account(account):
                     continue
+                if move.target != COMMON:  # not a fee
+                    self._note_passing(account, fact)
                 net = self._net.get(account, 0) + gain
                 most = self._most.get(account, (0, time_ms))
                 put_newest(self._net, account, net, ACCOUNTS_MAX)
                 most = (net, time_ms) if net >= most[0] else most
                 put_newest(self._most, account, most, ACCOUNTS_MAX)
+
+    def _note_passing(self, account: bytes, fact: Fact) -> None:
+        has_paid = self._passing.pop(account, True)
+        if isinstance(fact, Paid):
+            pays = account == fact.account
+            if (pays and not has_paid) or (not pays and account not in self._net):
+                put_newest(self._passing, account, pays, ACCOUNTS_MAX)
 
     # --- telling -----------------------------------------------------------------------------
 
@@ -288,6 +301,8 @@ class Watch:
     def _list_drains(self, balances: Mapping[bytes, int]) -> Iterator[Anomaly]:
         for account, (most, at_ms) in self._most.items():
             owned = balances.get(account, 0)
+            if self._passing.get(account) and owned == self._net[account]:
+                continue  # it had nothing before the sum that it passed on
             peak = owned + most - self._net[account]
             low = peak * DRAINED_PPM // PPM
             if peak >= DRAIN_MIN and owned < low:

@@ -258,3 +258,22 @@ def test_tables_forget_the_oldest(monkeypatch):
 def test_every_kind_has_its_rule_and_what_looks_alike():
     assert set(RULES) > set(watch.Kind.__args__)
     assert all(len(rule) > 20 and len(alike) > 10 for rule, alike in RULES.values())
+
+
+@pytest.mark.parametrize(
+    ("before", "payments", "drains"),
+    [
+        (0, [5_000, -5_000], False),
+        (9_000, [5_000, -14_000], True),
+        (0, [5_000, 5_000, -10_000], True),
+        (0, [5_000, -1, -4_999], True),
+        (5_000, [-5_000], True),
+    ],
+)
+def test_only_an_account_like_an_invitations_may_be_emptied(before, payments, drains):
+    market, (account, other) = Market(), AGENTS[:2]
+    for amount in payments:
+        source, target = (other, account) if amount > 0 else (account, other)
+        moves = (Move(source, "free", target, "free", abs(amount)),)
+        market.tell(facts.Paid(source, target, abs(amount), moves=moves))
+    assert bool(market.find({account: before + sum(payments), other: 100_000})) == drains

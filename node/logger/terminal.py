@@ -1,0 +1,64 @@
+"""Chooses and words the few log records that an owner sees on a terminal."""
+
+import logging
+import time
+from collections import Counter
+from pathlib import Path
+
+from node.logger.filter import FOREIGN
+from node.logger.lines import FIELDS, TextLines, escape, read_event, read_message
+
+_WINDOW_SECONDS = 600
+_REPEATS = 5
+"""Lines of one event and level in a window."""
+_NEWS = frozenset(
+    {"capability_back", "credits_sent_home", "hook_back", "invitation_returned", "not_dialable"}
+)
+_LINKS = {"link_up": "connected", "link_down": "disconnected"}
+
+
+class Terminal:
+    """Passes warnings, errors and news of the node itself; the log file has everything."""
+
+    def __init__(self, log_path: Path) -> None:
+        self._log_path = log_path
+        self._since_s = 0.0
+        self._seen: Counter[tuple[str, int]] = Counter()
+        self._runs = 0
+
+    def tell(self, record: logging.LogRecord) -> str:
+        """The record's line with its end, or nothing."""
+        event = read_event(record)
+        is_run = event == "capability_ended"
+        self._runs += is_run
+        if not (text := self._describe(record, event)):
+            return ""
+        if abs(record.created - self._since_s) >= _WINDOW_SECONDS:
+            self._since_s = record.created
+            self._seen.clear()
+        self._seen[event, record.levelno] += 1
+        count = self._seen[event, record.levelno]
+        if count > (1 if is_run else _REPEATS):
+            return ""
+        more = f" (more of these: {self._log_path})" if count == _REPEATS else ""
+        return f"{time.strftime('%H:%M:%S', time.localtime(record.created))} {text}{more}\n"
+
+    def _describe(self, record: logging.LogRecord, event: str) -> str:
+        if record.name.partition(".")[0] in FOREIGN:
+            return ""  # single connections; the node reports what follows from them
+        if record.levelno >= logging.WARNING:
+            is_worded = record.msg and not record.exc_info
+            text = escape(read_message(record)) if is_worded else _format_whole(record)
+            return f"{record.levelname.lower()}: {text}"
+        if event == "ready":
+            return f"ready: the node runs until Ctrl-C; its full log is {self._log_path}"
+        if event == "capability_ended":
+            return f"running tasks: {self._runs} done since the start"
+        if event in _LINKS:
+            return f"peer {record.__dict__[FIELDS]['peer']} {_LINKS[event]}"
+        return escape(read_message(record)) if event in _NEWS else ""
+
+
+def _format_whole(record: logging.LogRecord) -> str:
+    """The log's own line, after its time and level."""
+    return TextLines().format(record).split(" ", 2)[2]
