@@ -26,6 +26,8 @@ def remove_offers(path: Path, target: str) -> None:
         for index in reversed(range(len(offers))):
             if offers[index].get("target") == target:
                 del offers[index]
+        if not offers:  # no table could be appended after `capability = []`
+            document.pop("capability", None)
 
 
 def set_buyers(path: Path, target: str, buyers: tuple[str, ...]) -> None:

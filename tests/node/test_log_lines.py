@@ -150,3 +150,25 @@ def test_every_line_of_the_node_names_its_event():
 
 def test_no_field_of_facts_that_is_told_is_sealed():
     assert not {"salt", "seed", "commitment", "detail", "proof"} & {*SUBJECTS, *TOLD}
+
+
+def test_a_calm_terminal_gets_few_lines_and_the_file_all(tmp_path, capsys):
+    home, logger = Home(tmp_path), logging.getLogger("econode.test")
+    home.load_peer_id = lambda: "12D3"
+    try:
+        with keep_log(home, Log(), is_calm=True):
+            for _ in range(50):
+                logger.info("", extra=about("task_opened"))
+                logger.info("", extra=about("capability_ended"))
+                logger.warning("bad\x1b", extra=about("fault"))
+            logger.error("", extra=about("fault", kind="worse"))
+    finally:
+        logging.getLogger("econode").setLevel(logging.NOTSET)
+        logging.getLogger().setLevel(logging.WARNING)
+    assert [line.split(" ", 1)[1] for line in capsys.readouterr().err.splitlines()] == [
+        "running tasks: 1 done since the start",
+        *4 * [r"warning: bad\x1b"],
+        rf"warning: bad\x1b (more of these: {home.log_path})",
+        "error: fault kind=worse",
+    ]
+    assert len(home.log_path.read_text().splitlines()) == 151

@@ -1,0 +1,127 @@
+"""Two owners, with one command each: `econode up` and `econode join`."""
+
+import os
+import pty
+import re
+import subprocess
+import sys
+from contextlib import contextmanager, suppress
+
+import pytest
+
+from node.native.fitness import check_fitness
+from node.problem import Problem
+from tests.system.network import RealNode, econode, make_environment, wait_until
+from tests.system.page_steps import do, make_address
+
+
+@pytest.fixture(autouse=True)
+def _sandbox(tmp_path):
+    try:
+        check_fitness(tmp_path)
+    except Problem as problem:
+        pytest.skip(problem.detail)
+
+
+@pytest.fixture
+def owners(tmp_path):
+    nodes = [RealNode(tmp_path / name) for name in ("founder", "partner", "light")]
+    yield nodes
+    for node in nodes:
+        node.end()
+
+
+@contextmanager
+def on_terminal(node, typed, *words):
+    """Runs the node on a terminal; yields a function that returns all that the terminal shows."""
+    ours, theirs = pty.openpty()
+    os.set_blocking(ours, False)
+    taking = ("sh", "-c", f'exec "$@" <>{os.ttyname(theirs)} >&0 2>&0', "sh")
+    command = [*taking, sys.executable, "-m", "node.cli", *words, "--home", node.home.path]
+    node.process = subprocess.Popen(command, env=make_environment(), start_new_session=True)
+    shown = bytearray()
+
+    def read():
+        with suppress(BlockingIOError):
+            while True:
+                shown.extend(os.read(ours, 1 << 16))
+        return shown.decode()
+
+    try:
+        os.write(ours, typed)
+        yield read
+        assert node.stop() == 0
+    finally:
+        print(read())
+        os.close(ours)
+        os.close(theirs)
+
+
+def find_line(read):
+    return wait_until(lambda: re.findall(r"econode join (econode1-\S+)\s", read()), "the line")[0]
+
+
+def wait_offers(node, *names):
+    wait_until(lambda: node.client.status().own.offers == names, f"the offers {names}")
+
+
+def test_two_owners_share_after_one_command_each(owners, tmp_path):
+    founder, partner, light = owners
+    with on_terminal(founder, b"what?\n\n", "up", "--listen", make_address()) as read:
+        line = find_line(read)
+        assert read().count("Share this machine?") == 2
+        assert "is not shared" in read()
+        assert founder.home.find_dashboard() in read()
+    with on_terminal(founder, b"", "up") as read:
+        assert find_line(read) == line
+        assert "Share this machine?" not in read()
+
+    founder.run("up", "--share")
+    assert find_line(founder.read_log) == line
+    with on_terminal(partner, b"y\n", "join", line, "--listen", make_address()) as read:
+        for each in (founder, partner):
+            wait_offers(each, "native")
+        assert "everybody who has credits" in read()
+        assert "operation_ordered" not in read()
+        assert "warning" not in read()
+        assert "operation_ordered" in partner.home.log_path.read_text()
+    assert "operation_ordered" in founder.read_log()
+    assert founder.home.load_token() not in founder.read_log()
+    assert do(founder, "anomalies")["anomalies"] == []
+
+    do(partner, "ledger", "backup", tmp_path / "backup", "--with-key")
+    partner.home.path.rename(tmp_path / "lost")
+    do(partner, "ledger", "restore", tmp_path / "backup")
+    founder.kill()
+    for each in (founder, partner):
+        each.run("up")
+    for each in (founder, partner):
+        wait_until(lambda each=each: "to invite somebody" in each.read_log(), "no invitation")
+        wait_offers(each, "native")
+    assert [each.state for each in founder.client.invitations.list().invitations] == ["used"]
+    own = partner.client.status().own
+    assert (own.bonded, own.free > 490_000) == (1_000, True)
+    wait_until(lambda: "with 1 of 1 members' clocks" in partner.econode("doctor").out, "clocks")
+
+    line = do(partner, "invite", "--light")["line"]
+    do(light, "join", line, "--no-start", "--share", "--listen", make_address())
+    light.run("up")
+    wait_offers(light, "native")
+    lines = light.econode("status").out.splitlines()
+    assert [each.split()[0] for each in lines[:4]] == ["credits", "offers", "work", "disk"]
+    assert "1000 bonded" in lines[0]
+
+    do(partner, "member", "join", "--bond", "10000")
+    wait_until(lambda: "a committee of 2 " in founder.econode("doctor").out, "today's members")
+
+
+@pytest.mark.full
+def test_a_devnet_runs_an_executors_program(tmp_path):
+    program = tmp_path / "power.py"
+    program.write_text(
+        "import econode\n"
+        "with econode.Executor(local=0) as pool:\n"
+        "    print(pool.submit(pow, 2, 10).result())\n"
+    )
+    done = econode("devnet", "--run", f"python {program}", s_max=200)
+    assert (done.code, done.out) == (0, "1024\n"), done.err
