@@ -223,7 +223,7 @@ class Executor(concurrent.futures.Executor):
 
         Returns:
             The results, in the order of the arguments. If one raises, or the iterator is closed,
-            the calls that have not begun are cancelled.
+            the calls that this machine has not begun are cancelled.
         """
         self._check_open()
         if buffersize is not None and buffersize < 1:
@@ -232,7 +232,8 @@ class Executor(concurrent.futures.Executor):
         seen: Seen = {}
         make_call = self._programs.bind(fn, seen)
         coming = (self._begin(make_call(args, {})) for args in _zip(iterables, seen))
-        return _yield_in_order(_take_or_cancel(islice(coming, buffersize)), coming, until_s)
+        futures = _take_or_cancel(islice(coming, buffersize))
+        return _yield_in_order(futures, coming, until_s, self._abandon)
 
     def joblib(self) -> AbstractContextManager[Any]:
         """Have joblib run its calls here, within a `with` block. Give scikit-learn's search or
@@ -284,6 +285,13 @@ class Executor(concurrent.futures.Executor):
     def _check_open(self) -> None:
         if self._queue.is_closed:
             raise RuntimeError("cannot schedule new futures after shutdown")
+
+    def _abandon(self, futures: Iterable[Future[Any]]) -> None:
+        """Nobody will read these results, unless the cache keeps them."""
+        begun = {future for future in futures if not future.cancel()}
+        for call in self._queue.list_out() if self._endings.cache is None else ():
+            if call.future in begun:
+                self._endings.fail(call, concurrent.futures.CancelledError())
 
     def _bind_batches(self, name: str, seen: Seen) -> Callable[[Any], Future[Any]]:
         make_call, own = self._programs.bind(travelling.run_batch, seen), dict[Program, Program]()
@@ -395,7 +403,10 @@ def _take_or_cancel(coming: Iterable[Future[T]]) -> deque[Future[T]]:
 
 
 def _yield_in_order(
-    futures: deque[Future[T]], coming: Iterator[Future[T]], until_s: float | None
+    futures: deque[Future[T]],
+    coming: Iterator[Future[T]],
+    until_s: float | None,
+    abandon: Callable[[Iterable[Future[T]]], None],
 ) -> Iterator[T]:
     try:
         while futures:
@@ -403,5 +414,4 @@ def _yield_in_order(
             futures.extend(islice(coming, 1))
             yield futures.popleft().result()
     finally:
-        for future in futures:
-            future.cancel()
+        abandon(futures)

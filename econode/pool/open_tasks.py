@@ -178,7 +178,6 @@ class OpenTasks:
         if (found["state"], found["verification"]) == ("delivered", "accepted"):
             try:
                 await opened.answer(self._caller, None)
-                self._purse.note_fees()
             except Refused as refused:  # silence pays, too
                 self._note_refused(refused)
             opened.update(found := await read())

@@ -23,8 +23,7 @@ class Purse:
         """The credits that further tasks may reserve."""
         if self.budget is None:
             return None
-        answers = self.fee * len(self._reserved)
-        return max(0, self.budget - self.spent - self.reserved - answers)
+        return max(0, self.budget - self.spent - self.reserved)
 
     def count_items(self, wanted: int) -> int:
         """Count how many of the `wanted` calls can be paid now, if they cost like the last ones."""

@@ -9,10 +9,11 @@ from pathlib import Path
 import pytest
 
 from econode.file_list import decode_with_files
-from econode.pool.calls import Outcome, Queue
+from econode.pool.calls import Outcome
 from econode.pool.placement import Placement
 from econode.pool.programs import Options, Programs
 from econode.pool.progress import Warner
+from econode.pool.queue import Queue
 from econode.pool.results import read_result
 from econode.pool.travelling import run_script
 from node.features.tasks.commands.run_native import _reword_warnings

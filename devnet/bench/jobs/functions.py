@@ -45,7 +45,7 @@ def _run_data(lab: Lab, full: bool, progress: Progress) -> Iterator[Part]:
     def on_network(pool: econode.Executor) -> list[Any]:
         table = pool.share(path)
         return list(
-            pool.map(_adopt(lab, readings).station_mean, [table] * stations, range(stations))
+            pool.map(adopt(lab, readings).station_mean, [table] * stations, range(stations))
         )
 
     progress(f"data: {stations} calls")
@@ -53,7 +53,7 @@ def _run_data(lab: Lab, full: bool, progress: Progress) -> Iterator[Part]:
     yield from _run_short(lab, full, progress)
 
 
-def _adopt(lab: Lab, module: ModuleType) -> ModuleType:
+def adopt(lab: Lab, module: ModuleType) -> ModuleType:
     """Import a copy of a module as a user's own. The original would take all of Econode along."""
     name = f"own_{module.__name__.rpartition('.')[2]}"
     spec = spec_from_file_location(
@@ -74,7 +74,7 @@ def _run_short(lab: Lab, full: bool, progress: Progress) -> Iterator[Part]:
         inputs, least_s = others.make_inputs(size), others.BUSY_S * max(1, size / count_cores())
 
         def on_network(pool: econode.Executor, inputs: list[bytes] = inputs) -> list[Any]:
-            return list(pool.map(_adopt(lab, others).busy, inputs))
+            return list(pool.map(adopt(lab, others).busy, inputs))
 
         part = _run(lab, "data", name, on_network, inputs, least_s, local=0)
         if full and size > 1:
@@ -118,11 +118,16 @@ def run_data_and_search(full: bool, directory: Path | None, progress: Progress) 
         yield from _run_search(lab, full, progress)
 
 
-@contextmanager
-def _open_lab(directory: Path | None, progress: Progress, *modules: str) -> Iterator[Lab]:
+def require(*modules: str) -> None:
+    """Raises Problem unless these and the extra `native` are installed."""
     if missing := [name for name in ("cloudpickle", "uv", *modules) if not find_spec(name)]:
         remedy = "run `make jobs` in a clone, or install them"
         raise Problem("bench-jobs", f"this job needs {', '.join(missing)}", remedy=remedy)
+
+
+@contextmanager
+def _open_lab(directory: Path | None, progress: Progress, *modules: str) -> Iterator[Lab]:
+    require(*modules)
     progress("founding a network of four")
 
     def offer(lab: Lab) -> None:

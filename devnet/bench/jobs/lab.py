@@ -3,6 +3,7 @@ type. Only addresses differ: everything stays on loopback."""
 
 import contextlib
 import json
+import re
 import subprocess
 import tempfile
 import time
@@ -59,6 +60,20 @@ class Lab:
             self.start(name)
         for name in self.names:
             self.wait_linked(name)
+
+    def pair(self) -> None:
+        """Start two homes by `up` and `join`; both share their machines. Raises Problem."""
+        words = ["up"]
+        for name, port in zip(self.names, choose_ports(2), strict=True):
+            options = "--share", "--listen", f"/ip4/127.0.0.1/tcp/{port}"
+            self.nodes[name] = self._start(name, f"{name}.log", *words, *options)
+            self._wait(name, lambda _: bool(self._find_lines()), "start")
+            words = ["join", self._find_lines()[0]]
+        for name in self.names:
+            self._wait(name, lambda node: bool(node.plan("native")["asks"]), "see its partner")
+
+    def _find_lines(self) -> list[str]:
+        return re.findall(r"join (econode1-\S+)\s", self.nodes[self.names[0]].log_path.read_text())
 
     def type(self, name: str, *words: str) -> Any:
         """Run a command in a home; the JSON document that it prints. Raises Problem."""

@@ -1,0 +1,101 @@
+"""The job `pair`: two owners, by `up` and `join`, beside `ProcessPoolExecutor`."""
+
+import math
+import signal
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import ProcessPoolExecutor
+from contextlib import closing
+from multiprocessing import get_context
+from pathlib import Path
+
+import econode
+from devnet.bench.jobs.batch import Progress
+from devnet.bench.jobs.functions import adopt, require
+from devnet.bench.jobs.lab import Lab
+from devnet.bench.jobs.result import Part
+from econode.machine_size import count_cores
+
+FOUNDER, PARTNER = NAMES = "founder", "partner"
+RATIO_MAX, EXTRA_S_MAX = 1.15, 3.0
+"""No job may take longer than in a process pool, by more than both."""
+GAIN_MIN = 1.7
+"""So many times as soon, two minutes of work must end with one equal partner."""
+CALL_S = 1.0
+
+
+def run_pair(full: bool, directory: Path | None, progress: Progress) -> Iterator[Part]:
+    """Each owner buys once from a cold partner, and once from one that soon stops. Raises
+    Problem where the network does not come up."""
+    require("numpy")
+    from devnet.bench.jobs import darts
+
+    progress("pair: econode up, and econode join")
+    with (
+        tempfile.TemporaryDirectory(prefix="econode-jobs-", dir=directory) as folder,
+        closing(Lab(Path(folder), NAMES)) as lab,
+    ):
+        lab.pair()
+        function, alone_s = adopt(lab, darts).estimate_pi, dict[int, float]()
+        for name, buyer, seconds in (
+            ("short", FOUNDER, 10),
+            ("long", PARTNER, 120 if full else 10),
+            ("partner stalls", FOUNDER, 10),
+            ("founder stalls", PARTNER, 10),
+        )[0 if full else 1 :]:
+            calls = [CALL_S] * round(seconds / CALL_S * count_cores())
+            progress(f"pair, {name}: {len(calls)} calls of {CALL_S:.0f} s")
+            if seconds not in alone_s:
+                alone_s[seconds] = _time_alone(function, calls)
+            part = _run(lab, name, buyer, function, calls, alone_s[seconds])
+            most_s = RATIO_MAX * part.least_s + EXTRA_S_MAX
+            most_s = part.least_s / GAIN_MIN if name == "long" else most_s
+            is_late = full and part.seconds > most_s
+            yield part.add_fault(f"it may take {most_s:.1f} s") if is_late else part
+
+
+def _time_alone(function: Callable[[float], float], calls: list[float]) -> float:
+    began_s = time.monotonic()
+    with ProcessPoolExecutor(count_cores(), get_context("fork")) as pool:
+        list(pool.map(function, calls))
+    return time.monotonic() - began_s
+
+
+def _run(
+    lab: Lab,
+    name: str,
+    buyer: str,
+    function: Callable[[float], float],
+    calls: list[float],
+    alone_s: float,
+) -> Part:
+    other, stalls = lab.nodes[PARTNER if buyer == FOUNDER else FOUNDER], name.endswith("stalls")
+    burned, found, began_s = lab.count_burned(), list[float](), time.monotonic()
+    try:
+        with econode.Executor(node=lab.connect(buyer)) as pool:
+            for estimate in pool.map(function, calls):
+                found.append(estimate)
+                if stalls and len(found) == len(calls) // 4:
+                    other.send(signal.SIGSTOP)
+        seconds = time.monotonic() - began_s
+    finally:
+        other.send(signal.SIGCONT)
+    cost, burned = pool.spent, lab.count_burned() - burned
+    failed = len(calls) - len({each for each in found if abs(each - math.pi) < 0.1})
+    faults = [f"{failed} estimates are wrong, or repeat another"] * bool(failed)
+    faults += [f"{burned} credits burned"] * bool(burned and not stalls)
+    faults += ["the partner got no task"] * (not (cost or stalls))
+    return Part(
+        job="pair",
+        name=name,
+        tasks=len(calls),
+        seconds=seconds,
+        least_s=alone_s,
+        cost=cost,
+        price_max=0,
+        rejected=0,
+        failed=failed,
+        burned=burned,
+        faults=tuple(faults),
+    )

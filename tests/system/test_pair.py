@@ -1,0 +1,190 @@
+"""`econode.Executor` between two owners. The partner buys, since a founder gets fees back."""
+
+import os
+import signal
+import time
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+import econode
+from devnet.bench.jobs.lab import Lab
+from econode.caller import Caller
+from tests.native.seller import needs_landlock
+from tests.waiting import wait_until
+
+pytestmark = needs_landlock
+
+
+@pytest.fixture(scope="module")
+def lab(tmp_path_factory):
+    with closing(Lab(tmp_path_factory.mktemp("pair"), ["seller", "buyer"])) as lab:
+        lab.pair()
+        yield lab
+
+
+@pytest.fixture
+def node(lab):
+    with lab.connect("buyer") as node:
+        yield node
+
+
+@pytest.fixture
+def open_pool(lab, node, tmp_path, monkeypatch):
+    """However a job ends, `spent` is what the account lost, and the seller is not fined."""
+
+    def open_pool(**options):
+        pools.append(econode.Executor(node=lab.connect("buyer"), **{"local": 0, **options}))
+        return pools[-1]
+
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("ECONODE_CACHE", str(tmp_path / "cache"))
+    monkeypatch.setattr("econode.pool.executor._SETTLING_SECONDS", 60)
+    pools, before, burned = [], read_own(node), node.ask("GET", "/v1/stake")["burned"]
+    yield open_pool
+    assert sum(pool.spent for pool in pools) == before["free"] - read_own(node)["free"]
+    assert node.ask("GET", "/v1/stake")["burned"] == burned
+
+
+def read_own(node):
+    return node.ask("GET", "/v1/status")["own"]
+
+
+def wait_state(node, state):
+    wait_until(lambda: node.ask("GET", "/v1/tasks", params={"state": state})["tasks"], state, 60)
+
+
+def make_work(lab, away):
+    """A function that does `away` on the seller. At home its call 0 waits for the file `go`."""
+    home, go = str(lab.folder / "seller"), str(Path("go").absolute())
+
+    def work(number):
+        if os.getcwd().startswith(home):
+            return away(number)
+        while not (number or os.path.exists(go)):
+            time.sleep(0.02)
+        return number
+
+    return work
+
+
+def test_the_buyer_checks_a_sample_and_the_results_say_so(open_pool):
+    def write(number):
+        Path("out").write_text(str(number))
+        return Path("out")
+
+    with open_pool() as pool:
+        assert list(pool.map(abs, range(-300, 0))) == list(range(300, 0, -1))
+        future = pool.submit(write, 7)
+    assert (future.checks, pool.checks) == ("spot_by_buyer", {"spot_by_buyer": 301})
+    assert [each.read_text() for each in Path("econode-results").glob("*/*")] == ["7"]
+
+
+def test_a_seller_that_lies_after_its_first_results_is_found(lab, open_pool):
+    work = make_work(lab, lambda number: number + (number > 20))
+    with open_pool() as pool, pytest.raises(econode.NotReproducible, match="were used before"):
+        list(pool.map(work, range(1, 1_000)))
+
+
+def test_after_a_difference_the_own_machine_gives_the_results(lab, open_pool):
+    home = str(lab.folder / "seller")
+
+    def work(number, seconds):
+        is_away = os.getcwd().startswith(home)
+        time.sleep(0 if is_away else seconds)
+        return number + is_away
+
+    with pytest.warns(UserWarning, match="another result") as told, open_pool(local=1) as pool:  # noqa: PT031
+        futures = [pool.submit(work, 0, 0.1)]
+        futures[0].result()
+        futures += [pool.submit(work, number, 0.1) for number in range(1, 1_000)]
+        wait_until(lambda: len(told), "the warning", 60)
+        pool.shutdown(cancel_futures=True)
+    ended = {n: each.result() for n, each in enumerate(futures) if each.checks}
+    assert (list(ended), list(pool.checks)) == (list(ended.values()), ["own"])
+
+
+def test_what_nobody_can_check_says_so(open_pool):
+    with pytest.raises(econode.Error, match="third machine"):
+        open_pool(checks="all")
+    with open_pool(checks="none") as pool:
+        assert pool.submit(os.getpid).result() != os.getpid()
+    with pytest.warns(UserWarning, match="nobody checks"), open_pool(packages=["cowsay"]) as other:
+        other.submit(abs, 1)
+    assert pool.checks == other.checks == {"none": 1}
+
+
+def test_without_a_seller_the_own_machine_works_and_warns(lab, open_pool):
+    with lab.connect("seller") as seller:
+        avoid = [seller.ask("GET", "/v1/status")["peer_id"]]
+    with pytest.warns(UserWarning, match="works alone"), open_pool(local=1, avoid=avoid) as pool:
+        assert pool.submit(pow, 2, 10).result() == 1_024
+    assert (pool.checks, pool.spent) == ({"own": 1}, 0)
+
+
+@pytest.mark.filterwarnings("ignore:.*this machine alone")
+def test_a_call_that_crashes_the_sandbox_runs_at_home(lab, open_pool, recwarn):
+    with open_pool(local=1) as pool:
+        found = pool.map(make_work(lab, lambda _: os._exit(3)), range(2))
+        wait_until(lambda: len(recwarn), "the warning", 60)
+        Path("go").touch()
+        assert list(found) == [0, 1]
+    assert "failed on the network" in str(recwarn[0].message)
+
+
+def test_a_map_that_is_left_waits_for_no_call_that_is_out(node, open_pool):
+    with open_pool(checks="none") as pool:
+        for _ in pool.map(time.sleep, [0, 3_600]):
+            wait_state(node, "working")
+            break
+    assert pool.checks == {"none": 1}
+
+
+def test_ctrl_c_costs_what_spent_says(node, open_pool):
+    with pytest.raises(KeyboardInterrupt), open_pool() as pool:  # noqa: PT012
+        pool.submit(time.sleep, 3_600)
+        wait_state(node, "working")
+        raise KeyboardInterrupt
+    assert 0 < pool.spent < 10
+
+
+@pytest.mark.filterwarnings("ignore:.*this machine alone")
+def test_a_job_ends_while_the_founder_is_frozen(lab, node, open_pool):
+    try:
+        with open_pool(local=1) as pool:
+            found = pool.map(make_work(lab, lambda _: time.sleep(3_600)), range(3))
+            wait_state(node, "working")
+            lab.nodes["seller"].send(signal.SIGSTOP)
+            Path("go").touch()
+        assert (list(found), pool.checks) == ([0, 1, 2], {"own": 3})
+    finally:
+        lab.nodes["seller"].send(signal.SIGCONT)
+
+
+@pytest.mark.filterwarnings("ignore:partners' results wait")
+def test_a_lost_response_opens_and_pays_one_task(node, open_pool, monkeypatch):
+    async def lose_once(self, method, path, *given, **named):
+        answer = await send(self, method, path, *given, **named)
+        if (method, path) == ("POST", "/v1/tasks"):
+            monkeypatch.setattr(Caller, "send", send)
+            raise econode.NoAnswer("lost", path, named["key"])
+        return answer
+
+    send = Caller.send
+    monkeypatch.setattr(Caller, "send", lose_once)
+    with open_pool() as pool:
+        assert pool.submit(abs, -3).result() == 3
+    assert Caller.send is send
+
+
+def test_paid_results_survive_a_restart_of_the_buyers_node(lab, node, monkeypatch, recwarn):
+    monkeypatch.setattr("econode.caller.PATIENCE_S", 0.5)
+    with econode.Executor(node=lab.connect("buyer"), local=0, checks="none") as pool:
+        future = pool.submit(lambda: time.sleep(2) or 7)
+        wait_state(node, "working")
+        lab.nodes["buyer"].kill()
+        wait_until(lambda: len(recwarn), "the warning", 60)
+        lab.start("buyer")
+    assert (future.result(), "responds again" in str(recwarn[0].message)) == (7, True)
+    assert pool.spent < 20
