@@ -34,7 +34,12 @@ def find_shared(path: str) -> Path:
     """A file or folder beside the packages: at `path` in a source tree, else where the wheel put
     it, in share/econode."""
     in_tree = _TREE / path
-    return in_tree if in_tree.exists() else _find_share() / Path(path).name
+    return in_tree if _is_source_tree() and in_tree.exists() else _find_share() / Path(path).name
+
+
+def _is_source_tree() -> bool:
+    """Otherwise the folder is site-packages, where other packages leave `docs` and `tests`."""
+    return (_TREE / _LOCK).exists()
 
 
 def _find_share() -> Path:
@@ -110,7 +115,9 @@ def _read_release(version: str | None) -> tuple[int, ...]:
 def describe_extra(name: str, package: str = "") -> str:
     """The commands, either of which installs or lifts the extra `name`. `package` is not used."""
     wanted = " ".join(f"'{each}'" for each in EXTRAS[name])
-    by_make = f"make setup-{name}, or: " if (_TREE / "Makefile").exists() else ""
+    by_make = (
+        f"make setup-{name}, or: " if _is_source_tree() and (_TREE / "Makefile").exists() else ""
+    )
     return f"{by_make}{_describe_installer()} {wanted}"
 
 

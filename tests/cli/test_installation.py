@@ -6,6 +6,7 @@ import sys
 import pytest
 
 from node.commands.copying import complete_commands
+from node.machine import installation
 from node.machine.installation import describe_extra, find_shared, make_command
 
 OURS = ("node", "identity", "crdt", "protocols", "devnet")
@@ -98,3 +99,10 @@ def test_without_an_extra_its_command_says_how_to_get_it(extra, tmp_path):
     code = f"import sys; sys.modules[{extra!r}] = None; from node.cli import run; run(sys.argv[1:])"
     done = _run([sys.executable, "-c", code, extra, *home], tmp_path)
     assert f"make setup-{extra}, or: " in done.stderr
+
+
+def test_an_installation_names_neither_anothers_pages_nor_make(tmp_path, monkeypatch):
+    (tmp_path / "docs").mkdir()
+    monkeypatch.setattr(installation, "_TREE", tmp_path)
+    assert find_shared("docs").parts[-3:] == ("share", "econode", "docs")
+    assert "make setup" not in installation.describe_extra("native")
