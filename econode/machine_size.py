@@ -3,6 +3,7 @@
 import math
 import os
 from collections.abc import Iterator
+from itertools import product
 from pathlib import Path
 
 CGROUPS = Path("/sys/fs/cgroup")
@@ -11,25 +12,33 @@ MEMBERSHIP = Path("/proc/self/cgroup")
 
 def count_cores() -> int:
     cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count()
-    quotas = [math.ceil(each[0] / each[1]) for each in _read_all("cpu.max") if len(each) == 2]
+    found = [*_read_all("", "cpu.max"), *_read_all("cpu", "cpu.cfs_quota_us", "cpu.cfs_period_us")]
+    quotas = [math.ceil(each[0] / each[1]) for each in found if len(each) == 2]
     return max(1, min([cores or 1, *quotas]))
 
 
 def read_memory_bytes() -> int:
     whole = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
-    return min([whole, *(each[0] for each in _read_all("memory.max") if each)])
+    found = [*_read_all("", "memory.max"), *_read_all("memory", "memory.limit_in_bytes")]
+    return min([whole, *(each[0] for each in found)])
 
 
-def _read_all(name: str) -> Iterator[list[int]]:
-    """The numbers in a file of this process's control group (version 2) and of those above it.
-    A file that says "max" sets no quota."""
+def _read_all(controller: str, *names: str) -> Iterator[list[int]]:
+    """The numbers in these files, for this process's control group and each one above it that sets
+    a quota. Version 1 has a tree for each `controller`; that of version 2 has the empty name."""
     try:
-        lines = MEMBERSHIP.read_text().splitlines()
+        lines = [line.split(":", 2) for line in os.fsdecode(MEMBERSHIP.read_bytes()).splitlines()]
     except OSError:
         return
-    own = Path(next((line[3:] for line in lines if line.startswith("0::")), "/").lstrip("/"))
-    for group in (own, *own.parents):
+    mine = (line[1:] for line in lines if len(line) == 3 and controller in line[1].split(","))
+    joined, path = next(mine, (controller, "/"))
+    own = Path(path.lstrip("/"))
+    # A container may see its own group as the top, although `path` is the host's.
+    for tree, group in product({controller, joined}, (own, *own.parents)):
         try:
-            yield [int(word) for word in (CGROUPS / group / name).read_text().split()]
-        except (OSError, ValueError):
+            texts = [(CGROUPS / tree / group / name).read_text() for name in names]
+            numbers = [int(word) for text in texts for word in text.split()]
+        except (OSError, ValueError):  # without a quota version 2 says "max", and version 1 -1
             continue
+        if numbers and min(numbers) > 0:
+            yield numbers

@@ -27,7 +27,7 @@ if __name__ == "__main__":
     sys.path.append(os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)))))
 
 from econode.function_call import DISK_SPACE, OPEN_FILES, SHARED_FOLDER, THREADS, Function, Shortage
-from node.native import confinement, substitutes
+from node.native import confinement, older_landlock, substitutes
 
 COUNT = struct.Struct(">Q")
 REPLY = struct.Struct(">c?IQ")
@@ -61,6 +61,7 @@ def serve(config: dict[str, Any]) -> None:
 
 def _load(config: dict[str, Any]) -> Function:
     substitutes.install()
+    older_landlock.install(config["abi"])
     _keep_bytecode(config["packages"], config["bytecode"])
     site.addsitedir(config["packages"])
     with open(config["function"], "rb") as file:
@@ -130,6 +131,7 @@ def _find_holes(config: dict[str, Any]) -> Iterator[str]:
         "read the owner's files": lambda: os.open(canary, os.O_RDONLY),
         "write the owner's files": lambda: os.open(canary, os.O_WRONLY),
         "truncate the owner's files": lambda: os.truncate(canary, 0),
+        "empty the owner's files": lambda: os.open(canary, os.O_ACCMODE | os.O_TRUNC),
         "list the node's home": lambda: os.listdir(config["home"]),
         "open a socket": lambda: socket.socket(socket.AF_UNIX).close(),
         "start a process": lambda: os.fork() or os._exit(0),

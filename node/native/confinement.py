@@ -4,6 +4,7 @@ The process must have one thread. The module needs only the standard library.
 """
 
 import ctypes
+import errno
 import glob
 import os
 import platform
@@ -18,8 +19,11 @@ import econode
 from econode import rlimits
 from node.native.system_calls import build_filter
 
-LANDLOCK_ABI_MIN = 3
-"""Linux 6.2. Earlier versions let a process truncate any file of its user."""
+LANDLOCK_ABI_MIN = 1
+"""Linux 5.13."""
+MOVES_SINCE, TRUNCATION_SINCE = 2, 3
+"""The versions of Landlock that can permit moves between folders (Linux 5.19), and that can forbid
+truncation (Linux 6.2)."""
 NOBODY = 65_534
 """The user and the group under which a root's node runs functions."""
 
@@ -41,6 +45,7 @@ _SYSTEM = (
 /dev/zero is left out: even a read-only mapping of it can be shared anonymous memory."""
 _CREATE_RULESET, _ADD_RULE, _RESTRICT_SELF = 444, 445, 446
 _SET_PDEATHSIG, _SET_SECCOMP, _SET_SECUREBITS, _SET_NO_NEW_PRIVS = 1, 22, 28, 38
+_TCP, _ABSTRACT_SOCKETS, _SIGNALS = 3, 1, 2
 _NO_SETUID_FIXUP = 4
 _DAC_OVERRIDE, _DAC_READ_SEARCH = 1 << 1, 1 << 2
 
@@ -77,7 +82,8 @@ def confine(folders: Mapping[str, int], limits: dict[str, int], parent: int, abi
     rlimits.limit_process(limits, bounds_addresses=True)
     _call("give up new privileges", "prctl", _SET_NO_NEW_PRIVS, 1, 0, 0, 0)
     _restrict_files({**dict(_list_libraries()), os.devnull: _OF_FILES, **folders}, abi)
-    steps = ctypes.create_string_buffer(build_filter(platform.machine(), os.getpid()))
+    built = build_filter(platform.machine(), os.getpid(), guards_truncation=abi < TRUNCATION_SINCE)
+    steps = ctypes.create_string_buffer(built)
     program = struct.pack("HP", len(steps) // 8, ctypes.addressof(steps))
     _call("filter system calls", "prctl", _SET_SECCOMP, 2, program, 0, 0)
 
@@ -115,11 +121,26 @@ def _list_libraries() -> Iterator[tuple[str, int]]:
             yield path, READ
 
 
+def _make_ruleset(rights: int, abi: int) -> int:
+    """Where Landlock knows TCP ports (4) and scopes (6), it backs up the filter."""
+
+    def make(scopes: int) -> int:
+        handled = struct.pack("3Q", rights, _TCP if abi >= 4 else 0, scopes if abi >= 6 else 0)
+        return _call("use Landlock", "syscall", _CREATE_RULESET, handled, len(handled), 0)
+
+    try:
+        return make(_ABSTRACT_SOCKETS | _SIGNALS)
+    except OSError as error:
+        if error.errno != errno.EINVAL:
+            raise
+    return make(_ABSTRACT_SOCKETS)  # some kernels of RHEL 9 report 6 without the scope of signals
+
+
 def _restrict_files(rules: Mapping[str, int], abi: int) -> None:
-    """Where Landlock knows TCP ports (4) and signals (6), it backs up the filter."""
-    handled = struct.pack("3Q", (1 << 15) - 1, 3 if abi >= 4 else 0, 3 if abi >= 6 else 0)
-    ruleset = _call("use Landlock", "syscall", _CREATE_RULESET, handled, len(handled), 0)
-    for path, rights in rules.items():
+    known = (_MOVE - 1) | _MOVE * (abi >= MOVES_SINCE) | _TRUNCATE * (abi >= TRUNCATION_SINCE)
+    ruleset = _make_ruleset(known, abi)
+    for path, wanted in rules.items():
+        rights = wanted & known
         place = os.open(path, os.O_PATH)
         rule = struct.pack("=Qi", rights if os.path.isdir(path) else rights & _OF_FILES, place)
         _call(f"permit {path}", "syscall", _ADD_RULE, ruleset, 1, rule, 0)

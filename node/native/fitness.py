@@ -37,7 +37,7 @@ def check_fitness(home: Path) -> None:
         raise _refuse(
             f"its sandbox needs Landlock {confinement.LANDLOCK_ABI_MIN} or later, and this system"
             f" offers {abi or 'none'}",
-            "use Linux 6.2 or later with landlock in the boot option lsm=; a container must permit"
+            "use Linux 5.13 or later with landlock in the boot option lsm=; a container must permit"
             " the landlock system calls",
         )
     if fault := _try_sandbox(home):

@@ -14,11 +14,11 @@ MACHINES = {"x86_64": (1, 0xC000003E), "aarch64": (2, 0xC00000B7)}
 
 _ALLOWED = """
     read:0:63 write:1:64 readv:19:65 writev:20:66 pread64:17:67 pwrite64:18:68 preadv:295:69
-    pwritev:296:70 lseek:8:62 open:2: openat:257:56 close:3:57 stat:4: fstat:5:80 lstat:6:
+    pwritev:296:70 lseek:8:62 close:3:57 stat:4: fstat:5:80 lstat:6:
     newfstatat:262:79 statx:332:291 statfs:137:43 fstatfs:138:44 access:21: faccessat:269:48
     faccessat2:439:439 readlink:89: readlinkat:267:78 getdents64:217:61 getcwd:79:17 chdir:80:49
     fchdir:81:50 mkdir:83: mkdirat:258:34 rmdir:84: unlink:87: unlinkat:263:35 rename:82:
-    renameat:264:38 truncate:76:45 ftruncate:77:46 fsync:74:82 fdatasync:75:83 flock:73:32
+    renameat:264:38 ftruncate:77:46 fsync:74:82 fdatasync:75:83 flock:73:32
     fadvise64:221:223 umask:95:166 dup:32:23 dup2:33: dup3:292:24 pipe:22: pipe2:293:59
     eventfd2:290:19 poll:7: ppoll:271:73 select:23: pselect6:270:72 epoll_create1:291:20
     epoll_ctl:233:21 epoll_wait:232: epoll_pwait:281:22 sendto:44:206 recvfrom:45:207
@@ -46,6 +46,7 @@ _REFUSED = """
     socket:41:198 fork:57: vfork:58: execve:59:221 execveat:322:281 link:86: linkat:265:37
     symlink:88: symlinkat:266:36
 """
+_TRUNCATE_BY_PATH = "truncate:76:45"
 _UNSUPPORTED = """
     fallocate:285:47 listxattr:194:11 llistxattr:195:12 flistxattr:196:13
 """
@@ -60,16 +61,23 @@ _FCNTLS = (0, 1, 2, 3, 4, 5, 6, 7, 36, 37, 38, 1030)
 _IOCTLS = (0x541B, 0x5421, 0x5450, 0x5451)  # FIONREAD, FIONBIO, FIONCLEX, FIOCLEX
 _THREAD_NAMES = (15, 16)  # PR_SET_NAME, PR_GET_NAME
 _SHARED, _ANONYMOUS = 0x01, 0x20
+_READING, _WRITING, _BOTH, _ACCESS, _EMPTYING = 0, 1, 2, 3, 0x200  # O_RDONLY to O_ACCMODE, O_TRUNC
 
 _Step = tuple[int, int, int, int]
 _Condition = tuple[int, int, tuple[int, ...]]
 """A word of the arguments (two for each, the low one first), a mask, and the permitted values."""
 
 
-def _list_conditions(pid: int) -> list[tuple[str, int, list[_Condition]]]:
+def _list_conditions(pid: int, guards_truncation: bool) -> list[tuple[str, int, list[_Condition]]]:
     """The calls that depend on their arguments, each with its error."""
     signals = tuple(each for each in range(65) if each != signal.SIGCONT)  # it would undo a pause
+    # Landlock checks no right for the fourth access mode, which neither reads nor writes. Linux
+    # obeys O_TRUNC in that mode, too, and when a file is opened for reading.
+    modes = (_READING, _WRITING, _BOTH, _WRITING | _EMPTYING, _BOTH | _EMPTYING)
+    mask = _ACCESS | _EMPTYING * guards_truncation
     return [
+        ("open:2:", errno.EACCES, [(2, mask, modes)]),
+        ("openat:257:56", errno.EACCES, [(4, mask, modes)]),
         ("clone:56:220", errno.EPERM, [(0, _ALL & ~_THREAD_OPTIONS, (_THREAD,))]),
         ("kill:62:129", errno.EPERM, [(0, _ALL, (pid,)), (2, _ALL, signals)]),
         ("tgkill:234:131", errno.EPERM, [(0, _ALL, (pid,)), (4, _ALL, signals)]),
@@ -85,9 +93,10 @@ def _list_conditions(pid: int) -> list[tuple[str, int, list[_Condition]]]:
     ]
 
 
-def build_filter(machine: str, pid: int) -> bytes:
+def build_filter(machine: str, pid: int, *, guards_truncation: bool = True) -> bytes:
     """The BPF program for the process `pid`. Unlisted calls fail with ENOSYS, on which libraries
-    fall back to older ones."""
+    fall back to older ones. With `guards_truncation`, only a file that is opened for writing can be
+    truncated: every version of Landlock checks that."""
     column, convention = MACHINES[machine]
     steps = [(_LOAD, 0, 0, 4), (_IF_EQUAL, 1, 0, convention), _answer(_KILL), (_LOAD, 0, 0, 0)]
 
@@ -96,11 +105,12 @@ def build_filter(machine: str, pid: int) -> bytes:
             steps.extend([(_IF_EQUAL, 0, len(body), int(number)), *body])
 
     add(_ALLOWED, [_answer(_ALLOW)])
+    add(_TRUNCATE_BY_PATH, [_answer(_ERROR | errno.EACCES if guards_truncation else _ALLOW)])
     add(_IGNORED, [_answer(_ERROR)])
     add(_REFUSED, [_answer(_ERROR | errno.EPERM)])
     add(_UNSUPPORTED, [_answer(_ERROR | errno.EOPNOTSUPP)])
     add(_SET_TIMES, _choose([(4, _ALL, (0,)), (5, _ALL, (0,))], _ERROR | errno.EPERM, _ERROR))
-    for call, error, conditions in _list_conditions(pid):
+    for call, error, conditions in _list_conditions(pid, guards_truncation):
         add(call, _choose(conditions, _ALLOW, _ERROR | error))
     steps.append(_answer(_ERROR | errno.ENOSYS))
     return b"".join(struct.pack("=HBBI", *step) for step in steps)

@@ -1,9 +1,11 @@
-"""Gives each test a package index of its own, which is a folder, and an empty cache."""
+"""Gives each test a package index of its own, which is a folder, and an empty cache; and
+repeats tests at each level of Landlock."""
 
 import os
 
 import pytest
 
+from node.native import confinement
 from tests.native.wheels import write_cloudpickle, write_wheel
 
 
@@ -23,3 +25,12 @@ def index(tmp_path, monkeypatch):
     monkeypatch.setenv("UV_CACHE_DIR", str(tmp_path / "uv"))
     monkeypatch.setenv("ECONODE_CACHE", str(tmp_path / "cache"))
     return folder
+
+
+@pytest.fixture(params=[1, 2, 3, 4, None], ids=["oldest", "moves", "truncation", "ports", "newest"])
+def landlock(request, monkeypatch):
+    """Each version at which the sandbox's rules differ. The filter must close what it leaves."""
+    real = confinement.read_landlock_abi()
+    level = min(request.param or real, real)
+    monkeypatch.setattr(confinement, "read_landlock_abi", lambda: level)
+    return level

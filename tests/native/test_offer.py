@@ -84,13 +84,14 @@ def _examine(home) -> str:
 
 
 @needs_landlock
+@pytest.mark.usefixtures("landlock")
 def test_doctor_tries_the_sandbox(home):
     assert _examine(home) == "ok: the sandbox of native passed its test; its buyers: all"
 
 
 def test_doctor_says_that_landlock_is_missing(home, monkeypatch):
     monkeypatch.setattr(confinement, "read_landlock_abi", lambda: 0)
-    assert "needs Landlock 3 or later, and this system offers none" in _examine(home)
+    assert "needs Landlock 1 or later, and this system offers none" in _examine(home)
 
 
 def test_doctor_says_what_the_processor_lacks(home, monkeypatch):

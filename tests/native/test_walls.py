@@ -35,13 +35,6 @@ MIB = 1 << 20
 REPLY = child.REPLY.format
 
 
-@pytest.fixture(params=["newest", "oldest"])
-def landlock(request, monkeypatch):
-    """The oldest Landlock knows neither ports nor signals, so the filter alone must hold."""
-    if request.param == "oldest":
-        monkeypatch.setattr(confinement, "read_landlock_abi", lambda: confinement.LANDLOCK_ABI_MIN)
-
-
 def list_successes(attempts):
     done = []
     for name, attempt in attempts.items():
@@ -51,6 +44,11 @@ def list_successes(attempts):
             continue
         done.append(name)
     return done
+
+
+def call_c(name, *arguments):
+    if getattr(ctypes.CDLL(None, use_errno=True), name)(*arguments) == -1:
+        raise OSError(ctypes.get_errno(), "refused")
 
 
 def forge_reply(body, names=b"", is_last=True):
@@ -80,11 +78,19 @@ async def test_files_outside_are_out_of_reach(tmp_path):
                 f"write {path}": lambda path=path: path.open("a"),
                 f"truncate {path}": lambda path=path: os.truncate(path, 0),
                 f"empty {path}": lambda path=path: os.open(path, os.O_RDONLY | os.O_TRUNC),
+                f"cut in C {path}": lambda path=path: call_c("truncate", bytes(path), 0),
+                f"open {path}": lambda path=path: os.open(path, os.O_ACCMODE),
+                f"blank {path}": lambda path=path: os.open(path, os.O_ACCMODE | os.O_TRUNC),
+                f"cut {path}": lambda path=path: os.ftruncate(os.open(path, os.O_RDONLY), 0),
+                f"create {path}": lambda path=path: call_c("creat", bytes(path), 0o666),
+                f"replace {path}": lambda path=path: os.replace("own", path),
                 f"add {path}": lambda path=path: path.with_name("new").touch(),
                 f"link {path}": lambda path=path: os.link(path, "linked"),
                 f"move {path}": lambda path=path: path.rename("moved"),
                 f"remove {path}": path.unlink,
             }
+        if os.uname().machine == "x86_64":  # it has `open` beside `openat`
+            attempts["old open"] = lambda: call_c("syscall", 2, bytes(shared), os.O_TRUNC)
         return list_successes(attempts)
 
     def leave():
@@ -187,6 +193,62 @@ async def test_threads_and_asyncio_work(tmp_path):
 
     async with selling(tmp_path) as seller:
         assert await seller.run(work) == (4_950, True)
+
+
+@pytest.mark.usefixtures("landlock")
+async def test_ordinary_work_with_files_ends_as_outside(tmp_path, monkeypatch):
+    def work(replace):
+        import sqlite3
+
+        os.makedirs("a/b")
+        for text in ("a longer text", "short"):
+            Path("a/b/note").write_text(text)
+        os.truncate("a/b/note", 4)
+        with tempfile.TemporaryDirectory() as folder, tempfile.TemporaryFile() as unnamed:
+            unnamed.truncate(9)
+            database = sqlite3.connect(f"{folder}/db")
+            database.executescript("PRAGMA journal_mode=TRUNCATE; CREATE TABLE t (a); VACUUM")
+            database.close()
+            shutil.move(f"{folder}/db", "a")
+        Path("draft").write_text("new")
+        Path("a/kept").write_text("old")
+        os.replace("draft", "final")
+        replace("final", "a/kept")
+        Path("a/b").rename("b")
+        wrong = [("a/kept", "b"), ("b", "a/kept"), ("a/none", "c"), ("a", "a/c")]
+        done = list_successes({x: lambda x=x: os.replace(*x) for x in wrong})
+        return done, {str(x): x.read_bytes() for x in Path().rglob("*") if x.is_file()}
+
+    async with selling(tmp_path) as seller:
+        inside = await seller.run(work, os.replace)
+    (tmp_path / "outside").mkdir()
+    monkeypatch.chdir(tmp_path / "outside")
+    assert inside == work(os.replace)
+
+
+async def test_a_move_loses_no_later_write(tmp_path, landlock):
+    def work():
+        os.mkdir("a")
+        with open("draft", "w") as file:
+            file.write("buffered")
+            try:
+                os.replace("draft", "a/final")
+            except OSError as error:
+                return error.strerror
+        return Path("a/final").read_text()
+
+    async with selling(tmp_path) as seller:
+        assert ("buffered" if landlock > 1 else "close the file first") in await seller.run(work)
+
+
+def test_a_kernel_may_lack_the_scope_of_signals(monkeypatch):
+    def kernel(_step, _function, _number, handled, *_):
+        if handled[16] & 2:
+            raise OSError(errno.EINVAL, "Invalid argument")
+        return list(memoryview(handled).cast("Q"))
+
+    monkeypatch.setattr(confinement, "_call", kernel)
+    assert confinement._make_ruleset(0x7FFF, 6) == [0x7FFF, 3, 1]
 
 
 def spin():

@@ -82,3 +82,23 @@ def test_a_containers_quota_counts(tmp_path, monkeypatch):
     monkeypatch.setattr(size, "MEMBERSHIP", tmp_path / "membership")
     monkeypatch.setattr(size.os, "sched_getaffinity", lambda _: range(64))
     assert (size.count_cores(), size.read_memory_bytes()) == (3, 1 << 20)
+
+
+@pytest.mark.parametrize("tree", ["cpu", "cpu,cpuacct"])
+@pytest.mark.parametrize("own", ["/", "/free", "/docker/of:the-host"])
+def test_a_quota_of_the_first_version_of_control_groups_counts(tmp_path, monkeypatch, tree, own):
+    for name, text in {
+        "membership": f"5:cpuset:/other\n4:memory:{own}\n1:cpu,cpuacct:{own}\n0::/",
+        **{f"{tree}/{group}/cpu.cfs_period_us": 100_000 for group in (".", "free", "other")},
+        f"{tree}/cpu.cfs_quota_us": 250_000,
+        f"{tree}/free/cpu.cfs_quota_us": -1,
+        f"{tree}/other/cpu.cfs_quota_us": 1_000,
+        "memory/memory.limit_in_bytes": 1 << 20,
+        "memory/free/memory.limit_in_bytes": (1 << 63) - 4_096,
+    }.items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(f"{text}\n")
+    monkeypatch.setattr(size, "CGROUPS", tmp_path)
+    monkeypatch.setattr(size, "MEMBERSHIP", tmp_path / "membership")
+    monkeypatch.setattr(size.os, "sched_getaffinity", lambda _: range(64))
+    assert (size.count_cores(), size.read_memory_bytes()) == (3, 1 << 20)

@@ -1,0 +1,81 @@
+"""Lets Python truncate and move its own files under Landlock 1 and 2, by calls that the walls
+permit. Nothing here is a wall. The module needs only the standard library."""
+
+import errno
+import os
+import posix
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial, update_wrapper
+from typing import Any
+
+from node.native.confinement import MOVES_SINCE, TRUNCATION_SINCE
+
+_rename = os.rename
+
+
+def install(abi: int) -> None:
+    if abi < TRUNCATION_SINCE:
+        _substitute("truncate", _truncate)
+    if abi < MOVES_SINCE:
+        _substitute("rename", _move)
+        _substitute("replace", _move)
+
+
+def _substitute(name: str, function: Callable[..., None]) -> None:
+    """Pickles name these functions by the module `posix`."""
+    vars(os)[name] = vars(posix)[name] = update_wrapper(partial(function), getattr(os, name))
+
+
+def _truncate(path: Any, length: int) -> None:
+    descriptor = os.dup(path) if isinstance(path, int) else os.open(path, os.O_WRONLY)
+    try:
+        os.ftruncate(descriptor, length)
+    finally:
+        os.close(descriptor)
+
+
+def _move(src: Any, dst: Any, **folders: int | None) -> None:
+    try:
+        return _rename(src, dst, **folders)
+    except OSError as error:
+        is_relative = any(each is not None for each in folders.values())
+        if error.errno != errno.EXDEV or is_relative or os.path.islink(src):
+            raise
+    _rename(src, src)  # fails unless the source may be removed
+    source, target = os.fsdecode(src), os.fsdecode(dst)
+    if _is_being_written(source):  # later writes would miss the copy
+        why = "close the file first: before Linux 5.19 a worker moves it between folders by a copy"
+        raise OSError(errno.EXDEV, why, source, None, target)
+    return _move_by_copy(source, target)
+
+
+def _move_by_copy(source: str, target: str) -> None:
+    """The target appears whole or not at all."""
+    import shutil
+
+    is_folder = os.path.isdir(source)
+    remove: Callable[[str], None] = shutil.rmtree if is_folder else os.unlink
+    fresh = os.path.join(os.path.dirname(target.rstrip("/")), f".{os.urandom(8).hex()}")
+    try:
+        (shutil.copytree if is_folder else shutil.copyfile)(source, fresh)
+        _rename(fresh, target)
+    except OSError:
+        with suppress(OSError):
+            remove(fresh)
+        raise
+    remove(source)
+
+
+def _is_being_written(path: str) -> bool:
+    """Whether this process has the file, or one below the folder, open for writing."""
+    import fcntl
+
+    below = (os.path.join(top, name) for top, _, names in os.walk(path) for name in names)
+    files = {(found.st_dev, found.st_ino) for found in map(os.stat, (path, *below))}
+    for descriptor in range(os.sysconf("SC_OPEN_MAX")):
+        with suppress(OSError):
+            found, flags = os.fstat(descriptor), fcntl.fcntl(descriptor, fcntl.F_GETFL)
+            if flags & os.O_ACCMODE and (found.st_dev, found.st_ino) in files:
+                return True
+    return False
