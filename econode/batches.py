@@ -209,6 +209,7 @@ class Feeder(Generic[T]):
         faulty: list[Parcel[T]] = []
         contents: list[bytes] = []
         until_s = time.monotonic() + READ_S_MAX if room.items > 1 else float("inf")
+        full_at = self._calls.put_bytes + REQUEST_BYTES_MAX
         while len(good) + len(faulty) < room.tasks and sum(map(len, contents)) < REQUEST_BYTES_MAX:
             if not self._again and (self._is_read or (good and time.monotonic() > until_s)):
                 break
@@ -221,6 +222,8 @@ class Feeder(Generic[T]):
                 # Only the inputs of packs are ever submitted again.
                 kept = inputs if len(inputs) > 1 else [inputs[0]._replace(data=b"")]
                 good.append(Parcel(kept, len(contents[-1])))
+            if self._calls.put_bytes >= full_at:  # a large file's task waits for no further file
+                break
         digests = await put_all(self._caller, contents, self._sealed)
         for parcel, digest in zip(good, digests, strict=True):
             parcel.digest = digest

@@ -24,6 +24,8 @@ _PIECE_BYTES = 1 << 20
 _CONTENT = "/v1/files/content"
 _SETTLED_NS = 2_000_000_000
 """A file that changed more recently could change again and keep its times."""
+Tell = Callable[[str, int, int], None]
+"""Gets the progress of a transfer: its step, the bytes done, and the bytes in all."""
 
 
 class AsyncFiles:
@@ -45,21 +47,7 @@ class AsyncFiles:
         Raises:
             OSError: The file cannot be read, or changed meanwhile.
         """
-        name, found = check_name(Path(path).name), os.stat(path)
-        if not stat.S_ISREG(found.st_mode):
-            raise OSError(f"expected a regular file, got {os.fspath(path)}")
-        params: dict[str, Any] = {"sealed": sealed or None}
-        if found.st_size > _PIECE_BYTES:
-            version = (socket.gethostname(), sealed, *_identify(found))
-            mark = hashlib.sha256(repr(version).encode()).hexdigest()
-            body = {"size_bytes": found.st_size, "mark": mark}
-            plan = await self._caller.ask_json("POST", "/v1/files/uploads", params, body=body)
-            if plan["file"] is not None:
-                return _name(plan["file"], name)
-            params["mark"] = mark if time.time_ns() - found.st_ctime_ns > _SETTLED_NS else None
-        upload = Upload(partial(_read, Path(path), found), found.st_size)
-        answer = await self._caller.send("PUT", _CONTENT, params, content=upload)
-        return _name(json.loads(answer.content), name)
+        return await upload(self._caller, path, sealed)
 
     async def put_bytes(self, data: bytes, name: str, *, sealed: bool = False) -> NamedFile:
         """Store bytes on the node as a file, so that tasks can name it.
@@ -99,26 +87,74 @@ class AsyncFiles:
         finally:
             fresh.unlink(missing_ok=True)
 
+    async def remove(self, file: NamedFile) -> bool:
+        """Delete the node's copy of a file. This needs the owner's token.
+
+        Args:
+            file: The file, as `put` returned it.
+
+        Returns:
+            Whether the node held the file.
+
+        Raises:
+            Refused: An open task or a transfer needs the file.
+        """
+        named = {"root": file.root.hex(), "size_bytes": file.size}
+        return bool((await self._caller.ask_json("DELETE", _CONTENT, named))["removed"])
+
 
 files = Namespace(AsyncFiles)
 
 
-async def has_fetched(caller: Caller, file: NamedFile, task: str | None) -> bool:
+async def upload(
+    caller: Caller, path: str | PathLike[str], sealed: bool, tell: Tell | None = None
+) -> NamedFile:
+    """Copy a file to the node, unless the node has this version of it. Raises OSError."""
+    name, found = check_name(Path(path).name), os.stat(path)
+    if not stat.S_ISREG(found.st_mode):
+        raise OSError(f"expected a regular file, got {os.fspath(path)}")
+    params: dict[str, Any] = {"sealed": sealed or None}
+    if found.st_size > _PIECE_BYTES:
+        version = (socket.gethostname(), sealed, *_identify(found))
+        mark = hashlib.sha256(repr(version).encode()).hexdigest()
+        body = {"size_bytes": found.st_size, "mark": mark}
+        plan = await caller.ask_json("POST", "/v1/files/uploads", params, body=body)
+        if plan["file"] is not None:
+            return _name(plan["file"], name)
+        params["mark"] = mark if time.time_ns() - found.st_ctime_ns > _SETTLED_NS else None
+    content = Upload(partial(_read, Path(path), found, tell), found.st_size)
+    answer = await caller.send("PUT", _CONTENT, params, content=content)
+    return _name(json.loads(answer.content), name)
+
+
+async def has_fetched(
+    caller: Caller, file: NamedFile, task: str | None, tell: Tell | None = None
+) -> bool:
     """Have the node fetch a file, and wait some seconds for it. Returns whether it is whole."""
     body = {"root": file.root.hex(), "size_bytes": file.size, "task": task}
-    return bool((await caller.ask_json("POST", "/v1/files/fetches", body=body))["whole"])
+    params = None if tell is None else {"brief": True}
+    found = await caller.ask_json("POST", "/v1/files/fetches", params, body=body)
+    if tell is not None:
+        tell("fetching", found["held_bytes"], file.size)
+    return bool(found["whole"])
 
 
 async def download(
-    caller: Caller, file: NamedFile, task: str | None, write: Callable[[bytes], object]
+    caller: Caller,
+    file: NamedFile,
+    task: str | None,
+    write: Callable[[bytes], object],
+    tell: Tell | None = None,
 ) -> None:
     """Have the node fetch a file, and pass its content to `write` in pieces."""
-    while not await has_fetched(caller, file, task):
+    while not await has_fetched(caller, file, task, tell):
         continue
-    named = {"root": file.root.hex(), "size_bytes": file.size}
+    named, done = {"root": file.root.hex(), "size_bytes": file.size}, 0
     async with aclosing(caller.download(_CONTENT, named)) as pieces:
         async for piece in pieces:
             write(piece)
+            if tell is not None:
+                tell("saving", done := done + len(piece), file.size)
 
 
 async def takes_files(caller: Caller, capability: str) -> bool:
@@ -140,6 +176,8 @@ class FileCalls:
         texts = {name: str(value) for name, value in (params or {}).items()}
         self._body = json.dumps(texts, sort_keys=True).encode() if texts else b""
         self._takes_files: bool | None = None
+        self.put_bytes = 0
+        """The size of all files that were copied to the node."""
 
     async def convert(self, given: Any, read: Callable[[Any], bytes]) -> bytes:
         """Return the task's input for `given`: one that names a file, or else what `read` gives."""
@@ -157,6 +195,7 @@ class FileCalls:
             file = await client.put(given, sealed=self._sealed)
         else:
             file = await client.put_bytes(read(given), "input", sealed=self._sealed)
+        self.put_bytes += file.size
         return encode_with_files([file], self._body)
 
 
@@ -168,10 +207,12 @@ def _identify(found: os.stat_result) -> tuple[int, ...]:
     return found.st_dev, found.st_ino, found.st_size, found.st_mtime_ns, found.st_ctime_ns
 
 
-def _read(path: Path, found: os.stat_result) -> Iterator[bytes]:
+def _read(path: Path, found: os.stat_result, tell: Tell | None) -> Iterator[bytes]:
     with path.open("rb") as file:
         for _ in range(0, found.st_size, _PIECE_BYTES):
             piece = file.read(_PIECE_BYTES)
             if _identify(os.fstat(file.fileno())) != _identify(found):
                 raise OSError(f"{path} changed while it was being read")
             yield piece
+            if tell is not None:
+                tell("copying", file.tell(), found.st_size)

@@ -476,6 +476,20 @@ class BlockingFiles:
         """
         return finish(self._node.get(file, path, task=task))
 
+    def remove(self, file: NamedFile) -> bool:
+        """Delete the node's copy of a file. This needs the owner's token.
+
+        Args:
+            file: The file, as `put` returned it.
+
+        Returns:
+            Whether the node held the file.
+
+        Raises:
+            Refused: An open task or a transfer needs the file.
+        """
+        return finish(self._node.remove(file))
+
 
 class Node:
     """Blocking client of a running node. Get one from `econode.connect`.

@@ -48,6 +48,8 @@ class Control:
         process replaces both."""
         self.emit: Callable[[bytes], None] = lambda _: None
         """Gets each piece of the result as it is made, if the program streams it."""
+        self.file_sizes: tuple[int, int] | None = None
+        """The bytes of the input and the output, where the program works on files."""
         self.is_cancelled = False
         self._lock = threading.RLock()
         self._stop: Callable[[], object] | None = None

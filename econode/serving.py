@@ -256,10 +256,12 @@ class Host:
             outcome = RunFailed("crashed", "the node cancelled the run: its result is not needed")
         elif isinstance(outcome, bytes) and len(outcome) > self._output_bytes_max:
             outcome = fail_in_output(len(outcome), self._output_bytes_max)
+        size = len(outcome) if isinstance(outcome, bytes) else 0
+        read, written = control.file_sizes or (len(data), size)
         if isinstance(outcome, bytes):
-            return outcome, Ended(task, len(data), len(outcome), ended - began, "")
+            return outcome, Ended(task, read, written, ended - began, "")
         why = (str(outcome), outcome.rejection, outcome.limit)
-        return outcome, Ended(task, len(data), 0, ended - began, *why)
+        return outcome, Ended(task, read, 0, ended - began, *why)
 
 
 _REFUSED = {FAILURE_HEADER: "refused"}

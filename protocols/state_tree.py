@@ -46,6 +46,11 @@ def hash_chunks(chunks: Sequence[bytes]) -> bytes:
     return b"".join(hashlib.sha256(b"\x00" + chunk).digest() for chunk in chunks)
 
 
+def begin_leaf() -> "hashlib._Hash":
+    """The hash of one leaf, for a chunk that comes in pieces."""
+    return hashlib.sha256(b"\x00")
+
+
 class StateTree:
     """The tree over the leaves that `hash_chunks` gave: the root, and the path of each chunk."""
 

@@ -602,6 +602,24 @@ def _files(
     _show(measure_files(megabytes, mbit, directory), json)
 
 
+@app.command("put")
+def _put(
+    megabytes: Annotated[int, typer.Option(min=1, max=64_000, help="The file's size.")] = 1_000,
+    repetitions: Annotated[int, typer.Option(min=1, max=100, help="How often to measure.")] = 3,
+    directory: DirectoryOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Put a large file into a node, beside cp and sha256sum.
+
+    \b
+    Example:
+      econode bench put --megabytes 100
+    """
+    from devnet.bench.put import measure_put
+
+    _show(measure_put(megabytes, repetitions, directory), json)
+
+
 @app.command("memory")
 def _memory(
     data: Annotated[Path, typer.Option(metavar="FILE", help="Notes, and questions about them.")],

@@ -19,7 +19,7 @@ from econode.blobs import put_all
 from econode.caller import Caller
 from econode.errors import Error, NoAnswer, NotRunning, Refused
 from econode.file_list import InvalidFileList, NamedFile
-from econode.files import AsyncFiles, download
+from econode.files import Tell, download, upload
 from econode.transport import Answer, Blocking, finish, iterate
 from identity.legacy import find_former
 from node.client.unanswered import Note, Unanswered, make_note
@@ -144,19 +144,25 @@ class HttpClient:
         with _explain():
             return finish(put_all(self._caller, inputs, sealed))
 
-    def put_file(self, path: Path, sealed: bool = False) -> NamedFile:
+    def put_file(self, path: Path, sealed: bool = False, tell: Tell | None = None) -> NamedFile:
         """Copy a file to the node, so that tasks can name it."""
         try:
             with _explain():
-                return finish(AsyncFiles(self._caller).put(path, sealed=sealed))
+                return finish(upload(self._caller, path, sealed, tell))
         except (OSError, InvalidFileList) as error:
             detail = f"cannot read the file: {getattr(error, 'strerror', None) or error}"
             raise Problem("no-file", detail, where=str(path)) from None
 
-    def get_file(self, file: NamedFile, task: str | None, write: Callable[[bytes], object]) -> None:
+    def get_file(
+        self,
+        file: NamedFile,
+        task: str | None,
+        write: Callable[[bytes], object],
+        tell: Tell | None = None,
+    ) -> None:
         """Pass a file's content to `write` in pieces. `task` has returned it."""
         with _explain():
-            finish(download(self._caller, file, task, write))
+            finish(download(self._caller, file, task, write, tell))
 
     def post_once(self, path: str, kind: type[T], body: Any, key: str) -> T:
         """`change` under the caller's own idempotency key."""

@@ -1,16 +1,28 @@
-"""Progress of long work on large files, on a terminal's standard error alone."""
+"""Progress of long work on large files, on standard error."""
 
 import contextlib
+import math
 import sys
+import time
+from collections import deque
 from collections.abc import Callable, Iterator
+from contextvars import ContextVar
+
+from node.text.quantities import render_duration
 
 SHOWN_BYTES_MIN = 8 << 20
 """Shorter work is over before anybody has read a bar."""
+LINE_S = 15.0
+"""The least time between two lines of progress where there is no terminal."""
+_STEP_S, _STEPS = 0.25, 40
+NOTE: ContextVar[Callable[[str], None] | None] = ContextVar("note", default=None)
+"""Puts a text beside the bar that is on the screen, if there is one."""
 
 
 @contextlib.contextmanager
 def show_progress(as_json: bool) -> Iterator[Callable[[str, int, int], None]]:
-    """A callback for (what, bytes done, bytes in all); 0 in all where that is not known."""
+    """A callback for (what, bytes done, bytes in all); 0 in all where that is not known. It draws
+    on a terminal alone."""
     if as_json or not sys.stderr.isatty():
         yield lambda what, done, total: None
         return
@@ -31,3 +43,54 @@ def show_progress(as_json: bool) -> Iterator[Callable[[str, int, int], None]]:
             )
 
         yield tell
+
+
+class Meter:
+    """Gives `show` the bytes, the recent rate and the time left of a transfer, in words."""
+
+    def __init__(
+        self, show: Callable[[str], None], read_seconds: Callable[[], float] = time.monotonic
+    ) -> None:
+        self._show, self._now, self._what = show, read_seconds, ""
+        self._steps = deque[tuple[float, int]](maxlen=_STEPS)
+
+    def tell(self, what: str, done: int, total: int) -> None:
+        """`total` is 0 where it is not known."""
+        now_s, steps = self._now(), self._steps
+        if what != self._what or (steps and done < steps[-1][1]):
+            self._what = what
+            steps.clear()
+        if steps and now_s - steps[-1][0] < _STEP_S:
+            return
+        steps.append((now_s, done))
+        if len(steps) == 1 or max(done, total) < SHOWN_BYTES_MIN:
+            return
+        rate = (done - steps[0][1]) / (now_s - steps[0][0])
+        whole = f" of {total / 1e6:.0f}" if total else ""
+        text = f"{what} {done / 1e6:.0f}{whole} MB, {rate / 1e6:.1f} MB/s"
+        if rate and total > done:
+            text += f", {render_duration(1_000 * math.ceil((total - done) / rate))} left"
+        self._show(text)
+
+
+@contextlib.contextmanager
+def show_transfer() -> Iterator[Callable[[str, int, int], None]]:
+    """A callback like that of `show_progress`. Its text stands beside the present bar, or on a
+    line of its own; without a terminal there are occasional lines."""
+    told_s, width = time.monotonic(), 0
+
+    def write(text: str) -> None:
+        nonlocal told_s, width
+        if sys.stderr.isatty():
+            sys.stderr.write(f"{text:{width}}\r" if text or width else "")
+            sys.stderr.flush()
+            width = len(text)
+        elif text and time.monotonic() - told_s >= LINE_S:
+            told_s = time.monotonic()
+            sys.stderr.write(f"progress: {text}\n")
+
+    show = NOTE.get() or write
+    try:
+        yield Meter(show).tell
+    finally:
+        show("")

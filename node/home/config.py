@@ -390,6 +390,15 @@ class Storage(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
             " disk would fill. The least recently used are deleted, never those of open tasks.",
         ),
     ] = 64 * 1024 * _MIB
+    file_keep_s: Annotated[
+        int,
+        Meta(
+            ge=600,
+            le=1 << 32,
+            description="A file in files/ is deleted when no task, peer or client has used it for"
+            " so long.",
+        ),
+    ] = 3 * 86_400
     memory_bytes_max: Annotated[
         int,
         Meta(

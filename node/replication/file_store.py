@@ -25,7 +25,7 @@ from crdt.facts.tasks import FileRef
 from identity.errors import EconodeError
 from protocols.files.messages import FileChunk
 from protocols.files.tree import CHUNK_BYTES, FILE_BYTES_MAX, count_chunks, is_chunk
-from protocols.state_tree import StateTree, hash_chunks
+from protocols.state_tree import StateTree, begin_leaf
 
 FOLDER = "files"
 ENTRIES_MAX = 100_000
@@ -41,6 +41,10 @@ _STAMP_S = 946_684_800
 """Every whole file's time of change: the same for runs on all machines, and a write shows."""
 _NAME = re.compile(r"([0-9a-f]{64})-(\d{1,12})(\.part)?")
 _HASH_BYTES = 32
+_FLUSH_BYTES = 16 << 20
+"""A draft goes to the disk in such steps, so that its last sync is short."""
+_DATE_SECONDS = 60.0
+"""The precision of a file's date of last use."""
 
 
 class NoRoom(EconodeError):
@@ -54,13 +58,15 @@ class NoRoom(EconodeError):
 @dataclass(slots=True)
 class Entry:
     """A file in the store. `sponsor` is the account whose room it takes. `chunks`: how many leading
-    chunks are on disk. `is_private`: it is a decrypted copy, which no peer gets."""
+    chunks are on disk. `is_private`: it is a decrypted copy, which no peer gets. `date_s` is the
+    date of its last use; the file's ctime keeps that over a restart."""
 
     sponsor: bytes
     used_s: float
     chunks: int = 0
     is_whole: bool = False
     is_private: bool = False
+    date_s: float = 0.0
 
 
 class FileStore:
@@ -74,7 +80,9 @@ class FileStore:
         is_member: Callable[[bytes], bool],
         list_needed: Callable[[], Mapping[FileRef, bytes]],
         read_seconds: Callable[[], float] = time.monotonic,
+        read_date: Callable[[], float] = time.time,
     ) -> None:
+        self._read_date = read_date
         self._folder, self._bytes_max, self._me = folder.absolute(), bytes_max, me
         self._is_member, self._list_needed, self._now = is_member, list_needed, read_seconds
         self._drafts = self._folder / "drafts"
@@ -97,6 +105,7 @@ class FileStore:
                     self._enter(file, needed.get(file, b""))
                 if not found[3]:
                     self.note_whole(file)
+                self.entries[file].date_s = path.stat().st_ctime
             elif path.suffix == ".paths" and not any(
                 path.with_suffix(ending).exists() for ending in ("", ".part")
             ):
@@ -129,9 +138,34 @@ class FileStore:
             if (found.st_size, found.st_mtime) == (file.size, _STAMP_S):
                 entry.used_s = self._now()
                 self.entries[file] = self.entries.pop(file)
+                self.note_use(file)
                 return path
         self.remove(file)
         return None
+
+    def note_use(self, file: FileRef) -> None:
+        """Begin anew the time for which a file is kept."""
+        entry, date_s = self.entries.get(file), self._read_date()
+        if entry is not None and abs(date_s - entry.date_s) >= _DATE_SECONDS:
+            entry.date_s = date_s
+            with suppress(OSError):  # a partial file is dated by its last chunk
+                self.locate(file).chmod(0o444)
+
+    def list_busy(self) -> set[FileRef]:
+        """The files that an open task or a transfer needs."""
+        return {*self._list_needed(), *self._pins}
+
+    def expire(self, keep_s: float) -> Iterator[FileRef]:
+        """Remove the files that were not used for so long, and yield each. The caller may pause
+        between them; a busy file counts as used."""
+        for file in self.list_busy():
+            self.note_use(file)
+        oldest_s = self._read_date() - keep_s
+        for file in [x for x, entry in self.entries.items() if entry.date_s < oldest_s]:
+            entry = self.entries.get(file)
+            if entry is not None and entry.date_s < oldest_s and file not in self.list_busy():
+                self.remove(file)
+                yield file
 
     def reserve(self, file: FileRef, sponsor: bytes, *, has_share: bool = True) -> Entry:
         """Make room for a file, unless it has some. Without `has_share` the sponsor may take all of
@@ -229,7 +263,7 @@ class FileStore:
 
     def _enter(self, file: FileRef, sponsor: bytes) -> Entry:
         self._taken[sponsor] += self._weigh(file.size)
-        return self.entries.setdefault(file, Entry(sponsor, self._now()))
+        return self.entries.setdefault(file, Entry(sponsor, self._now(), date_s=self._read_date()))
 
     def _weigh(self, size: int) -> int:
         """The bytes of a file with those of its paths."""
@@ -252,23 +286,32 @@ class Draft:
     """Writes a file and builds its tree. Methods raise OSError."""
 
     def __init__(self, path: Path) -> None:
-        self._path, self._rest, self._leaves, self.size = path, bytearray(), bytearray(), 0
+        self._path, self._leaf, self._leaves, self.size = path, begin_leaf(), bytearray(), 0
+        self._flushed = 0
         path.touch(0o600)
 
     def write(self, pieces: Iterable[bytes]) -> None:
         with self._path.open("ab") as file:
             for piece in pieces:
                 file.write(piece)
-                self.size += len(piece)
-                self._rest += piece
-                while len(self._rest) >= CHUNK_BYTES:
-                    self._leaves += hash_chunks([bytes(self._rest[:CHUNK_BYTES])])
-                    del self._rest[:CHUNK_BYTES]
+                self._hash(memoryview(piece))
+                if self.size - self._flushed >= _FLUSH_BYTES and hasattr(os, "posix_fadvise"):
+                    # Linux begins to write these pages, and keeps them, since they are dirty.
+                    os.posix_fadvise(file.fileno(), self._flushed, 0, os.POSIX_FADV_DONTNEED)
+                    self._flushed = self.size
+
+    def _hash(self, rest: memoryview) -> None:
+        while part := rest[: CHUNK_BYTES - self.size % CHUNK_BYTES]:
+            self._leaf.update(part)
+            self.size, rest = self.size + len(part), rest[len(part) :]
+            if not self.size % CHUNK_BYTES:
+                self._leaves += self._leaf.digest()
+                self._leaf = begin_leaf()
 
     def finish(self) -> FileRef:
         """Make the file durable and read-only, with its paths beside it."""
-        if self._rest or not self.size:
-            self._leaves += hash_chunks([bytes(self._rest)])
+        if self.size % CHUNK_BYTES or not self.size:
+            self._leaves += self._leaf.digest()
         tree, count = StateTree(bytes(self._leaves)), count_chunks(self.size)
         if count > 1:
             with self._path.with_suffix(".paths").open("wb") as paths:

@@ -311,6 +311,7 @@ class FileTransfers:
             return schema.encode(FileHave(file, 0, False))
         if not self._transport.is_member(peer):
             await self._pace.wait(len(chunk.data))
+        self._store.note_use(file)
         self.sent_bytes += len(chunk.data)
         return schema.encode(chunk)
 

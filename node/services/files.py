@@ -22,7 +22,7 @@ from node.replication.file_transfers import HOLDS_AT_ONCE, FileTransfers, FileUn
 from node.replication.seals import MakeHead
 from node.service_set import Sample
 from protocols.bounded import put_newest
-from protocols.files.tree import CHUNK_BYTES, rank_holders
+from protocols.files.tree import rank_holders
 from protocols.step import Executed
 
 LOOK_SECONDS = 5.0
@@ -32,6 +32,10 @@ SMALL_BYTES, SMALL_SECONDS = 4 << 20, 2.0
 """A task opens once members hold its small files, or after so long. Large ones follow it."""
 REMEMBERED_MAX = 4_096
 LEAVE_SECONDS_MAX = 5.0
+EXPIRE_SECONDS = 300.0
+"""Between two searches for unused files, and before the first: a node that was away must learn
+which tasks are open."""
+_WRITE_BYTES, _WRITE_PIECES = 4 << 20, 4_096
 
 
 class Files:
@@ -53,10 +57,11 @@ class Files:
         await trio.to_thread.run_sync(self.store.load)
 
     async def run(self) -> None:
-        """Transfer files, and delete decrypted copies that no task needs, until cancelled."""
+        """Transfer files, and delete the copies that nobody needs, until cancelled."""
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self.transfers.run)
+                nursery.start_soon(self._expire)
                 while True:
                     await trio.sleep(LOOK_SECONDS)
                     self._release()
@@ -87,15 +92,7 @@ class Files:
         """Store a file of the owner. Raises NoRoom or OSError."""
         me = self._node.key.public
         with self.store.draft(size, me) as name:
-            draft, gathered = Draft(self.store.locate(name)), bytearray()
-            async for piece in pieces:
-                gathered += piece
-                if draft.size + len(gathered) > size:
-                    raise OSError(0, f"it has more than the {size} bytes that were announced")
-                if len(gathered) >= 4 * CHUNK_BYTES:
-                    await trio.to_thread.run_sync(draft.write, [bytes(gathered)])
-                    gathered.clear()
-            await trio.to_thread.run_sync(draft.write, [bytes(gathered)])
+            await _receive(draft := Draft(self.store.locate(name)), pieces, size)
             if sealed:
                 return await self.keep(self.store.locate(name), me, self._node.seals.make_file_head)
             self.store.adopt(name, file := await trio.to_thread.run_sync(draft.finish))
@@ -180,6 +177,12 @@ class Files:
         seconds = HELD_SECONDS if all(taken) else LOOK_SECONDS
         put_newest(self._held, (place.id, file), trio.current_time() + seconds, REMEMBERED_MAX)
 
+    async def _expire(self) -> None:
+        while True:
+            await trio.sleep(EXPIRE_SECONDS)
+            for _ in self.store.expire(self._node.config.storage.file_keep_s):
+                await trio.lowlevel.checkpoint()
+
     def _release(self) -> None:
         places = self._node.places.values()
         for task in list(self.used):
@@ -253,6 +256,31 @@ def read_sealed(path: Path, size: int, key: bytes) -> Iterator[bytes]:
             raise InvalidSeal("the file is not sealed")
         pieces = read_pieces(file, file_sealing.SEALED_SEGMENT_BYTES)
         yield from file_sealing.open_segments(key, size, pieces)
+
+
+async def _receive(draft: Draft, pieces: AsyncIterable[bytes], size: int) -> None:
+    """Write an upload in a thread while its next part is received. Raises OSError, or the error of
+    `pieces`."""
+    send, receive = trio.open_memory_channel[list[bytes]](0)
+
+    async def write() -> None:
+        async for part in receive:
+            await trio.to_thread.run_sync(draft.write, part)
+
+    try:
+        async with trio.open_nursery() as nursery, send:
+            nursery.start_soon(write)
+            gathered, seen, sent = list[bytes](), 0, 0
+            async for piece in pieces:
+                gathered.append(piece)
+                if (seen := seen + len(piece)) > size:
+                    raise OSError(0, f"it has more than the {size} bytes that were announced")
+                if seen - sent >= _WRITE_BYTES or len(gathered) >= _WRITE_PIECES:
+                    await send.send(gathered)
+                    gathered, sent = [], seen
+            await send.send(gathered)
+    except ExceptionGroup as group:
+        raise group.exceptions[0] from None
 
 
 def _copy(draft: Draft, source: BinaryIO, size: int, make_head: MakeHead | None) -> FileRef:

@@ -1,8 +1,11 @@
 """The context of a run: its buyer, its task's terms, and access to the task's files."""
 
+import math
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
+
+import trio
 
 from crdt.facts.tasks import TaskTerms
 from econode.calling import RunFailed
@@ -37,6 +40,18 @@ class RunContext:
     fetch: Callable[[NamedFile], Awaitable[Path]] = _refuse_fetch
     keep: Callable[[Path], Awaitable[NamedFile]] = _refuse_keep
     emit: Emit | None = None
+
+    def pausing(self, timer: trio.CancelScope) -> "RunContext":
+        """This context, with `timer` stopped while a file is on its way."""
+
+        async def fetch(file: NamedFile) -> Path:
+            left_s, timer.deadline = timer.deadline - trio.current_time(), math.inf
+            try:
+                return await self.fetch(file)
+            finally:
+                timer.deadline = trio.current_time() + left_s
+
+        return replace(self, fetch=fetch)
 
 
 NO_TASK = RunContext()

@@ -453,10 +453,10 @@ class Executor:
         if spec.target == NATIVE:
             return (await self._native.call([data], run.limits, run.context, run.log))[0]
         ran: Ran = fail_in_time(run.wall_s)
-        with trio.move_on_after(run.wall_s):
+        with trio.move_on_after(run.wall_s) as timer:
             try:
                 if spec.stages_files or spec.command:
-                    ran = await self._run_files(spec, run, client, data)
+                    ran = await self._run_files(spec, run, client, data, timer)
                 elif isinstance(spec.target, tuple):
                     ran = await self._run_command(spec.target, run, data)
                 elif spec.kind == "python":
@@ -575,7 +575,12 @@ class Executor:
         return output
 
     async def _run_files(
-        self, spec: CapabilitySpec, run: _Run, client: httpx.AsyncClient, data: bytes
+        self,
+        spec: CapabilitySpec,
+        run: _Run,
+        client: httpx.AsyncClient,
+        data: bytes,
+        timer: trio.CancelScope,
     ) -> bytes:
         """Raises RunFailed."""
         call = partial(self._run_http, client, spec, run)
@@ -584,7 +589,8 @@ class Executor:
             call = partial(run_call, spec.command, self._folder, start)
         if not spec.stages_files:
             return await call(data)
-        return await run_staged(call, data, run.context, self._scratch, run.limits.output_bytes_max)
+        context = run.context.pausing(timer)
+        return await run_staged(call, data, context, self._scratch, run.limits.output_bytes_max)
 
     async def _run_http(
         self, client: httpx.AsyncClient, spec: CapabilitySpec, run: _Run, data: bytes

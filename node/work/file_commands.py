@@ -16,6 +16,7 @@ import trio
 from econode.calling import RunFailed, fail_in_output
 from econode.file_calls import find_extension, find_files
 from econode.file_list import decode_with_files, encode_with_files
+from econode.runs import get_control
 from node.home.file_command import FileCommand, InvalidParameter
 from node.native.folders import Reserve
 from node.work.context import NO_FILE, RunContext
@@ -112,6 +113,24 @@ async def run_call(
     else:
         await run(("/bin/sh", "-c", _IN_FOLDER, "sh", call.folder, program, *words))
     return output.encode()
+
+
+def run_measured(run: Callable[[bytes], bytes], data: bytes) -> bytes:
+    """Have `run` answer a call of `run_staged`, and give the sizes of its files to this thread's
+    `Control`. The input is measured first, since the command may change it."""
+    folder, control = Path(msgspec.json.decode(data, type=_Call).folder), get_control()
+    read = _measure(folder / _SOURCE)
+    control.file_sizes = read, 0
+    name = run(data)
+    control.file_sizes = read, _measure(folder / name.decode())
+    return name
+
+
+def _measure(path: Path) -> int:
+    try:
+        return path.lstat().st_size
+    except OSError:  # the node tells of a missing file
+        return 0
 
 
 def _reject(code: str, detail: str) -> RunFailed:

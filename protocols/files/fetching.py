@@ -31,7 +31,8 @@ SEARCH_MS_MAX = 10_000
 STALL_MS_MAX = 60_000
 COMING_MS_MAX = 600_000
 """How long a fetch goes on without a new chunk: while nobody has the file, once somebody had it,
-and while a member says that it is about to get it."""
+and while a member says that it is about to get it. The time in which a file waits for its turn
+does not count."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,8 +82,19 @@ class _Fetch:
     holders: dict[bytes, int] = field(default_factory=dict)
     """By peer, how many leading chunks it says that it has."""
     liars: set[bytes] = field(default_factory=set)
+    overdue: dict[bytes, int] = field(default_factory=dict)
+    """By holder, how often it has left requests unanswered since the last chunk."""
     asked: dict[int, dict[bytes, int]] = field(default_factory=dict)
     """By index and peer, when the chunk was asked for."""
+
+    def is_withheld(self) -> bool:
+        """Whether all that have more of the file are overdue. Other files then go first."""
+        offering = (peer for peer, has in self.holders.items() if has > self.first)
+        return bool(self.overdue) and all(map(self.is_overdue, offering))
+
+    def is_overdue(self, peer: bytes) -> bool:
+        """One late answer may be a pause of the link."""
+        return self.overdue.get(peer, 0) > 1
 
 
 @dataclass(slots=True)
@@ -92,6 +104,8 @@ class _Line:
     window: int = 2
     owed: int = 0
     least_ms: int = CHUNK_MS_MAX
+    chunk_ms: int = 0
+    """When its last proven chunk came."""
 
     def note_delay(self, delay_ms: int) -> None:
         self.least_ms = min(self.least_ms, delay_ms)
@@ -158,6 +172,8 @@ class Fetches:
         if have.chunks > fetch.first and not fetch.was_found:
             fetch.was_found, fetch.deadline_ms = True, now_ms + STALL_MS_MAX
         if have.coming and fetch.is_patient:
+            line = self._lines.get(peer)  # a member that passes on other files has a queue, too
+            fetch.progress_ms = max(fetch.progress_ms, line.chunk_ms if line else 0)
             until_ms = min(now_ms + SEARCH_MS_MAX, fetch.progress_ms + COMING_MS_MAX)
             fetch.deadline_ms = max(fetch.deadline_ms, until_ms)
         if have.coming and have.chunks > fetch.holders[peer]:
@@ -183,8 +199,10 @@ class Fetches:
                 fetch.holders[asked] = 0
             elif len(chunk.data) == CHUNK_BYTES:
                 self._lines[peer].note_delay(now_ms - asked_ms)
+        self._excuse_waiting(peer, now_ms)
         fetch.have[index] = 1
         fetch.left -= 1
+        fetch.overdue.clear()
         fetch.was_found, fetch.progress_ms, fetch.deadline_ms = True, now_ms, now_ms + STALL_MS_MAX
         if fetch.left:
             fetch.first = fetch.have.index(0, fetch.first)
@@ -210,6 +228,7 @@ class Fetches:
                 continue
             times = (each for peers in fetch.asked.values() for each in peers.items())
             for peer in sorted({peer for peer, ms in times if now_ms - ms >= CHUNK_MS_MAX}):
+                fetch.overdue[peer] = fetch.overdue.get(peer, 0) + 1
                 self._take_back(fetch, peer)
                 fetch.holders[peer] = 0
             if now_ms >= fetch.ask_ms:
@@ -219,11 +238,21 @@ class Fetches:
                 actions += (Send(peer, FileAsk(fetch.file)) for peer in lacking)
         return actions + self._fill(now_ms)
 
+    def _excuse_waiting(self, peer: bytes, now_ms: int) -> None:
+        """A chunk of this peer has come, so the files that wait for its window have not stalled."""
+        if (line := self._lines.get(peer)) is None:
+            return
+        line.chunk_ms = now_ms
+        for fetch in self._fetches.values():
+            is_waiting = not fetch.asked and fetch.holders.get(peer, 0) > fetch.first
+            if is_waiting and fetch.was_found and not fetch.is_overdue(peer):
+                fetch.deadline_ms = now_ms + STALL_MS_MAX
+
     def _fill(self, now_ms: int) -> list[Action]:
         """Ask each holder for as much as its window allows, the shortest fetch first. A file of one
         chunk waits for no window."""
         actions: list[Action] = []
-        for fetch in sorted(self._fetches.values(), key=lambda each: each.left):
+        for fetch in sorted(self._fetches.values(), key=lambda x: (x.is_withheld(), x.left)):
             for peer, has in fetch.holders.items():
                 if has <= fetch.first:
                     continue

@@ -25,6 +25,7 @@ from devnet.bench.limits import measure_limits
 from devnet.bench.member_protocol import Event, Reading
 from devnet.bench.misdeeds import MISDEEDS
 from devnet.bench.model_servers import GGUF_VARIABLE, choose_model_command
+from devnet.bench.put import measure_put
 from devnet.bench.report import Recorder, Report, render
 from devnet.bench.rolling import TASKS, find_gap, measure_rolling
 from devnet.bench.scripts import measure_scripts
@@ -57,6 +58,11 @@ def test_limits(tmp_path):
     assert report.get("link_one_way") > 0
     assert report.machine.cpus >= 1
     assert list(tmp_path.iterdir()) == []
+
+
+@pytest.mark.full
+def test_put(tmp_path):
+    check_figures(measure_put(20, 1, tmp_path))
 
 
 def test_replicated_data():

@@ -2,7 +2,7 @@
 
 import heapq
 import random
-from collections import Counter
+from collections import Counter, deque
 from itertools import count
 
 import pytest
@@ -107,3 +107,56 @@ def test_a_new_member_changes_the_order_of_no_others():
     ranked = rank_holders(FILE.root, members)
     assert rank_holders(FILE.root, members[1:]) == [key for key in ranked if key != members[0]]
     assert ranked != rank_holders(bytes(32), members)
+
+
+def take_turns(sends, has=lambda number, last: True):
+    """Fetches 12 files from one holder that needs 2 s for a chunk, and sends one if `sends(file's
+    number, time)`. Returns the time at which each file failed, by its number."""
+    core, wanted, failed, held, last = fetching.Fetches(), deque(), {}, {}, 0
+    leaves = hash_chunks(CHUNKS[:1])
+    for number in range(12):
+        tree = StateTree(leaves * (30 + number))
+        held[FileRef(tree.root, (30 + number) * CHUNK_BYTES)] = number, tree
+
+    def do(actions, now):
+        for action in actions:
+            match action:
+                case fetching.Failed(file):
+                    failed[held[file][0]] = now
+                case fetching.Send(_, message) if not has(held[message.file][0], last):
+                    do(core.on_have(b"a", FileHave(message.file, 0, True), now), now)
+                case fetching.Send(_, FileAsk(file)):
+                    have = FileHave(file, file.size // CHUNK_BYTES, False)
+                    do(core.on_have(b"a", have, now), now)
+                case fetching.Send(_, want) if sends(held[want.file][0], now):
+                    wanted.append(want)
+
+    for file in held:
+        core.begin(file, (), 0)
+        do(core.add_holders(file, [b"a"], 0, is_patient=True), 0)
+    for now in range(2_000, 2_000_000, 2_000):
+        if wanted:
+            want = wanted.popleft()
+            last, tree = held[want.file]
+            chunk = FileChunk(want.file, want.index, CHUNKS[0], tree.get_path(want.index))
+            do(core.on_chunk(b"a", chunk, now), now)
+        do(core.on_timer(now), now)
+    assert not len(core)
+    return failed
+
+
+def test_files_that_wait_for_their_turn_here_or_at_a_member_do_not_time_out():
+    assert take_turns(lambda *_: True) == {}
+    assert take_turns(lambda *_: True, lambda number, last: number <= last + 1) == {}
+
+
+def test_waiting_files_fail_once_their_holder_falls_silent():
+    failed = take_turns(lambda _, now: now < 100_000)
+    assert sorted(failed) == list(range(1, 12))
+    assert max(failed.values()) <= 110_000 + fetching.STALL_MS_MAX
+
+
+def test_a_withheld_file_fails_alone():
+    failed = take_turns(lambda number, _: number != 0)
+    assert list(failed) == [0]
+    assert failed[0] <= 2 * fetching.STALL_MS_MAX

@@ -3,6 +3,7 @@
 import gzip
 import io
 import tarfile
+from dataclasses import replace
 
 import pytest
 import trio
@@ -18,14 +19,19 @@ from tests.native.seller import Seller
 DATA = b"1,2\n" * 300_000
 
 
-async def sell(folder, line):
+async def sell(folder, line, on_fetch=lambda: None):
+    async def fetch(named):
+        on_fetch()
+        return seller.find(named)
+
     target = ("sh", "-c", line, "{input}", "{output}")
     spec = make_spec(Capability(name="sold", kind="command", target=target))
     seller = Seller(folder, Executor([spec], Limits(), 1, folder / "scratch"))
     data = encode_with_files([file := seller.put(DATA, "data.csv")], b"")
     async with trio.open_nursery() as nursery:
         await nursery.start(seller.executor.run)
-        done = await seller.executor.execute(spec.id, data, context=seller.make_context())
+        context = replace(seller.make_context(), fetch=fetch)
+        done = await seller.executor.execute(spec.id, data, context=context)
         nursery.cancel_scope.cancel()
     assert seller.find(file).read_bytes() == DATA
     return getattr(done, "reason", None) or seller.find(find_files(done.output)[0]).read_bytes()
@@ -45,3 +51,13 @@ async def test_a_command_may_change_its_input(tmp_path, line):
 async def test_a_full_disk_is_no_fault_of_the_command(tmp_path, monkeypatch):
     monkeypatch.setattr(Reserve, "_read_free", lambda _: (len(DATA), 1_000_000))
     assert await sell(tmp_path, "cp $0 $1") == Reason.FILE
+
+
+async def test_the_wait_for_a_file_is_not_the_commands_time(tmp_path, mock_clock):
+    def wait():
+        mock_clock.jump(2 * Limits().wall_s)
+
+    mock_clock.rate = 1
+    assert await sell(tmp_path, "cp $0 $1", wait) == DATA
+    mock_clock.rate = Limits().wall_s
+    assert await sell(tmp_path, "sleep 50", wait) == Reason.TIMEOUT

@@ -5,12 +5,16 @@ from types import SimpleNamespace as Fake
 
 import pytest
 import trio
+from trio.testing import MockClock
 
 from crdt.facts.tasks import FileRef
 from identity import schema
 from identity.keys import PrivateKey
+from node.features.files.service import FileService
+from node.problem import Problem
+from node.replication.file_store import Draft
 from node.replication.seals import Seals
-from node.services.files import Files
+from node.services.files import EXPIRE_SECONDS, Files
 from protocols.files.fetching import HOLDERS_MAX
 from protocols.files.messages import FileAsk, FileHold, decode_file_message
 from protocols.files.tree import RANKED_MAX, rank_holders
@@ -47,7 +51,10 @@ def make_place(members):
 async def parts(tmp_path, nursery):
     key, streams = PrivateKey.generate(), Streams()
     node = Fake(key=key, home=Fake(path=tmp_path), places={0: make_place([key.public])})
-    node.config, node.seals = Fake(storage=Fake(file_store_bytes_max=1 << 20)), Seals(key)
+    node.config, node.seals = (
+        Fake(storage=Fake(file_store_bytes_max=1 << 20, file_keep_s=600)),
+        Seals(key),
+    )
     node.transport = Fake(open_side=lambda *_: streams, is_member=lambda _: False)
     files, running = Files(node), trio.CancelScope()
 
@@ -58,6 +65,11 @@ async def parts(tmp_path, nursery):
     nursery.start_soon(run)
     await until(lambda: files.transfers._nursery)
     return Fake(files=files, node=node, streams=streams, running=running)
+
+
+@pytest.fixture
+def clock():
+    return MockClock(rate=1)
 
 
 async def upload(data):
@@ -98,3 +110,34 @@ async def test_strangers_who_ask_to_hold_a_file_leave_room_for_its_holders(parts
         await until(lambda: parts.streams.asked)
     nursery.start_soon(parts.files.fetch, FILE, [], [b"buyer"], b"")
     await until(lambda: b"buyer" in parts.streams.asked)
+
+
+async def test_a_full_disk_ends_an_upload_with_its_error(parts, monkeypatch):
+    def refuse(*_):
+        raise OSError(28, "No space left on device")
+
+    monkeypatch.setattr(Draft, "write", refuse)
+    with pytest.raises(OSError, match="No space"):
+        await parts.files.put(upload(b"abc"), 3, False)
+    assert not parts.files.store.entries
+
+
+async def test_a_running_node_frees_old_files(clock, parts):
+    old, new = [await parts.files.put(upload(data), 3, False) for data in (b"old", b"new")]
+    parts.files.store.entries[old].date_s -= 601
+    clock.jump(EXPIRE_SECONDS)
+    await until(lambda: list(parts.files.store.entries) == [new])
+
+
+async def test_the_file_of_an_open_task_is_not_removed(parts):
+    parts.node.services = {Files: parts.files}
+    service, file = FileService(parts.node), await parts.files.put(upload(b"abc"), 3, False)
+    tasks = parts.node.places[0].chain.state.books.tasks
+    tasks[b"task"] = Fake(terms=Fake(files=(file,)), requester=b"buyer")
+    with pytest.raises(Problem, match="an open task"):
+        service.remove(file)
+    assert service.list_files(1, None).files[0].expires_ms is None
+    tasks.clear()
+    assert service.list_files(1, None).files[0].expires_ms
+    assert [service.remove(file).freed_bytes for _ in range(2)] == [3, 0]
+    assert not parts.files.store.locate(file).exists()

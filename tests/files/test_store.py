@@ -3,6 +3,7 @@
 import hashlib
 import io
 import random
+import time
 
 import pytest
 
@@ -13,6 +14,7 @@ from node.replication import file_store
 from node.replication.file_store import Draft, FileStore, NoRoom
 from node.services.files import _copy, read_sealed
 from protocols.files.tree import CHUNK_BYTES
+from protocols.state_tree import StateTree, hash_chunks
 
 MB = 1 << 20
 
@@ -90,3 +92,33 @@ def test_equal_content_seals_to_equal_bytes_that_only_its_key_opens(tmp_path, si
     assert b"".join(read_sealed(tmp_path / "a", first.size, key)) == data
     with pytest.raises(InvalidSeal):
         list(read_sealed(tmp_path / "a", first.size, file_sealing.derive_file_key(b"other", head)))
+
+
+@pytest.mark.parametrize("size", [0, 1, CHUNK_BYTES, 2 * CHUNK_BYTES, 3 * CHUNK_BYTES + 1])
+@pytest.mark.parametrize("step", [9_999, CHUNK_BYTES, MB])
+def test_the_root_does_not_depend_on_the_pieces(tmp_path, size, step):
+    data = random.Random(0).randbytes(size)
+    (draft := Draft(tmp_path / "a")).write(file_store.read_pieces(io.BytesIO(data), step))
+    chunks = list(file_store.read_pieces(io.BytesIO(data), CHUNK_BYTES))
+    assert draft.finish() == FileRef(StateTree(hash_chunks(chunks)).root, size)
+
+
+def test_unused_files_expire_also_over_a_restart(tmp_path):
+    def start():
+        store = FileStore(tmp_path, MB, b"me", bool, lambda: needed, read_date=lambda: date_s)
+        store.load()
+        return store
+
+    needed, date_s = {}, time.time()
+    idle, used, named, pinned = (put(start(), bytes([n])) for n in range(4))
+    date_s += 900
+    store = start()
+    assert list(store.expire(1_000)) == []
+    store.find(used)
+    needed[named], date_s = b"buyer", date_s + 200
+    with store.pin(pinned):
+        assert list(store.expire(1_000)) == [idle]
+    needed.clear()
+    date_s += 900
+    assert list(store.expire(1_000)) == [used]
+    assert set(start().entries) == {named, pinned}

@@ -115,6 +115,7 @@ def keep(w: Walk) -> None:
     w.ask("POST /v1/files/uploads", {"size_bytes": size, "mark": "ab" * 32})
     file = w.ask("PUT /v1/files/content", bytes(size), w.count("/v1/files", "files"))
     assert w.ask("POST /v1/files/fetches", {"root": file["root"], "size_bytes": size})["whole"]
+    w.ask("DELETE /v1/files/content", root=file["root"], size_bytes=size)
 
 
 def write_together(w: Walk) -> None:

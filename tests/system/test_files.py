@@ -41,6 +41,12 @@ def test_files_travel_sealed_or_plain_and_outlive_their_executor(tmp_path):
             for name in MEMBERS:
                 with lab.connect(name) as member:
                     assert member.ask("GET", "/v1/files")["received_bytes"] < 1.2 * len(content)
+            served = "".join(path.read_text() for path in lab.folder.glob("serve-*.log"))
+            assert f"{len(content)} bytes in, 600000 bytes out" in served
+            assert "the size of a file adds nothing" in served
+            spare = node.files.put_bytes(b"spare", "spare")
+            assert [node.files.remove(spare) for _ in range(2)] == [True, False]
+            assert lab.type("buyer", "file", "remove", "--unused")["freed_bytes"] > len(content)
             lab.kill(next(name for name in MEMBERS if lab.peer_ids[name] == result.executor))
             got = node.files.get(result.files[0], tmp_path / "got", task=result.task)
             assert got.read_bytes() == content[-600_000:]

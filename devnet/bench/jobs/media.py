@@ -43,8 +43,9 @@ def run_media_and_batch(full: bool, directory: Path | None, progress: Progress) 
 
 def _convert(lab: Lab, full: bool, progress: Progress) -> Iterator[Part]:
     (folder := lab.folder / "clips").mkdir()
-    clips = [_film(folder / f"{n}.y4m", n, 5 if full else 1) for n in range(20 if full else 3)]
-    sample = _film(lab.folder / "sample.y4m", 0, 0.1)
+    count, frames = (10, 2_605) if full else (3, 25)  # a frame has 115 kB
+    clips = [_film(folder / f"{n}.y4m", n, frames) for n in range(count)]
+    sample = _film(lab.folder / "sample.y4m", 0, 3)
     offer = ("--command", _COMMAND, "--name", "shrink", "--param", "height=240:16..2160")
     lab.sell(SELLERS, *offer, "--verification", "exact", "--sample", str(sample))
     progress(f"media: {len(clips)} clips")
@@ -77,8 +78,19 @@ def _convert(lab: Lab, full: bool, progress: Progress) -> Iterator[Part]:
     )
 
 
-def _film(path: Path, number: int, seconds: float) -> Path:
-    source = f"testsrc2=size=320x240:rate={25 + number}:duration={seconds}"
-    command = ["ffmpeg", "-v", "error", "-f", "lavfi", "-i", source, str(path)]
+def _film(path: Path, number: int, frames: int) -> Path:
+    source = f"testsrc2=size=320x240:rate={25 + number}"
+    command = [
+        "ffmpeg",
+        "-v",
+        "error",
+        "-f",
+        "lavfi",
+        "-i",
+        source,
+        "-frames:v",
+        str(frames),
+        str(path),
+    ]
     subprocess.run(command, check=True, stdin=subprocess.DEVNULL)
     return path

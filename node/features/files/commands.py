@@ -1,4 +1,4 @@
-"""econode file: puts, gets and lists the files that tasks name."""
+"""econode file: puts, gets, lists and removes the files that tasks name."""
 
 import re
 from pathlib import Path
@@ -6,7 +6,17 @@ from typing import Annotated
 
 import typer
 
-from node.commands.common import HomeOption, JsonOption, make_app, open_client, render_table, show
+from node.commands.common import (
+    HomeOption,
+    JsonOption,
+    hint,
+    make_app,
+    open_client,
+    render_table,
+    show,
+)
+from node.commands.progress import show_transfer
+from node.machine.local_time import tell_day
 
 app = make_app("Store and fetch files of tasks.")
 
@@ -24,8 +34,8 @@ def _put(
     Example:
       econode file put README.md
     """
-    with open_client(home) as client:
-        file = client.put_file(path, sealed)
+    with open_client(home) as client, show_transfer() as tell:
+        file = client.put_file(path, sealed, tell)
     name = f"{file.root.hex()}-{file.size}"
     show({"id": name, "root": file.root.hex(), "size_bytes": file.size}, json, lambda: [name])
 
@@ -48,10 +58,9 @@ def _get(
     from econode.file_list import NamedFile
     from node.text.outputs import open_output
 
-    if not (found := re.fullmatch(r"([0-9a-f]{64})-([0-9]{1,12})", name)):
-        raise typer.BadParameter(f"expected ROOT-SIZE, as `file put` prints it, got {name!r}")
-    with open_client(home) as client, open_output(path) as output:
-        client.get_file(NamedFile(bytes.fromhex(found[1]), int(found[2]), ""), None, output.write)
+    root, size = _read_id(name)
+    with open_client(home) as client, open_output(path) as output, show_transfer() as tell:
+        client.get_file(NamedFile(bytes.fromhex(root), size, ""), None, output.write, tell)
     show({"id": name, "file": str(path)}, json, lambda: [f"saved: {path}"])
 
 
@@ -67,9 +76,67 @@ def _list(home: HomeOption = None, json: JsonOption = False) -> None:
 
     with open_client(home) as client:
         found = client.call_pages(routes.LIST, "files")
-    rows = [(f"{each.root}-{each.size_bytes}", each.held_bytes) for each in found.files]
+    rows = [
+        (
+            f"{x.root}-{x.size_bytes}",
+            x.held_bytes,
+            tell_day(x.expires_ms) if x.expires_ms else "in use",
+        )
+        for x in found.files
+    ]
     total = f"{found.used_bytes} of {found.bytes_max} bytes are used"
-    show(found, json, lambda: [*render_table(("file", "bytes here"), rows), total])
+    show(found, json, lambda: [*render_table(("file", "bytes here", "kept until"), rows), total])
+
+
+@app.command("remove")
+def _remove(
+    names: Annotated[
+        list[str] | None, typer.Argument(metavar="[ID]...", help="The files' ids, ROOT-SIZE.")
+    ] = None,
+    unused: Annotated[
+        bool, typer.Option("--unused", help="All that no open task needs, also unfetched results.")
+    ] = False,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Delete this node's copies of files.
+
+    The files of open tasks stay, and so do the copies on other nodes.
+
+    \b
+    Example:
+      econode file remove --unused
+    """
+    from node.features.files import routes
+    from node.problem import Problem
+
+    if bool(names) == unused:
+        raise typer.BadParameter("give either ids from `econode file list`, or --unused")
+    files, removed, freed = [_read_id(name) for name in names or ()], [], 0
+    with open_client(home) as client:
+        if unused:
+            found = client.call_pages(routes.LIST, "files").files
+            files = [(each.root, each.size_bytes) for each in found]
+        for root, size in files:
+            try:
+                done = client.call(routes.REMOVE, root=root, size_bytes=size)
+            except Problem as problem:
+                if unused and problem.type == "file-in-use":
+                    continue
+                raise
+            freed += done.freed_bytes
+            if done.removed:
+                removed.append(f"{root}-{size}")
+            else:
+                hint(f"not on this node: {root}-{size}", json)
+    line = f"removed {len(removed)} of {len(files)} files, and freed {freed} bytes"
+    show({"removed": removed, "freed_bytes": freed}, json, lambda: [line])
+
+
+def _read_id(name: str) -> tuple[str, int]:
+    if not (found := re.fullmatch(r"([0-9a-f]{64})-([0-9]{1,12})", name)):
+        raise typer.BadParameter(f"expected ROOT-SIZE, as `file put` prints it, got {name!r}")
+    return found[1], int(found[2])
 
 
 def register(root: typer.Typer) -> None:

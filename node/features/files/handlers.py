@@ -9,6 +9,7 @@ from crdt.facts.tasks import FileRef
 from node.api.bodies import answer, parse
 from node.api.checks import PAGE_MAX, Amount, CommitteeName, Cursor, Limit
 from node.api.handlers.base import Handlers, handles
+from node.api.large_reads import allow_large_reads
 from node.features.files import routes, schemas
 from node.features.files.service import FileService
 from node.problem import Problem
@@ -40,7 +41,8 @@ class FileHandlers(Handlers):
         if (length := request.headers.get("content-length")) is None:
             raise Problem("invalid-request", "the upload of a file needs a Content-Length header")
         service = self._node.services[FileService]
-        return answer(await service.put(request.stream(), int(length), sealed, mark))
+        with allow_large_reads():
+            return answer(await service.put(request.stream(), int(length), sealed, mark))
 
     @handles(routes.GET)
     async def _get(
@@ -50,6 +52,14 @@ class FileHandlers(Handlers):
         pieces = self._node.services[FileService].read(FileRef(bytes.fromhex(root), size_bytes))
         return StreamingResponse(pieces, media_type=BYTES)
 
+    @handles(routes.REMOVE)
+    async def _remove(
+        self, root: Annotated[str, Query(pattern=_DIGEST)], size_bytes: Amount
+    ) -> Response:
+        """Delete this node's copy of a file, unless an open task or a transfer needs it."""
+        file = FileRef(bytes.fromhex(root), size_bytes)
+        return answer(self._node.services[FileService].remove(file))
+
     @handles(routes.ANNOUNCE)
     async def _announce(self, request: Request, sealed: bool = False) -> Response:
         """Ask whether a file was uploaded before, and else make room for it."""
@@ -57,10 +67,13 @@ class FileHandlers(Handlers):
         return answer(self._node.services[FileService].announce(wanted, sealed))
 
     @handles(routes.FETCH)
-    async def _fetch(self, request: Request) -> Response:
-        """Fetch a file from its holders to this node. Repeat the request until it is `whole`."""
+    async def _fetch(self, request: Request, brief: bool = False) -> Response:
+        """Fetch a file from its holders to this node. Repeat the request until it is `whole`.
+
+        The response comes within 20 seconds; with `brief`, within one, to show progress.
+        """
         wanted = parse(await request.body(), schemas.FetchRequest)
-        return answer(await self._node.services[FileService].fetch(wanted))
+        return answer(await self._node.services[FileService].fetch(wanted, brief))
 
     @handles(routes.INPUTS)
     async def _inputs(

@@ -16,6 +16,7 @@ PUT = Route(
     body_bytes_max=FILE_BYTES_MAX,
 )
 GET = Route("GET", "/v1/files/content", bytes, right="read", problems=(404, 409))
+REMOVE = Route("DELETE", "/v1/files/content", schemas.RemovedFile, right="owner", repeat="harmless")
 ANNOUNCE = Route(
     "POST",
     "/v1/files/uploads",

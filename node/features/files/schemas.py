@@ -12,23 +12,35 @@ _Digest = Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{64}$", max_length=64)]
 
 
 class StoredFile(Answer, frozen=True):
-    """A file on this node: the Merkle root over its chunks, its size and how much of it is here."""
+    """A file on this node: the Merkle root over its chunks, its size and how much of it is here.
+
+    In a list, `expires_ms` says when it is deleted unless it is used; None while it is needed.
+    """
 
     root: str
     size_bytes: int
     held_bytes: int
     whole: bool
+    expires_ms: int | None = None
+
+
+class RemovedFile(Answer, frozen=True):
+    """Whether the node held the file, and the bytes that its removal freed."""
+
+    removed: bool
+    freed_bytes: int
 
 
 class StoredFiles(Answer, frozen=True):
     """The files on this node, the bytes that they take and may take, and the bytes of chunks that
-    the node has received since its start."""
+    the node has received and sent since its start."""
 
     files: tuple[StoredFile, ...]
     used_bytes: int
     bytes_max: int
     received_bytes: int
     next: str | None = None
+    sent_bytes: int = 0
 
 
 class UploadRequest(Answer, frozen=True, forbid_unknown_fields=True):

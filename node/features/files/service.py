@@ -29,6 +29,7 @@ from protocols.files.tree import CHUNK_BYTES
 
 FETCH_SECONDS_MAX = 20.0
 """A request to fetch a file is answered after so long; the fetch goes on."""
+_BRIEF_SECONDS = 0.9
 REQUEST_FILES_MAX = 1_024
 """Files in the terms of one request's tasks, which share an operation."""
 
@@ -44,7 +45,22 @@ class FileService:
         found = sorted((x for x, entry in store.entries.items() if not entry.is_private), key=_name)
         page, following = cut_page(found, _name, limit, cursor)
         totals = store.count_bytes(), store.compute_capacity(), self._files.transfers.received_bytes
-        return schemas.StoredFiles(tuple(map(self._describe, page)), *totals, following)
+        busy, keep_s = store.list_busy(), self._node.config.storage.file_keep_s
+        ends = {x: int(1_000 * (store.entries[x].date_s + keep_s)) for x in page if x not in busy}
+        files = tuple(replace(self._describe(x), expires_ms=ends.get(x)) for x in page)
+        return schemas.StoredFiles(files, *totals, following, self._files.transfers.sent_bytes)
+
+    def remove(self, file: FileRef) -> schemas.RemovedFile:
+        store = self._files.store
+        if file not in store.entries:
+            return schemas.RemovedFile(False, 0)
+        if file in store.list_busy():
+            detail = "an open task or a transfer needs the file"
+            remedy = "let it end, or cancel the task; `econode task list` shows the open ones"
+            raise Problem("file-in-use", detail, where=_name(file), remedy=remedy, status=409)
+        held = self._describe(file).held_bytes
+        store.remove(file)
+        return schemas.RemovedFile(True, held)
 
     def announce(self, wanted: schemas.UploadRequest, sealed: bool) -> schemas.UploadPlan:
         store, known = self._files.store, self._files.marks.get(wanted.mark)
@@ -64,7 +80,7 @@ class FileService:
             put_newest(self._files.marks, mark, file, REMEMBERED_MAX)
         return self._describe(file)
 
-    async def fetch(self, wanted: schemas.FetchRequest) -> schemas.StoredFile:
+    async def fetch(self, wanted: schemas.FetchRequest, brief: bool = False) -> schemas.StoredFile:
         node, file = self._node, FileRef(bytes.fromhex(wanted.root), wanted.size_bytes)
         places, parties = list(node.places.values()), list[bytes]()
         if wanted.task is not None and self._files.store.find(file) is None:
@@ -73,7 +89,8 @@ class FileService:
                 for row in await node.ledger.find_tasks(place.id, wanted.task.partition(".")[0]):
                     holders = (row.holders[at : at + 32] for at in range(0, len(row.holders), 32))
                     places, parties = [place], [*filter(None, [row.winner]), *holders]
-        with trio.move_on_after(FETCH_SECONDS_MAX), _explain("cannot get the file"):
+        seconds = _BRIEF_SECONDS if brief else FETCH_SECONDS_MAX
+        with trio.move_on_after(seconds), _explain("cannot get the file"):
             await self._files.fetch(file, places, parties, node.key.public)
         return self._describe(file)
 

@@ -78,6 +78,7 @@ class _Lease:
         self._client: NodeClient | None = None
         self._obstacle = self._warning = ""
         self.offer: Offer | None = None
+        self.takes_files = bool(wanted.files)
 
     def begin(self, sample: OfferSample | None) -> Offer:
         """Raises Problem for what is refused."""
@@ -190,15 +191,10 @@ class _Session:
             if not self._show_events(ORDERED_SECONDS):
                 return False
             self._lease.renew()
-        price = f"{offer.price} credits a task"
-        if offer.price_per_kib:
-            price += f", and {offer.price_per_kib} for each KiB of its input"
-        if offer.price_per_mib:
-            price += f", and {offer.price_per_mib} for each whole MiB of its input"
         pairs = [
             ("offered", f"{offer.name}, version {offer.version}"),
             ("id", offer.id),
-            ("price", f"at least {price}"),
+            ("price", _tell_price(offer, self._lease.takes_files)),
             ("results", tell_how_checked(offer.verification, offer.tolerance is not None)),
         ]
         show(None, False, lambda: [] if self._as_json else render_pairs(pairs))
@@ -249,6 +245,14 @@ class _Session:
             under_way = self._lease.withdraw()
         self._show_events(0.0)
         hint("withdrawn", self._as_json)
+
+
+def _tell_price(offer: Offer, takes_files: bool) -> str:
+    price = f"at least {offer.price} credits a task"
+    rates = {"KiB": offer.price_per_kib, "whole MiB": offer.price_per_mib}
+    what = "input that is not a file" if takes_files else "its input"
+    price += "".join(f", and {n} for each {unit} of {what}" for unit, n in rates.items() if n)
+    return price + "; the size of a file adds nothing" * takes_files
 
 
 def _describe(ended: Ended) -> str:

@@ -37,6 +37,7 @@ from node.machine.programs import find_fault
 from node.problem import Problem
 from node.work.context import NO_TASK, RunContext
 from node.work.executor import Executor, Failed, Limits, Outcome, Reason, read_limits
+from node.work.file_commands import run_measured
 
 Kind = Literal["function", "command", "http", "mcp"]
 _IN_FOLDER = 'cd "$1" && shift && exec "$@"'
@@ -259,7 +260,7 @@ def _open_file_command(
 
         return run(tried.id, data, RunContext(fetch=fetch, keep=keep))
 
-    given = (partial(run, served.id), None, limits.output_bytes_max)
+    given = (partial(run_measured, partial(run, served.id)), None, limits.output_bytes_max)
     return Program(*given, rehearse=rehearse)
 
 

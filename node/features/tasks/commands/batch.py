@@ -12,10 +12,13 @@ import os
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from itertools import accumulate
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 from node.commands.common import hint
+from node.commands.progress import show_transfer
+from node.features.tasks.commands.files import measure
 from node.features.tasks.commands.outcomes import DONE
 from node.features.tasks.commands.reading import Statuses
 
@@ -61,7 +64,15 @@ class Batch:
         """Whether the node may choose the committees of the tasks."""
         self.elsewhere: dict[str, str] = {}
         """The committee of each task that is in another one than the command's."""
-        self._marks = _mark(files) if note is not None else []
+        self._places = list(_place(files)) if note is not None else []
+        self._marks: dict[int, str] = {}
+
+    def mark(self, number: int) -> str:
+        """A digest of a file's content and place; empty without a note. The file is read at the
+        first call, which belongs just before its upload. Raises Problem."""
+        if self._note is not None and number not in self._marks:
+            self._marks[number] = _mark(self.files[number], self._places[number])
+        return self._marks.get(number, "")
 
     def recall(self, client: "NodeClient") -> None:
         """Take over the noted tasks of unchanged files, unless they were cancelled."""
@@ -73,7 +84,7 @@ class Batch:
             if int(begin) < int(end):
                 self.cuts[int(begin)] = Cut(min(int(end), len(self.files)), kind == "pack")
         statuses = Statuses(client)
-        for number, mark in enumerate(self._marks):
+        for number, mark in enumerate(self._mark_all() if noted else ()):
             if mark not in noted:
                 continue
             try:
@@ -90,12 +101,20 @@ class Batch:
             if task.state in (*DONE, "failed"):
                 self.ended[task.id] = task.state in DONE
 
+    def _mark_all(self) -> list[str]:
+        ends = [0, *accumulate(map(measure, self.files))]
+        with show_transfer() as tell:
+            for number in range(len(self.files)):
+                tell("comparing", ends[number], ends[-1])
+                self.mark(number)
+        return list(map(self.mark, range(len(self.files))))
+
     def add(self, numbers: Sequence[int], ids: Sequence[str]) -> None:
         """Note the tasks that were opened for the first of these files."""
         new = {n: task for n, task in zip(numbers, ids, strict=False) if n not in self.ids}
         self.ids |= new
         if self._note is not None:
-            self._write("".join(f"\n{self._marks[n]} {_spell(task)}\n" for n, task in new.items()))
+            self._write("".join(f"\n{self.mark(n)} {_spell(task)}\n" for n, task in new.items()))
 
     def forget(self, numbers: Sequence[int], ended: Sequence[str]) -> None:
         """The tasks `ended` have ended, and the files with these numbers need new ones."""
@@ -143,21 +162,22 @@ def _spell(task: str) -> str:
     return f"{number}@{id_}" if number else id_
 
 
-def _mark(files: Sequence[Path]) -> list[str]:
-    """For each file a digest of its path, its content, and how often it was named before."""
+def _place(files: Sequence[Path]) -> Iterator[bytes]:
+    """For each file its path, and how often it was named before."""
+    seen = Counter[Path]()
+    for path in map(Path.resolve, files):
+        yield b"\0%b\0%d" % (bytes(path), seen[path])
+        seen[path] += 1
+
+
+def _mark(file: Path, place: bytes) -> str:
     from node.problem import Problem
 
-    marks, seen = [], Counter[Path]()
-    for file in files:
-        path = file.resolve()
-        try:
-            with path.open("rb") as opened:
-                digest = hashlib.file_digest(opened, "sha256")
-        except OSError as error:
-            raise Problem(
-                "no-file", f"cannot read the input file: {error.strerror}", where=str(file)
-            ) from None
-        digest.update(b"\0%b\0%d" % (bytes(path), seen[path]))
-        seen[path] += 1
-        marks.append(digest.hexdigest())
-    return marks
+    try:
+        with file.open("rb") as opened:
+            digest = hashlib.file_digest(opened, "sha256")
+    except OSError as error:
+        detail = f"cannot read the input file: {error.strerror}"
+        raise Problem("no-file", detail, where=str(file)) from None
+    digest.update(place)
+    return digest.hexdigest()

@@ -1,16 +1,22 @@
 """Submits inputs to commands with files, and saves the files that they return."""
 
 import json
-from collections.abc import Sequence
+import threading
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from node.commands.common import open_client
+from node.commands.progress import Meter
 
 if TYPE_CHECKING:
     from econode.file_list import NamedFile
+    from node.client.client import NodeClient
+
+_LOOK_S = 1.0
 
 ParamOption = Annotated[
     list[str] | None,
@@ -41,6 +47,66 @@ def plan_call(
     values = dict(each.split("=", 1) for each in params)
     body = json.dumps(values, sort_keys=True).encode() if values else b""
     return body if takes_files else None
+
+
+def measure(file: Path) -> int:
+    """The file's size; 0 if it is gone, of which reading it tells."""
+    try:
+        return file.stat().st_size
+    except OSError:
+        return 0
+
+
+class Uploads:
+    """Copies the files of one submission to the node, and gives `show` their joint progress."""
+
+    def __init__(
+        self, client: "NodeClient", files: Sequence[Path], sealed: bool, show: Callable[[str], None]
+    ) -> None:
+        self._client, self._sealed, self._meter = client, sealed, Meter(show)
+        self._left = {file: measure(file) for file in files}
+        self._done, self._total = 0, sum(self._left.values())
+
+    def put(self, path: Path, call: bytes) -> bytes:
+        """The input of the file's task. Raises Problem."""
+        from econode.file_list import encode_with_files
+
+        def tell(what: str, done: int, _: int) -> None:
+            self._meter.tell(what, self._done + min(done, self._left.get(path, 0)), self._total)
+
+        file = self._client.put_file(path, self._sealed, tell)
+        self._done += self._left.pop(path, 0)
+        return encode_with_files([file], call)
+
+
+@contextmanager
+def show_sending(client: "NodeClient", show: Callable[[str], None]) -> Iterator[None]:
+    """During the block, give `show` the bytes of files that the node sends to its peers. Their sum
+    is not known: peers also fetch from each other."""
+    from node.features.files.routes import LIST
+    from node.problem import Problem
+
+    has_ended, meter = threading.Event(), Meter(show)
+
+    def watch() -> None:
+        first = last = None
+        while not has_ended.wait(_LOOK_S):
+            with suppress(Problem):  # the command itself tells of a node that is away
+                sent = client.call(LIST, limit=1).sent_bytes
+                first = sent if first is None else min(first, sent)
+                if sent == last:
+                    show("")
+                else:
+                    meter.tell("sent", sent - first, 0)
+                last = sent
+
+    thread = threading.Thread(target=watch, daemon=True)
+    thread.start()
+    try:
+        yield
+    finally:
+        has_ended.set()
+        thread.join(_LOOK_S)
 
 
 def find_returned(result: bytes) -> "NamedFile | None":

@@ -4,7 +4,6 @@ import os
 import stat
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn
@@ -12,6 +11,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 import typer
 
 from node.commands.common import hint, render_table, shorten, show
+from node.features.tasks.commands.files import measure
 from node.text.shell import repeat_command
 
 if TYPE_CHECKING:
@@ -155,8 +155,7 @@ def take_part(files: Sequence[Path], start: int) -> list[Path]:
     part, size = [], 0
     for file in files[start : start + TASKS_PER_REQUEST]:
         part.append(file)
-        with suppress(OSError):  # reading it says why
-            size += file.stat().st_size
+        size += measure(file)
         if size >= REQUEST_BYTES_MAX:
             break
     return part

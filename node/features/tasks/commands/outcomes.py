@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 import typer
 
 from node.commands.common import hint, make_printable, render_table, shorten, show
+from node.commands.progress import show_transfer
 from node.features.tasks.commands.files import find_returned
 from node.features.tasks.commands.inputs import name_first
 from node.features.tasks.commands.reading import Results
@@ -106,8 +107,8 @@ class Saved:
         stem = name.with_suffix("") if self._stems[name.with_suffix("")] == 1 else name
         name = stem.with_name(stem.name + find_extension(file.name))
         folder = OutputFolder(self._path, replaces=True) if number in self._paid else self._folder
-        with open_output(folder.prepare(name)) as output:
-            client.get_file(file, task, output.write)
+        with open_output(folder.prepare(name)) as output, show_transfer() as tell:
+            client.get_file(file, task, output.write, tell)
         return name
 
 

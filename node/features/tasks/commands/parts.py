@@ -6,10 +6,10 @@ moment. So only a batch with a note packs, and each cut is noted before its requ
 
 import time
 from collections.abc import Iterable
-from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from node.features.tasks.commands.batch import Batch, Cut
+from node.features.tasks.commands.files import measure
 from node.features.tasks.commands.inputs import take_part
 
 if TYPE_CHECKING:
@@ -93,11 +93,10 @@ class Cutter:
         from econode.pack_format import PACK_BYTES_MAX
 
         if self._batch.call is not None:
-            return min(begin + min(items, FILES_MAX), len(self._batch.files))
+            return begin + min(items, FILES_MAX, len(take_part(self._batch.files, begin)))
         end, size = begin, 0
         for file in self._batch.files[begin : begin + items]:
-            with suppress(OSError):  # reading it says why
-                size += file.stat().st_size
+            size += measure(file)
             if size > PACK_BYTES_MAX:
                 break
             end += 1

@@ -31,10 +31,11 @@ from node.commands.common import (
     show,
     show_bytes,
 )
+from node.commands.progress import show_transfer
 from node.features.graphs.commands import submit_graph
 from node.features.tasks.commands import plan as task_plan
 from node.features.tasks.commands.batch import Batch, open_batch
-from node.features.tasks.commands.files import ParamOption, find_returned, plan_call
+from node.features.tasks.commands.files import ParamOption, Uploads, find_returned, plan_call
 from node.features.tasks.commands.funding import describe, find, follow, has_ended
 from node.features.tasks.commands.inputs import (
     AGAIN,
@@ -291,7 +292,7 @@ def _follow(
                 save(task)
             waiting = {task[:64] for task in sent.ids if task not in batch.ended}
             elsewhere = {task: at for task, at in batch.elsewhere.items() if task in waiting}
-            _wait(client, waiting - elsewhere.keys(), start, save)
+            _wait(client, waiting - elsewhere.keys(), start, save, batch.call is not None)
             wait_elsewhere(client, elsewhere, save)
         sent.ended = list(map(Statuses(client).read, sent.ids))
 
@@ -345,17 +346,18 @@ def _submit(
 
     together = nullcontext() if batch.is_kept else client.together()
     with together, Progress("submitting", len(missing)) as progress:
+        uploads = Uploads(client, [files[n] for n in missing], terms.sealed, progress.note)
 
-        def read(file: Path) -> bytes:
+        def read(number: int) -> bytes:
             progress.advance(1)
-            return _read_input(client, batch, terms, file)
+            return _read_input(uploads, batch, terms, number)
 
         while end < len(files):
             # Parts are cut from all files, so a request that had no answer is repeated as it was.
             begin, is_pack = end, False
             try:
                 end, is_pack = cutter.cut(begin)
-                part = [files[number] for number in range(begin, end) if number not in batch.ids]
+                part = [number for number in range(begin, end) if number not in batch.ids]
                 if not part:
                     continue
                 requests = store_part(client, terms, map(read, part), is_pack and len(part) > 1)
@@ -381,12 +383,11 @@ def _submit(
     return sent
 
 
-def _read_input(client: "NodeClient", batch: Batch, terms: Terms, file: Path) -> bytes:
-    from econode.file_list import encode_with_files
-
+def _read_input(uploads: Uploads, batch: Batch, terms: Terms, number: int) -> bytes:
+    batch.mark(number)
     if batch.call is None:
-        return read_file(file, terms.options.questions)
-    return encode_with_files([client.put_file(file, terms.sealed)], batch.call)
+        return read_file(batch.files[number], terms.options.questions)
+    return uploads.put(batch.files[number], batch.call)
 
 
 def _save_oldest(client: "NodeClient", batch: Batch, saved: Saved, unsaved: deque[int]) -> None:
@@ -517,9 +518,10 @@ def result(
         data = client.result(found.id)
         if (file := find_returned(data)) is not None and (output is not None or not json):
             with (
-                nullcontext(sys.stdout.buffer) if output is None else open_output(output) as target
+                nullcontext(sys.stdout.buffer) if output is None else open_output(output) as target,
+                show_transfer() as tell,
             ):
-                client.get_file(file, found.id, target.write)
+                client.get_file(file, found.id, target.write, tell)
             if output is not None:
                 show({"id": found.id, "file": str(output)}, json, lambda: [f"saved: {output}"])
             return

@@ -3,17 +3,18 @@
 import sys
 import time
 from collections.abc import Callable, Mapping
+from contextlib import nullcontext
 from typing import TYPE_CHECKING, Any
 
 from node.commands.common import hint, shorten
+from node.commands.progress import LINE_S as LINE_S
+from node.commands.progress import NOTE
+from node.features.tasks.commands.files import show_sending
 from node.features.tasks.commands.phases import Phases
 from node.features.tasks.commands.wait_reasons import tell_delivery, tell_halt, tell_halt_fact
 
 if TYPE_CHECKING:
     from node.client.client import NodeClient
-
-LINE_S = 15.0
-"""The least time between two lines of progress where there is no terminal."""
 
 
 def wait(
@@ -21,13 +22,16 @@ def wait(
     waiting: set[str],
     start: int,
     on_result: Callable[[str], object] = lambda _: None,
+    has_files: bool = False,
 ) -> None:
     """Read the log from `start` on until every task has ended in it, or was delivered.
-    `on_result` gets each task that then has a result."""
+    `on_result` gets each task that then has a result. With `has_files` their transfer is shown."""
     for halt in client.status().halts:
         hint(f"halted: {tell_halt(halt)}", False)
     phases = Phases(waiting)
-    with Progress("opened", len(waiting)) as progress:
+    progress = Progress("opened", len(waiting))
+    sending = show_sending(client, progress.note_idly) if has_files else nullcontext()
+    with progress, sending:
         events = client.events(start)
         while phases.count_left():
             before = phases.count_left()
@@ -80,6 +84,7 @@ class Progress:
         self._bar: Any = None
         self._text, self._total, self._done = text, total, 0
         self._told_s = time.monotonic()
+        self._note = self._idle_note = ""
         if sys.stderr.isatty():
             import rich.progress
             from rich.console import Console
@@ -88,17 +93,20 @@ class Progress:
                 rich.progress.TextColumn("{task.description}", markup=False),
                 rich.progress.BarColumn(20),
                 rich.progress.MofNCompleteColumn(),
+                rich.progress.TextColumn("{task.fields[note]}", markup=False),
             )
             console = Console(stderr=True)
             self._bar = rich.progress.Progress(*columns, console=console, transient=True)
-            self._task = self._bar.add_task(text, total=total)
+            self._task = self._bar.add_task(text, total=total, note="")
 
     def __enter__(self) -> "Progress":
         if self._bar is not None:
             self._bar.start()
+        self._token = NOTE.set(self.note)
         return self
 
     def __exit__(self, *_: object) -> None:
+        NOTE.reset(self._token)
         if self._bar is not None:
             self._bar.stop()
 
@@ -118,8 +126,26 @@ class Progress:
         if is_new:
             self._print()
 
+    def note(self, text: str) -> None:
+        """Show the state of a transfer beside the count; none if `text` is empty."""
+        self._note = text
+        self._show_note()
+
+    def note_idly(self, text: str) -> None:
+        """`note` for a text that yields to those of `note`. Another thread may call this."""
+        self._idle_note = text
+        self._show_note()
+
+    def _show_note(self) -> None:
+        note = self._note or self._idle_note
+        if self._bar is not None:
+            self._bar.update(self._task, note=note)
+        elif note:
+            self._print()
+
     def _print(self) -> None:
-        now_s = time.monotonic()
-        if self._bar is None and self._total > 1 and now_s - self._told_s >= LINE_S:
+        now_s, note = time.monotonic(), self._note or self._idle_note
+        if self._bar is None and (self._total > 1 or note) and now_s - self._told_s >= LINE_S:
             self._told_s = now_s
-            hint(f"progress: {self._done} of {self._total}; {self._text}".rstrip("; "), False)
+            parts = (f"progress: {self._done} of {self._total}", self._text, note)
+            hint("; ".join(filter(None, parts)), False)
