@@ -40,9 +40,9 @@ nav:
   - Home: index.md
   - Tutorials:
       - Quick start: repository/README.md
+      - pool.md
       - guide.md
       - programs.md
-      - pool.md
   - How-to guides:
       - Buy and sell work:
           - functions.md

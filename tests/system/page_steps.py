@@ -142,7 +142,7 @@ def invite(desk, town):
     desk.until = "link_up"
 
 
-@before("--offer file-stats", "--offer native")
+@before("--offer file-stats")
 def await_the_offer(desk, _):
     desk.until = "tasks arrive automatically"
 
@@ -226,19 +226,13 @@ def await_the_committee(_, town):
 # --- programs -------------------------------------------------------------------------------------
 
 
-@before("--offer native", "def count_primes")
+@before("def count_primes")
 def partners_offer_native(_, town):
     for node in town.nodes[1:3]:
         do(node, "config", "offer", "native", "--buyers", "all")
         assert node.stop() == 0
         node.start()
     wait_until(lambda: count_sellers(town, "native") == 2, "two offers of native")
-
-
-@before("numpy.random.default_rng")
-def keep_the_newcomer_running(desk, _):
-    _, log = desk.start("econode start")
-    wait_until(lambda: "link_up" in log.read_text(), "the newcomer linked")
 
 
 @before("econode run analysis.py")

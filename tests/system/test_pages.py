@@ -10,11 +10,13 @@ from contextlib import ExitStack
 
 import pytest
 
+from devnet.scripted_model import Script, serving
 from devnet.word_count import WORD_COUNT
 from node.home.built_in import BUILT_IN
 from node.home.config import Capability
+from tests.native.seller import needs_landlock
 from tests.system.network import ROOT, wait_until
-from tests.system.page_steps import EXAMPLES, STEPS, lay_out
+from tests.system.page_steps import EXAMPLES, STEPS, lay_out, make_address
 from tests.system.pages import BLOCK, PAGES, Desk, list_foreign_hosts, list_shown
 from tests.system.town import Town
 
@@ -23,6 +25,7 @@ NOT_RUN = {
     "make test": "it runs these tests",
     "make devnet": "it wants the project's folder; test_devnet_runs.py runs the program behind it",
     "python3 -m venv": "it begins an installation from a package index",
+    "uv pip ": "it needs a wheel; test_from_the_wheel.py builds one",
     "eco/bin/": "it needs that installation",
     "docker ": "it needs a container engine; `make image-test` runs the image",
     "kubectl ": "it needs a cluster; tests/deploy checks the manifests",
@@ -41,13 +44,12 @@ NOT_RUN = {
     "python -m devnet.experiments": "it takes minutes",
 }
 """By the beginning of a command."""
-QUICK = ("pool.md",)
-"""The pages that `make test-networks` follows on a network each; `make test-full` takes all."""
 SHARING = (
     *("programs.md", "packs.md", "scripts.md", "graphs.md", "integrations.md"),
     *("models.md", "calls.md", "selling.md"),
 )
-"""It follows these too. They restart no node and change no member, so they share one network."""
+"""These restart no node and change no member, so they share one network. Only `make test-full`
+follows the others, on a network each."""
 MOOD = Capability(
     name="mood", kind="python", target="mood:find", verification="votes", answers="glad,sad,angry"
 )
@@ -88,9 +90,9 @@ def run_town(tmp_path):
 @pytest.mark.parametrize(
     "page",
     [
-        pytest.param(page, id=page.name, marks=() if page.name in QUICK else pytest.mark.full)
+        pytest.param(page, id=page.name, marks=pytest.mark.full)
         for page in PAGES
-        if list_run(page) and page.name not in ("README.md", *SHARING)
+        if list_run(page) and page.name not in ("README.md", "pool.md", *SHARING)
     ],
 )
 def test_a_page(page, town, tmp_path):
@@ -117,8 +119,37 @@ def follow(page, town, tmp_path):
                 assert "urn:econode:problem" not in desk.out
 
 
+@needs_landlock
+def test_two_owners_follow_the_first_tutorial_and_the_readme(tmp_path):
+    up, join, write, analyse = list_run(ROOT / "docs" / "pool.md")
+    *begin, squares, serve, token, chat, _, _ = list_run(ROOT / "README.md")
+    assert begin == [up, join]
+
+    def start(command, until):
+        _, log = desk.start(command)
+        return wait_until(lambda: re.search(until, log.read_text()), until)[0]
+
+    with ExitStack() as stack:
+        desk, model = Desk(tmp_path, stack), stack.enter_context(serving(Script()))
+        line = start(f"{up} --share --listen {make_address()}", r"econode1-\S+\s").strip()
+        own, desk.home = desk.home, tmp_path / "partner"
+        join = join.replace("econode1-...", line)
+        start(f"{join} --share --listen {make_address()}", "tasks arrive")
+        start(serve.replace("http://127.0.0.1:8080/v1", model.url), "Ctrl-C")
+        desk.home = own
+        desk.type(write)
+        desk.type(analyse)
+        assert "{'spot_by_buyer': 40}" in desk.out
+        desk.type(squares)
+        assert desk.out.startswith("20540 {'own': ")
+        desk.type(token)
+        told = re.findall("(OPENAI_[A-Z_]+)=(.*)", desk.out)
+        desk.type(chat.replace("import openai", f"import openai, os\nos.environ.update({told!r})"))
+        assert desk.out.strip()
+
+
 def test_the_first_program_prints_on_a_devnet_what_the_readme_says(tmp_path):
-    program, command = list_run(ROOT / "README.md")
+    program, command = list_run(ROOT / "README.md")[-2:]
     (tmp_path / ".venv").symlink_to(ROOT / ".venv")
     with ExitStack() as stack:
         desk = Desk(tmp_path, stack)

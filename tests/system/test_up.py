@@ -9,6 +9,7 @@ from contextlib import contextmanager, suppress
 
 import pytest
 
+from node.home.config_edits import set_key
 from node.native.fitness import check_fitness
 from node.problem import Problem
 from tests.system.network import RealNode, econode, make_environment, wait_until
@@ -80,7 +81,7 @@ def test_two_owners_share_after_one_command_each(owners, tmp_path):
     assert find_line(founder.read_log) == line
     with on_terminal(partner, b"y\n", "join", line, "--listen", make_address()) as read:
         for each in (founder, partner):
-            wait_offers(each, "native")
+            wait_offers(each, "native", "native-accepted")
         assert "everybody who has credits" in read()
         assert "operation_ordered" not in read()
         assert "warning" not in read()
@@ -93,23 +94,24 @@ def test_two_owners_share_after_one_command_each(owners, tmp_path):
     partner.home.path.rename(tmp_path / "lost")
     do(partner, "ledger", "restore", tmp_path / "backup")
     founder.kill()
+    set_key(partner.home.config_path, "agent", "workers", 32)
     for each in (founder, partner):
         each.run("up")
     for each in (founder, partner):
         wait_until(lambda each=each: "to invite somebody" in each.read_log(), "no invitation")
-        wait_offers(each, "native")
+        wait_offers(each, "native", "native-accepted")
     assert [each.state for each in founder.client.invitations.list().invitations] == ["used"]
-    own = partner.client.status().own
-    assert (own.bonded, own.free > 490_000) == (1_000, True)
+    wait_until(lambda: partner.client.status().own.bonded == 8_000, "a bond for 32 workers")
+    assert partner.client.status().own.free > 490_000
     wait_until(lambda: "with 1 of 1 members' clocks" in partner.econode("doctor").out, "clocks")
 
     line = do(partner, "invite", "--light")["line"]
     do(light, "join", line, "--no-start", "--share", "--listen", make_address())
     light.run("up")
-    wait_offers(light, "native")
+    wait_offers(light, "native", "native-accepted")
     lines = light.econode("status").out.splitlines()
     assert [each.split()[0] for each in lines[:4]] == ["credits", "offers", "work", "disk"]
-    assert "1000 bonded" in lines[0]
+    assert "000 bonded" in lines[0]
 
     do(partner, "member", "join", "--bond", "10000")
     wait_until(lambda: "a committee of 2 " in founder.econode("doctor").out, "today's members")

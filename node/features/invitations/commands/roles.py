@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from node.home.folder import Home
 
 LOOK_SECONDS = 0.3
+_TASKS_HELD_MAX = 64
 T = TypeVar("T")
 
 
@@ -37,8 +38,19 @@ def take_roles(
         seat + rules.operation_fee + fees, "become a member", "member join"
     )
     if is_seated or (offers and can_pay(bond + fees, "sell work", f"stake bond {bond}")):
+        bond = _choose_bond(home, credits) if "native" in offers else bond
         arguments = (home, seat if is_seated else bond, is_seated, offers, as_json)
         threading.Thread(target=_ask, args=arguments, daemon=True).start()
+
+
+def _choose_bond(home: "Home", credits: int) -> int:
+    """The bond at which each worker can hold a task and its next, within a tenth of `credits`."""
+    from node.home.config_file import load_config
+    from node.work.limits import count_workers
+
+    rules, workers = home.load_genesis().parameters, count_workers(load_config(home.config_path))
+    wanted = -(-min(2 * workers, _TASKS_HELD_MAX) // rules.awards_active_max)
+    return rules.bond_min * max(1, min(wanted, credits // 10 // max(1, rules.bond_min)))
 
 
 def _ask(home: "Home", bond: int, member: bool, offers: Sequence[str], as_json: bool) -> None:
@@ -67,10 +79,10 @@ def keep_bond(home: "Home", client: "NodeClient", as_json: bool) -> None:
     """Post what the running node lacks of a seller's bond, once it has the credits."""
     from node.problem import Problem
 
-    me, rules = home.load_peer_id(), home.load_genesis().parameters
+    me = home.load_peer_id()
     # A node that has not read the log yet knows nothing of its account.
     (own,) = _wait(lambda: [x for x in client.stake(me).accounts if x.free or x.bonded])
-    if (missing := rules.bond_min - own.bonded) > 0:
+    if (missing := _choose_bond(home, own.free + own.bonded) - own.bonded) > 0:
         try:
             client.bond(missing)
             hint(f"bonded {missing} credits, which a seller needs", as_json)
