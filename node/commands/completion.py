@@ -158,7 +158,12 @@ def _list_words() -> Iterator[tuple[str, list[str]]]:
 def _walk(path: str, command: Any) -> Iterator[tuple[str, list[str]]]:
     """Each command, and what may stand behind it."""
     names = command.list_commands(None) if hasattr(command, "list_commands") else []
-    options = [name for each in command.params for name in each.opts if name.startswith("--")]
+    options = [
+        name
+        for each in command.params
+        for name in (*each.opts, *each.secondary_opts)
+        if name.startswith("--")
+    ]
     yield path, [*names, *options, "--help"]
     for name in names:
         yield from _walk(f"{path} {name}", command.get_command(None, name))

@@ -64,7 +64,8 @@ def test_every_command_in_a_message_exists_with_its_options():
         if where in ("limits.py", "member.py", "combinatorial.py", "data.py", "links.py"):
             continue  # seeds of benchmarks begin so
         command, rest = find_command(words)
-        known = {name for each in command.params for name in (*each.opts, "--help", "-h")}
+        known = {name for each in command.params for name in (*each.opts, *each.secondary_opts)}
+        known |= {"--help", "-h"}
         if command is TREE or {word for word in rest if word.startswith("--")} - known:
             wrong.append(f"{where}: econode {' '.join(words)}")
         seen += 1

@@ -110,8 +110,7 @@ def join(
             )
         from node.features.invitations.commands.nearby import list_networks
 
-        list_networks(json)
-        return
+        return list_networks(json)
     _check_roles(offer, buyers, member, no_start, share)
     from node.home.built_in import add_offers, list_new_offers, price_offers
 
@@ -130,17 +129,24 @@ def join(
         if settle_sharing(node_home, share, buyers, may_ask=may_ask):
             offer = list(dict.fromkeys([*offer, "native"]))
     hint(describe_sharing(node_home), json)
-    document = {**describe_home(node_home), "credits": credits}
     if no_start:
-        pairs = [*document.items(), ("home", node_home.path)]
-        show(document, json, lambda: render_pairs(pairs))
-        hint(f"next: {render_command('up' if share else 'start', home=node_home.path)}", json)
-        return
-    _hint_next(node_home, bool(offer), json)
-    threading.Thread(target=_greet, args=(node_home, json), daemon=True).start()
-    take_roles(node_home, credits, offer, member, json)
-    code = run_home(node_home, load_for_start(node_home, []))
-    show({**document, "stopped": True, "exit_code": code}, json, list)
+        return _show_joined(node_home, credits, "up" if share else "start", json)
+    return _start(node_home, credits, offer, member, json)
+
+
+def _show_joined(home: "Home", credits: int, next_verb: str, as_json: bool) -> None:
+    document = {**describe_home(home), "credits": credits}
+    show(document, as_json, lambda: render_pairs([*document.items(), ("home", home.path)]))
+    hint(f"next: {render_command(next_verb, home=home.path)}", as_json)
+
+
+def _start(home: "Home", credits: int, offer: list[str], member: bool, as_json: bool) -> None:
+    document = {**describe_home(home), "credits": credits}
+    _hint_next(home, bool(offer), as_json)
+    threading.Thread(target=_greet, args=(home, as_json), daemon=True).start()
+    take_roles(home, credits, offer, member, as_json)
+    code = run_home(home, load_for_start(home, []))
+    show({**document, "stopped": True, "exit_code": code}, as_json, list)
     raise typer.Exit(code)
 
 
