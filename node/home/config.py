@@ -40,7 +40,11 @@ HostName = Annotated[
     ),
 ]
 PortNumber = Annotated[int, Meta(ge=0, le=65_535)]
-NEW_HOME = {("ledger", "retention_hours"): 7 * 24, ("storage", "blob_retention_hours"): 30 * 24}
+NEW_HOME = {
+    ("ledger", "retention_hours"): 7 * 24,
+    ("storage", "blob_retention_hours"): 30 * 24,
+    ("storage", "file_retention_hours"): 3 * 24,
+}
 """What a new config.toml says instead of the default: a home that exists goes on as it was."""
 
 
@@ -390,15 +394,15 @@ class Storage(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
             " disk would fill. The least recently used are deleted, never those of open tasks.",
         ),
     ] = 64 * 1024 * _MIB
-    file_keep_s: Annotated[
+    file_retention_hours: Annotated[
         int,
         Meta(
-            ge=600,
-            le=1 << 32,
-            description="A file in files/ is deleted when no task, peer or client has used it for"
-            " so long.",
+            ge=0,
+            le=HOURS_MAX,
+            description="Files that no task, peer or client has used for this long are deleted. 0"
+            " keeps them until the store is full. New homes start with 3 days.",
         ),
-    ] = 3 * 86_400
+    ] = 0
     memory_bytes_max: Annotated[
         int,
         Meta(

@@ -178,9 +178,9 @@ class Files:
         put_newest(self._held, (place.id, file), trio.current_time() + seconds, REMEMBERED_MAX)
 
     async def _expire(self) -> None:
-        while True:
+        while hours := self._node.config.storage.file_retention_hours:
             await trio.sleep(EXPIRE_SECONDS)
-            for _ in self.store.expire(self._node.config.storage.file_keep_s):
+            for _ in self.store.expire(3_600 * hours):
                 await trio.lowlevel.checkpoint()
 
     def _release(self) -> None:

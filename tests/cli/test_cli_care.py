@@ -111,7 +111,12 @@ def test_unknown_keys_are_refused_with_the_nearest_known_one(
 
 
 def test_check_and_show_what_was_changed(founder: Person) -> None:
-    changed = ["network.listen", "storage.blob_retention_hours", "ledger.retention_hours"]
+    changed = [
+        "network.listen",
+        "storage.file_retention_hours",
+        "storage.blob_retention_hours",
+        "ledger.retention_hours",
+    ]
     assert founder.do("config", "check")["changed"] == changed
     shown = founder.do("config", "show", "--changed")["settings"]
     assert [item["name"] for item in shown] == changed

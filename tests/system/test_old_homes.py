@@ -81,6 +81,7 @@ def test_a_network_that_a_halt_had_ended_goes_on(nodes):
         assert node.verify()["valid"]
         config = load_config(node.home.config_path)
         assert config.ledger.retention_hours == config.storage.blob_retention_hours == 0
+        assert config.storage.file_retention_hours == 0
 
 
 @pytest.fixture

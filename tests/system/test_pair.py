@@ -2,6 +2,7 @@
 
 import os
 import signal
+import threading
 import time
 from contextlib import closing
 from pathlib import Path
@@ -90,15 +91,15 @@ def test_a_seller_that_lies_after_its_first_results_is_found(lab, open_pool):
 def test_after_a_difference_the_own_machine_gives_the_results(lab, open_pool):
     home = str(lab.folder / "seller")
 
-    def work(number, seconds):
+    def work(number):
         is_away = os.getcwd().startswith(home)
-        time.sleep(0 if is_away else seconds)
+        sum(range(0 if is_away else 5_000_000))
         return number + is_away
 
     with pytest.warns(UserWarning, match="another result") as told, open_pool(local=1) as pool:  # noqa: PT031
-        futures = [pool.submit(work, 0, 0.1)]
+        futures = [pool.submit(work, 0)]
         futures[0].result()
-        futures += [pool.submit(work, number, 0.1) for number in range(1, 1_000)]
+        futures += [pool.submit(work, number) for number in range(1, 1_000)]
         wait_until(lambda: len(told), "the warning", 60)
         pool.shutdown(cancel_futures=True)
     ended = {n: each.result() for n, each in enumerate(futures) if each.checks}
@@ -153,7 +154,7 @@ def test_ctrl_c_costs_what_spent_says(node, open_pool):
 def test_a_job_ends_while_the_founder_is_frozen(lab, node, open_pool):
     try:
         with open_pool(local=1) as pool:
-            found = pool.map(make_work(lab, lambda _: time.sleep(3_600)), range(3))
+            found = pool.map(make_work(lab, lambda _: threading.Event().wait()), range(3))
             wait_state(node, "working")
             lab.nodes["seller"].send(signal.SIGSTOP)
             Path("go").touch()
@@ -181,10 +182,10 @@ def test_a_lost_response_opens_and_pays_one_task(node, open_pool, monkeypatch):
 def test_paid_results_survive_a_restart_of_the_buyers_node(lab, node, monkeypatch, recwarn):
     monkeypatch.setattr("econode.caller.PATIENCE_S", 0.5)
     with econode.Executor(node=lab.connect("buyer"), local=0, checks="none") as pool:
-        future = pool.submit(lambda: time.sleep(2) or 7)
+        future = pool.submit(time.sleep, 2)
         wait_state(node, "working")
         lab.nodes["buyer"].kill()
         wait_until(lambda: len(recwarn), "the warning", 60)
         lab.start("buyer")
-    assert (future.result(), "responds again" in str(recwarn[0].message)) == (7, True)
+    assert (future.result(), "responds again" in str(recwarn[0].message)) == (None, True)
     assert pool.spent < 20

@@ -80,7 +80,7 @@ def _list(home: HomeOption = None, json: JsonOption = False) -> None:
         (
             f"{x.root}-{x.size_bytes}",
             x.held_bytes,
-            tell_day(x.expires_ms) if x.expires_ms else "in use",
+            tell_day(x.expires_ms) if x.expires_ms else "no date",
         )
         for x in found.files
     ]

@@ -14,7 +14,8 @@ _Digest = Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{64}$", max_length=64)]
 class StoredFile(Answer, frozen=True):
     """A file on this node: the Merkle root over its chunks, its size and how much of it is here.
 
-    In a list, `expires_ms` says when it is deleted unless it is used; None while it is needed.
+    In a list, `expires_ms` says when it is deleted unless it is used; None while it is needed,
+    or if files do not expire.
     """
 
     root: str

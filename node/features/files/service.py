@@ -45,8 +45,9 @@ class FileService:
         found = sorted((x for x, entry in store.entries.items() if not entry.is_private), key=_name)
         page, following = cut_page(found, _name, limit, cursor)
         totals = store.count_bytes(), store.compute_capacity(), self._files.transfers.received_bytes
-        busy, keep_s = store.list_busy(), self._node.config.storage.file_keep_s
-        ends = {x: int(1_000 * (store.entries[x].date_s + keep_s)) for x in page if x not in busy}
+        busy, keep_s = store.list_busy(), 3_600 * self._node.config.storage.file_retention_hours
+        idle = set(page) - busy if keep_s else ()
+        ends = {x: int(1_000 * (store.entries[x].date_s + keep_s)) for x in idle}
         files = tuple(replace(self._describe(x), expires_ms=ends.get(x)) for x in page)
         return schemas.StoredFiles(files, *totals, following, self._files.transfers.sent_bytes)
 
