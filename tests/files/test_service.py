@@ -124,7 +124,7 @@ async def test_a_full_disk_ends_an_upload_with_its_error(parts, monkeypatch):
 
 async def test_a_running_node_frees_old_files(clock, parts):
     old, new = [await parts.files.put(upload(data), 3, False) for data in (b"old", b"new")]
-    parts.files.store.entries[old].date_s -= 601
+    parts.files.store.entries[old].date_s -= 3_601
     clock.jump(EXPIRE_SECONDS)
     await until(lambda: list(parts.files.store.entries) == [new])
 
