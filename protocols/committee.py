@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from crdt.heads import Voters
+from protocols.named_rules import Rules, get_rules
 
 
 def compute_faults(n: int) -> int:
@@ -50,6 +51,10 @@ class Committee:
         object.__setattr__(self, "f", compute_faults(self.n))
         object.__setattr__(self, "q", compute_quorum(self.n))
         object.__setattr__(self, "_index", frozenset(self.members))
+
+    @property
+    def rules(self) -> Rules[bool]:
+        return get_rules(self.semantics)
 
     def is_member(self, key: bytes) -> bool:
         return key in self._index

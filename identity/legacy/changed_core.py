@@ -16,7 +16,16 @@ from identity.legacy.adapters import (
 FIRST_SEMANTICS = 1
 ANY_BUDGET = 2**63 - 1
 
-serve_former_names("protocols.ask.choice")
+serve_former_names(
+    "protocols.ask.choice",
+    "protocols.economy.cells.rules",
+    "protocols.economy.members.accounts",
+    "protocols.economy.members.fees",
+    "protocols.economy.members.votes",
+    "protocols.economy.semantics",
+    "protocols.economy.tasks.prices",
+    "protocols.economy.tasks.retries",
+)
 
 for _target in (
     "protocols.economy.chain:Chain.execute",

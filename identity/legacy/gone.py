@@ -22,6 +22,7 @@ BUDGET_DEFAULT = 100
 ENDING = (SIGINT, SIGTERM, SIGHUP)
 KEPT = frozenset({1414, 2497})
 LEASES = 4
+VERSION_2, VERSION_3, VERSION_4 = 2, 3, 4
 LOG_BYTES_MAX = 64 << 20
 Order = Callable[..., Awaitable[object]]
 Ask = Callable[..., object]

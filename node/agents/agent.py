@@ -267,7 +267,7 @@ class Agent(Woken):
             with self._outputs.expect():
                 ran = await self._run_input(duty, data, key, blob)
             if isinstance(ran, Failed):
-                if ran.rejection is not None and duty.under_v5:
+                if ran.rejection is not None and duty.rules.paid_rejections:
                     await self._outputs.keep(encode_rejection(ran.rejection))
                 return _report_failure(duty, ran)
             wall_ms = round(1_000 * (trio.current_time() - began_s))

@@ -11,8 +11,8 @@ from node.schemas.needs import tell_amounts, tell_count, tell_size
 from node.services.orders import require_rules
 from protocols.briefs.content import SELLERS_MAX
 from protocols.economy.books import Books
-from protocols.economy.semantics import WORK_SINCE
 from protocols.economy.tasks.room import count_eligible, has_panel, is_for_members
+from protocols.named_rules import SINCE
 
 _UNPAID = "nothing was paid"
 _LABELS_SHOWN = 12
@@ -21,7 +21,7 @@ _LABELS_SHOWN = 12
 def check_fit(place: Place, capability: bytes, terms: TaskTerms) -> None:
     """Raises Problem: not-served, needs-not-met, too-few-fit, or that the rules are too old."""
     if terms.needs or terms.avoid:
-        require_rules(place, WORK_SINCE, "a task may state needs or avoid accounts")
+        require_rules(place, SINCE.needs, "a task may state needs or avoid accounts")
     books, me = place.chain.state.books, place.node.key.public
     if terms.needs and terms.needs.gpus and _is_native(books, capability):
         remedy = f"ask for none; work on GPUs is sold by `econode serve`; {_UNPAID}"

@@ -43,7 +43,6 @@ from node.services.views import ViewsService
 from node.services.votes import VoteService
 from node.version import get_version
 from protocols.briefs.content import TOTAL_BUCKETS, cut_account
-from protocols.economy.members.accounts import PAY_ALL_SINCE
 from protocols.economy.operations.operation import (
     AnyBody,
     Bond,
@@ -55,6 +54,7 @@ from protocols.economy.operations.operation import (
 from protocols.economy.operations.payments import PayAll, Payment
 from protocols.economy.semantics import SUPPORTED
 from protocols.messages import Submit
+from protocols.named_rules import SINCE
 from protocols.requests import parse_request
 from protocols.step import Send, Step
 
@@ -233,7 +233,7 @@ class CommitteeService(TaskService):
 
         Problems: `rules-too-old`, `insufficient-credits`, `unknown-account`, `too-many-accounts`.
         """
-        require_rules(self._place, PAY_ALL_SINCE, "an account can pay several at once")
+        require_rules(self._place, SINCE.pay_all, "an account can pay several at once")
         me = self._node.key.public
         body = PayAll(tuple(Payment(parse_peer_id(each.to), each.amount) for each in payments))
         return await order_fact(

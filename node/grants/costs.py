@@ -23,7 +23,7 @@ from protocols.economy.cells.rules import (
     count_prepaid,
 )
 from protocols.economy.market_model import compute_variable_id, find_right
-from protocols.economy.members.fees import ANSWERS, SINCE
+from protocols.economy.members.fees import ANSWERS
 from protocols.economy.model import compute_task_id
 from protocols.economy.operations.auctions import (
     AcceptPrice,
@@ -73,7 +73,7 @@ class CellShare(NamedTuple):
 def list_parts(place: Place, body: AnyBody) -> list[Part]:
     """The fee, and what else `body` may cost by the committee's present state."""
     state = place.chain.state
-    is_answer = place.committee.semantics >= SINCE and isinstance(body, ANSWERS)
+    is_answer = place.committee.rules.free_answers and isinstance(body, ANSWERS)
     fee = Part("answer" if is_answer else "fee", state.parameters.operation_fee)
     return [part for part in (fee, *_list_more(place, body)) if part.most]
 

@@ -18,7 +18,7 @@ from node.native import promise as native
 from node.problem import Problem
 from node.scripts import python, wasm
 from node.text.files import read_text
-from protocols.economy.semantics import WORK_SINCE
+from protocols.named_rules import get_rules
 
 FILE_STATS = Capability(
     name=file_stats.NAME,
@@ -113,7 +113,10 @@ def list_new_offers(
 
 def price_offers(offers: Iterable[Capability], home: Home) -> list[Capability]:
     """The offers at the price at which a newcomer wins work in the home's network."""
-    if not home.genesis_path.exists() or (home.load_genesis().semantics or 0) >= WORK_SINCE:
+    if (
+        not home.genesis_path.exists()
+        or get_rules(home.load_genesis().semantics or 0).drawn_bidders
+    ):
         return list(offers)
     return [msgspec.structs.replace(each, price_base=NEWCOMER_PRICE) for each in offers]
 

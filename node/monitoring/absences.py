@@ -5,8 +5,8 @@ from identity.keys import compute_peer_id
 from node.machine.clock import read_timer_ms
 from node.place import NodeContext, Place
 from protocols.bounded import put_newest
-from protocols.economy.members.votes import SINCE
 from protocols.genesis import MAIN_COMMITTEE
+from protocols.named_rules import SINCE
 
 HOUR_MS = 3_600_000
 SILENT_MS = HOUR_MS
@@ -46,8 +46,8 @@ def _explain(place: Place, member: bytes, silent_ms: int) -> str:
     command = f"econode member remove {name}"
     if place.name != MAIN_COMMITTEE:
         command += f" --committee {place.name}"
-    if place.committee.semantics < SINCE:
-        command = f"econode upgrade consent {SINCE}, then {command}"
+    if not place.committee.rules.member_votes:
+        command = f"econode upgrade consent {SINCE.member_votes}, then {command}"
     return (
         f"member {name} of {place.name} has been silent for {silent_ms // HOUR_MS} h; if it is"
         f" permanently gone, {place.committee.q} other members vote it out: {command}"

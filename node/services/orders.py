@@ -14,7 +14,6 @@ from node.schemas.facts import describe_fact
 from node.schemas.refusals import Rejection, explain_reason, explain_refusal
 from node.schemas.service import Executed
 from node.services import once
-from protocols.economy.members.accounts import TRANSFERS_SINCE
 from protocols.economy.model import Refused
 from protocols.economy.operations.operation import AnyBody, Transfer
 
@@ -40,7 +39,7 @@ async def order(place: Place, body: AnyBody, *, is_last: bool = False) -> Ordere
 async def order_transfer(place: Place, transfer: Transfer) -> Ordered:
     """`order`, in one operation with the other transfers that wait. Not under rules without
     `transfers`, and not for a token: what that spends is counted by operations."""
-    if place.committee.semantics < TRANSFERS_SINCE or ASKER.get() is not None:
+    if not place.committee.rules.joint_transfers or ASKER.get() is not None:
         return await order(place, transfer)
     _check_open(place)
     return await finish(place, await once.pay(place, transfer))

@@ -5,9 +5,9 @@ from identity.keys import parse_peer_id
 from node.place import Place
 from node.schemas.service import Executed
 from node.services.orders import order_fact, require_rules
-from protocols.economy.members.votes import SINCE
 from protocols.economy.operations.members import TakePlace, VoteMember
 from protocols.economy.semantics import SUPPORTED
+from protocols.named_rules import SINCE
 
 
 class VoteService:
@@ -23,7 +23,7 @@ class VoteService:
         """Vote that `successor` takes the place of `member`; None: it is removed; itself: it stays.
         Problems: rules-too-old, not-a-member, own-membership, no-such-member, already-member,
         already-voted."""
-        require_rules(self._place, SINCE, "members can vote on each other")
+        require_rules(self._place, SINCE.member_votes, "members can vote on each other")
         wanted = None if successor is None else parse_peer_id(successor)
         me = self._place.node.key.public
         return await order_fact(
@@ -35,7 +35,7 @@ class VoteService:
     async def take_place(self, member: str) -> Executed:
         """Become a member in the place of another one, with its credits. Problems: rules-too-old,
         too-few-votes, already-member, banned."""
-        require_rules(self._place, SINCE, "members can vote on each other")
+        require_rules(self._place, SINCE.member_votes, "members can vote on each other")
         me = self._place.node.key.public
         return await order_fact(
             self._place,

@@ -9,7 +9,6 @@ from crdt.facts import OfferedCapability
 from protocols.committee import Committee
 from protocols.economy.model import Duty
 from protocols.economy.operations.votes import SealedAnswers
-from protocols.economy.semantics import VOTES_SINCE, WORK_SINCE
 from protocols.economy.state import EconomyState
 from protocols.votes.sealing import compute_vote_commitment, hide
 
@@ -18,13 +17,13 @@ def select_offerable(
     state: EconomyState, capabilities: tuple[OfferedCapability, ...]
 ) -> tuple[OfferedCapability, ...]:
     """The capabilities as far as the committee's version of the rules knows them."""
-    if state.committee.semantics < WORK_SINCE:
+    if not state.committee.rules.packs:
         capabilities = tuple(
             replace(each, packs=UNSET, files=UNSET)
             for each in capabilities
             if each.way != "tolerance" and each.name != "native-accepted"  # that needs files
         )
-    if state.committee.semantics >= VOTES_SINCE:
+    if state.committee.rules.voted_results:
         return capabilities
     return tuple(each for each in capabilities if each.verification != "votes")
 

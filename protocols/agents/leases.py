@@ -8,9 +8,9 @@ lease itself.
 import msgspec
 
 from crdt.facts import TaskTerms
-from protocols.economy.semantics import WORK_SINCE
 from protocols.economy.task_terms import compute_chosen_lease_ms
 from protocols.genesis import Parameters
+from protocols.named_rules import get_rules
 
 DURATION_MS = 7 * 24 * 3_600_000
 """From opening to deadline where the requester names none: a queue of long runs takes days."""
@@ -20,7 +20,7 @@ FORMER_DURATION_MS = 3_600_000
 
 def choose_duration_ms(semantics: int) -> int:
     """The time until the deadline of a task whose requester named none."""
-    return DURATION_MS if semantics >= WORK_SINCE else FORMER_DURATION_MS
+    return DURATION_MS if get_rules(semantics).open_leases else FORMER_DURATION_MS
 
 
 def choose_terms(
@@ -31,7 +31,7 @@ def choose_terms(
     Not for capabilities whose lease buys fuel: their runs are bounded by that fuel.
     """
     lease_ms = compute_chosen_lease_ms(rules, terms, duration_ms)
-    if semantics >= WORK_SINCE or terms.lease_ms or lease_ms <= rules.work_phase_ms:
+    if get_rules(semantics).open_leases or terms.lease_ms or lease_ms <= rules.work_phase_ms:
         return terms
     heartbeat_ms = terms.heartbeat_ms or max(rules.work_phase_ms, rules.heartbeat_ms_min)
     return msgspec.structs.replace(terms, lease_ms=lease_ms, heartbeat_ms=heartbeat_ms)

@@ -12,10 +12,10 @@ from msgspec.structs import replace
 from crdt.facts import TaskOpened
 from econode.pack_format import PACK_BYTES_MAX, PACK_ITEMS_MAX, PACK_ITEMS_MIN, compute_item_bytes
 from protocols.economy.sampling import compute_bond_at_risk, count_items_min
-from protocols.economy.semantics import WORK_SINCE
 from protocols.economy.state import EconomyState
 from protocols.economy.task_terms import compute_escrow
 from protocols.economy.tasks.packs import is_packable
+from protocols.named_rules import SINCE
 
 RUN_US, RUN_US_MIN = 5_000_000, 2_000_000
 """The run time of a pack, and the least to which it falls near the end of a job."""
@@ -65,8 +65,8 @@ def choose_pack_size(
     that is known. The job may reserve `credits`."""
     books, last = state.books, earlier[-1]
     opened, terms = last.opened, last.opened.terms
-    if state.committee.semantics < WORK_SINCE:
-        return PackSize(1, 0, f"packs need version {WORK_SINCE} of the rules")
+    if not state.committee.rules.packs:
+        return PackSize(1, 0, f"packs need version {SINCE.packs} of the rules")
     if not is_packable(terms) or terms.lease_ms or terms.grace_ms:
         return PackSize(1, 0, "tasks with these options are not packed")
     eligible = books.list_eligible(opened.capability, opened.requester, terms.verification)

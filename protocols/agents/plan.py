@@ -67,7 +67,6 @@ from protocols.economy.operations.votes import (
     SealAnswers,
 )
 from protocols.economy.sampling import list_sample
-from protocols.economy.semantics import WORK_SINCE
 from protocols.economy.state import EconomyState
 from protocols.economy.tasks.spot import list_disputes
 from protocols.economy.tasks.strikes import drop_struck, is_struck
@@ -291,7 +290,7 @@ class Planner:
                 fit = assess(narrow(load, needs), duty, open_bids[duty.capability])
             if fit != "never" and duty.deposit > free:
                 # The deposits of its open bids come back.
-                fit = "busy" if duty.under_v5 and open_bids.total() else "never"
+                fit = "busy" if duty.rules.waiting_for_room and open_bids.total() else "never"
             is_wanted = fit != "never" and self.is_check_paid(duty)
             price = self._decide(duty) if is_wanted else None
             commitment = None
@@ -300,7 +299,7 @@ class Planner:
                 open_bids[duty.capability] += 1
                 salt = self.derive_salt(duty.task, duty.round, "bid")
                 commitment = self._compute_bid_seal(duty, price, salt)
-            is_told = price is not None and duty.under_v5
+            is_told = price is not None and duty.rules.waiting_for_room
             slots = limit_slots(load, state.parameters) if load and is_told else UNSET
             items.append(BidCommitment(duty.task, duty.round, commitment, slots))
         return items
@@ -334,9 +333,9 @@ class Planner:
             return None
         if isinstance(outcome, Failure):
             return WorkCommitment(duty.task, duty.round, None, outcome.reason)
-        if isinstance(outcome, Rejection) and not duty.under_v5:
+        if isinstance(outcome, Rejection) and not duty.rules.paid_rejections:
             return WorkCommitment(duty.task, duty.round, None, "crashed")
-        run_us = outcome.run_us if isinstance(outcome, Output) and duty.under_v5 else 0
+        run_us = outcome.run_us if isinstance(outcome, Output) and duty.rules.packs else 0
         seal = self._compute_work_seal(duty, outcome)
         return WorkCommitment(duty.task, duty.round, seal, None, run_us or UNSET)
 
@@ -575,7 +574,7 @@ def make_offer(
     buyers: Mapping[bytes, frozenset[bytes]] | None = None,
 ) -> Offer:
     """An offer of these capabilities, with as much of the rest as the committee's rules know."""
-    if state.committee.semantics < WORK_SINCE:
+    if not state.committee.rules.drawn_bidders:
         return Offer(capabilities)
     by_id = {quote.capability: quote for quote in quotes}
     named = tuple(by_id[each.id] for each in capabilities if each.id in by_id)

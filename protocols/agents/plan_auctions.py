@@ -24,7 +24,6 @@ from protocols.economy.operations.auctions import (
     RevealAuctionBid,
 )
 from protocols.economy.operations.operation import AnyBody, Operation
-from protocols.economy.semantics import WORK_SINCE
 from protocols.economy.state import EconomyState
 
 Bundles = tuple[BundleBid, ...]
@@ -252,7 +251,7 @@ def make_acceptance(
 ) -> AcceptPrice:
     """The acceptance of a dutch price that is `worst` or better at `now_ms`. From version 5 on it
     names that price: `worst` would stand for an earlier, worse step of the clock."""
-    quote = state.quote(auction, me, now_ms) if state.committee.semantics >= WORK_SINCE else None
+    quote = state.quote(auction, me, now_ms) if state.committee.rules.earliest_dutch else None
     return AcceptPrice(auction, quote or worst)
 
 

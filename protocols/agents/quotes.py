@@ -21,7 +21,6 @@ from protocols.agents.keys import compute_key_fees
 from protocols.agents.strategies import Cost, compute_ask
 from protocols.economy.model import compute_share
 from protocols.economy.sampling import compute_spot_fine
-from protocols.economy.semantics import WORK_SINCE
 from protocols.economy.state import EconomyState
 from protocols.economy.task_terms import DURATION_MS_MAX, compute_escrow, compute_key_ms
 
@@ -130,7 +129,7 @@ def cut_budget(state: EconomyState, payer: bytes | None, supply: Supply, wanted:
     owned = U63_MAX if payer is None else _count_owned(state, payer, "escrow")
     deposits = compute_share(quote.budget, rules.deposit_ppm) * rules.awards_active_max
     means = sorted(_count_owned(state, each.key, "locked") for each in supply.sellers)[-2:]
-    has_deposits = state.committee.semantics < WORK_SINCE and not quote.terms.votes
+    has_deposits = not state.committee.rules.deposits_by_price and not quote.terms.votes
     is_too_large = compute_most(state, quote.terms, quote.budget) > owned
     if not quote.asks or not (is_too_large or (has_deposits and deposits > means[0])):
         return quote
@@ -153,7 +152,7 @@ def multiply_quote(quote: Quote, items: int) -> Quote:
 
 def choose_mechanism(state: EconomyState, supply: Supply) -> Mechanism:
     """The second price, except where the rules would pay a lone seller the whole budget."""
-    is_lone = state.committee.semantics < WORK_SINCE and len(supply.sellers) == 1
+    is_lone = not state.committee.rules.lone_bid_pays_itself and len(supply.sellers) == 1
     return "first_price" if is_lone else "vickrey"
 
 
@@ -195,7 +194,7 @@ def add_check_fee(
     """`terms` with a fee that enough verifiers or judges take, where the rules know one. So do
     `spares` more members, who check when others are away, unless they ask far more."""
     is_checked = terms.verification in ("exact", "judged")
-    if state.committee.semantics < WORK_SINCE or not is_checked or terms.check_fee is not UNSET:
+    if not state.committee.rules.check_fees or not is_checked or terms.check_fee is not UNSET:
         return terms
     needed = state.books.agreeing_min
     members = sum(each.is_member for each in supply.sellers)

@@ -16,7 +16,6 @@ from protocols.economy.market_model import Market
 from protocols.economy.model import compute_share
 from protocols.economy.operations.operation import ITEMS_MAX
 from protocols.economy.sampling import WORKERS_DRAWN
-from protocols.economy.semantics import WORK_SINCE
 from protocols.economy.state import EconomyState
 from protocols.economy.task_terms import (
     BID_DEPOSITS_PER_BOND,
@@ -119,7 +118,7 @@ def plan_tasks(
     plan = _plan_auctions(state, requester, demand, recent_prices)
     terms = demand.terms or TaskTerms()
     is_run_again = demand.verification == "exact" or terms.has_tolerance
-    if not is_run_again or state.committee.semantics < WORK_SINCE:
+    if not is_run_again or not state.committee.rules.spot_checks:
         return plan
     tasks = (demand.capability, requester, terms, demand.budget, demand.count)
     choices = list_choices(state.books, *tasks)
@@ -158,7 +157,7 @@ def _plan_auctions(
         least = min(needed - 1, verifiers)
         most = min(needed, len(eligible)) if len(bidders) > len(eligible) else least
     packs = -(-demand.count // ITEMS_MAX)
-    is_drawn = committee.semantics >= WORK_SINCE
+    is_drawn = committee.rules.drawn_bidders
     invited = min(len(bidders), BIDDERS_DRAWN) if is_drawn else len(bidders)
     speakers = 1 + 2 * invited + 1 + verifiers + (verifiers + 1)
     n = committee.n
@@ -174,7 +173,7 @@ def _plan_auctions(
         verifiers_eligible=len(eligible),
         escrow=escrow,
         deposit=rules.bond_min // BID_DEPOSITS_PER_BOND
-        if committee.semantics >= WORK_SINCE
+        if committee.rules.deposits_by_price
         else compute_share(demand.budget, rules.deposit_ppm),
         fees=packs * rules.operation_fee,
         operations_min=packs * speakers,

@@ -81,13 +81,13 @@ def assess(load: Load, duty: Duty, open_bids: int) -> Fit:
     item_bytes = compute_item_bytes(duty.input_bytes, duty.items)
     if item_bytes > load.input_bytes_max or left_ms < 0 or is_too_slow:
         return "never"
-    if duty.under_v5:  # the committee awards no more than the slots
+    if duty.rules.waiting_for_room:  # the committee awards no more than the slots
         open_bids = min(open_bids, load.slots - 1)
     if load.held + open_bids < load.workers:
         return "fits"
     wait_ms = (load.backlog_ms + open_bids * load.mean_ms) // load.workers
-    if duty.under_v5 and duty.round == 1 and wait_ms > WAIT_MS_MAX:
+    if duty.rules.waiting_for_room and duty.round == 1 and wait_ms > WAIT_MS_MAX:
         return "busy"
     # Before version 5 the checks of others' tasks come on top: as many runs again.
-    wait_ms *= 1 if duty.under_v5 else 2
+    wait_ms *= 1 if duty.rules.waiting_for_room else 2
     return "fits" if wait_ms + load.mean_ms <= left_ms else "busy"

@@ -26,7 +26,6 @@ from protocols.agents.task_plan import expect_award, find_check_fee
 from protocols.ask.past import count_bad, expect_price, is_unrepeatable, is_unwanted
 from protocols.ask.rules import Rule, Stakes
 from protocols.economy.model import Refused
-from protocols.economy.semantics import SEALED_SINCE
 from protocols.economy.state import EconomyState
 from protocols.economy.task_terms import (
     check_terms,
@@ -34,6 +33,7 @@ from protocols.economy.task_terms import (
     compute_lease_ms,
 )
 from protocols.economy.tasks.prices import is_halted
+from protocols.named_rules import SINCE
 from protocols.votes.fold import CHANCE_SINCE
 
 BAD_MIN = 2
@@ -184,8 +184,8 @@ def _check_way(request: Request, way: Way, beside: Sequence[Way]) -> None:
         raise Unfit(f"offered so by only {len(way.agents)}, otherwise by {most}")
     if is_halted(way.state.books, way.offered.id):
         raise Unfit("its market is halted")
-    if request.sealed and way.state.committee.semantics < SEALED_SINCE:
-        raise Unfit(f"sealed inputs need version {SEALED_SINCE} of the committee's rules")
+    if request.sealed and not way.state.committee.rules.sealed_inputs:
+        raise Unfit(f"sealed inputs need version {SINCE.sealed_inputs} of the committee's rules")
 
 
 def _choose_size(

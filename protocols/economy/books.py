@@ -35,11 +35,11 @@ from protocols.economy.model import (
 from protocols.economy.operations.operation import StorageReceipt
 from protocols.economy.roll import Roll
 from protocols.economy.sellers import Seller, Sellers, Status, make_seller
-from protocols.economy.semantics import WORK_SINCE
 from protocols.economy.stages import Stages
 from protocols.economy.task_terms import compute_lease_ms, widen
 from protocols.economy.unbondings import Unbondings
 from protocols.genesis import Founding
+from protocols.named_rules import Rules, get_rules
 
 CheckReceipt = Callable[[bytes], tuple[bytes, StorageReceipt]]
 
@@ -161,6 +161,10 @@ class Books(Stages):
         """The version by which the next operation is executed."""
         return self.committee.semantics
 
+    @property
+    def rules(self) -> Rules[bool]:
+        return get_rules(self.committee.semantics)
+
     def get_semantics_of(self, epoch: int) -> int:
         """The version by which the positions of an epoch are executed."""
         passed = (version for first, version in self.switches if first <= epoch)
@@ -170,7 +174,7 @@ class Books(Stages):
         """Begin an epoch."""
         if committee.semantics > self.semantics:
             self.switches.append((committee.epoch, committee.semantics))
-            if self.semantics < WORK_SINCE <= committee.semantics:
+            if committee.rules.compact_state and not self.rules.compact_state:
                 self.reputation.forget_counted()
                 for key in self.agents:  # they enter the roll like newcomers
                     self._unshelve(key)
@@ -194,7 +198,7 @@ class Books(Stages):
 
     def is_batch_full(self) -> bool:
         """True, from version 5 on, when what else is due must wait for the next batch."""
-        return len(self.facts) >= DUE_FACTS_MAX and self.semantics >= WORK_SINCE
+        return len(self.facts) >= DUE_FACTS_MAX and self.rules.bounded_batches
 
     def owe(self, fee: Move | None) -> None:
         """The next fact carries this fee."""
@@ -223,7 +227,7 @@ class Books(Stages):
         """How many ungraded agreements the agent may hold. From version 5 on each least bond
         counts, as it would under a key of its own."""
         rules, most = self.parameters, self.parameters.awards_active_max
-        if self.semantics < WORK_SINCE or not rules.bond_min:
+        if not self.rules.waiting_for_room or not rules.bond_min:
             return most
         return min(most * max(1, self.get_standing_bond(key) // rules.bond_min), SLOTS_MAX)
 
@@ -290,7 +294,7 @@ class Books(Stages):
                 shelved[index] = (seller, status)
 
     def _enrol(self, key: bytes) -> None:
-        if self.semantics >= WORK_SINCE:
+        if self.rules.drawn_bidders:
             self.roll.note(key, tuple(seller for seller, _ in self._shelved.get(key, ())))
 
     def _unshelve(self, key: bytes) -> None:
@@ -420,9 +424,11 @@ class Books(Stages):
     def join_queue(self, task: Task) -> None:
         waiting = self.queue.setdefault(task.capability, OrderedDict())
         waiting[task.number] = task
-        if task.under_v5 and task.round:  # it has waited for its turn once
+        if task.rules.waiting_for_room and task.round:  # it has waited for its turn once
             waiting.move_to_end(task.number, last=False)
-        due_ms = self.time_ms + LOOK_MS if task.under_v5 else self.lone_bidding_ms(task)
+        due_ms = (
+            self.time_ms + LOOK_MS if task.rules.waiting_for_room else self.lone_bidding_ms(task)
+        )
         self.schedule(task, min(due_ms, task.stage_deadline_ms))
 
     def is_pausing(self, task: Task) -> bool:
@@ -453,7 +459,7 @@ class Books(Stages):
         due_ms = task.stage_deadline_ms
         if stage in ("bid_commit", "bid_reveal"):
             self._begin_bidding(task)
-            if task.under_v5 and not task.stalled_by:
+            if task.rules.waiting_for_room and not task.stalled_by:
                 due_ms = self.time_ms + max(1, time_ms // STALL_PARTS)
             due_ms = min(due_ms, self.last_bidding_ms(task))
         self.schedule(task, due_ms)
@@ -473,7 +479,7 @@ class Books(Stages):
     def _begin_bidding(self, task: Task) -> None:
         self.bidding[task.number] = task
         invited = tuple(task.invited)
-        claimed = (task.stalled_by or invited) if task.under_v5 else ()
+        claimed = (task.stalled_by or invited) if task.rules.waiting_for_room else ()
         self._auctioned[task.number] = (invited, claimed)
         for key in invited:
             self._invited.setdefault(key, {})[task.number] = task
@@ -568,7 +574,7 @@ class Books(Stages):
 
 def _make_reputation(committee: Committee) -> ReputationView:
     view = ReputationView()
-    if committee.semantics >= WORK_SINCE:
+    if committee.rules.compact_state:
         view.forget_counted()
     return view
 

@@ -39,7 +39,7 @@ def list_kinds(task: Task, me: bytes) -> list[DutyKind]:
         kind = _SPOT_DUTIES.get(kind, kind) if task.is_spot else kind
     can_read = not task.terms.sealed or me in task.keys
     kinds = [kind] if can_read or kind not in _READING else []
-    if task.under_v5:
+    if task.rules.heartbeats:
         is_beating = can_read and task.needs_beats
     else:
         is_beating = task.stage == "lease" and task.terms.heartbeat_ms > 0
@@ -60,7 +60,7 @@ def make_duty(rules: Parameters, now_ms: int, task: Task, kind: DutyKind, me: by
     done = task.works.get(task.executor) if task.executor is not None else None
     is_shown = (task.verification != "exact" or task.is_spot) and done is not None
     chosen_ms = compute_chosen_lease_ms(rules, terms, task.deadline_ms - task.opened_ms)
-    may_refuse = task.under_v5 and task.verification == "exact"
+    may_refuse = task.rules.check_fees and task.verification == "exact"
     return Duty(
         kind=kind,
         task=task.id,
@@ -80,11 +80,11 @@ def make_duty(rules: Parameters, now_ms: int, task: Task, kind: DutyKind, me: by
         key=task.keys.get(me, b""),
         requester=task.requester,
         lease_ms=terms.lease_ms,
-        is_lease_chosen=not task.under_v5 and terms.lease_ms == chosen_ms,
+        is_lease_chosen=not task.rules.open_leases and terms.lease_ms == chosen_ms,
         run_ms=extend_lease_ms(task, terms.lease_ms or rules.work_phase_ms, now_ms),
         beat_interval_ms=compute_beat_ms(rules, task),
         check_fee=compute_check_fee(rules, terms, task.budget) if may_refuse else None,
         is_check=me in task.verifiers,
-        under_v5=task.under_v5,
+        rules=task.rules,
         items=task.items,
     )

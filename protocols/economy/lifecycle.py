@@ -1,6 +1,7 @@
 """Moves tasks and auctions to their next stage, and takes the reputation snapshot.
 
 A stage is complete when everybody it waits for has answered: then it closes at once. Otherwise,
+from protocols.named_rules import SINCE, Rules, get_rules
 from its deadline on, members order inventories of what they hold, and it closes without the silent
 parties once `may_close` holds, or after `inventory_phase_ms`.
 """
@@ -16,10 +17,9 @@ from protocols.economy.auctions import variable_reports as reports
 from protocols.economy.auctions.terms import LOTS_KINDS
 from protocols.economy.books import LOOK_MS, Books
 from protocols.economy.cells import rules as cells
-from protocols.economy.members import bonds, committees, fees
+from protocols.economy.members import bonds, committees
 from protocols.economy.model import OrderedOperation, Refused, Task
 from protocols.economy.operations.operation import Held, Inventory
-from protocols.economy.semantics import WORK_SINCE
 from protocols.economy.stages import Staged
 from protocols.economy.tasks import (
     bidding,
@@ -91,7 +91,7 @@ def record_inventories(
         if task is None or not _is_asked(task, held):
             rejected.append((index, "not_overdue"))
             continue
-        if books.semantics >= fees.SINCE and ordered.signer in task.inventories:
+        if books.rules.free_answers and ordered.signer in task.inventories:
             rejected.append((index, "already_told"))  # it would be free, as often as one likes
             continue
         parties = tuple(sorted(key for key in set(held.parties) if _may_speak(books, task, key)))
@@ -123,11 +123,11 @@ def take_snapshot(books: Books) -> None:
     rules, settled = books.parameters, books.reputation.settled_since
     is_time = books.time_ms - books.snapshot_ms >= rules.snapshot_ms_min
     needed = rules.snapshot_settlements if is_time else SETTLED_MAX
-    if books.semantics >= WORK_SINCE:
+    if books.rules.compact_state:
         needed = max(needed, books.reputation.count_agents() // SCORES_PER_SETTLEMENT)
     if settled >= needed:
         snapshot = books.reputation.compute_snapshot()
-        for part in split_snapshot(snapshot) if books.semantics >= WORK_SINCE else (snapshot,):
+        for part in split_snapshot(snapshot) if books.rules.compact_state else (snapshot,):
             books.emit(part)
         books.snapshot_ms = books.time_ms
 
@@ -135,7 +135,7 @@ def take_snapshot(books: Books) -> None:
 def _look_at_queued(books: Books, task: Task) -> None:
     """From version 5 on a queued task fails when two looks in a row find no agent for it: a restart
     of the only agent takes less."""
-    if not task.under_v5:
+    if not task.rules.waiting_for_room:
         books.schedule(task, task.stage_deadline_ms)
         return
     was_deserted, task.is_deserted = task.is_deserted, not room.is_anybody_there(books, task)

@@ -14,8 +14,9 @@ from identity import cbor
 from identity.errors import EconodeError
 from protocols.economy.operations.operation import Operation
 from protocols.economy.sampling import Spot
-from protocols.economy.semantics import FIRST, WORK_SINCE
+from protocols.economy.semantics import FIRST
 from protocols.genesis import PPM
+from protocols.named_rules import Rules, get_rules
 
 Stage = Literal["queued"] | Phase
 DutyKind = Literal[
@@ -309,8 +310,9 @@ class Task:
     """From version 5 on, the digest of the signed operation that opened it; see `room.py`."""
 
     @property
-    def under_v5(self) -> bool:
-        return self.semantics >= WORK_SINCE
+    def rules(self) -> Rules[bool]:
+        """Those of its opening. For the rules of versions 2 to 4, ask `Books.rules`."""
+        return get_rules(self.semantics)
 
     @property
     def items(self) -> int:
@@ -326,7 +328,7 @@ class Task:
     @property
     def is_sampled(self) -> bool:
         """Whether, from version 5 on, a lie may go unchecked."""
-        return self.under_v5 and (self.is_spot or self.terms.audit_ppm < PPM)
+        return self.rules.covered_samples and (self.is_spot or self.terms.audit_ppm < PPM)
 
     @property
     def is_checked_by_workers(self) -> bool:
@@ -341,7 +343,7 @@ class Task:
     @property
     def has_open_lease(self) -> bool:
         """Whether a run may last until the deadline."""
-        return self.under_v5 and not self.terms.lease_ms
+        return self.rules.open_leases and not self.terms.lease_ms
 
     @property
     def result_due_ms(self) -> int:
@@ -353,7 +355,7 @@ class Task:
     @property
     def needs_beats(self) -> bool:
         """Whether version 5 asks for heartbeats in the present stage."""
-        return self.under_v5 and (self.stage == "delivery" or self.stage in COMMIT_STAGES)
+        return self.rules.heartbeats and (self.stage == "delivery" or self.stage in COMMIT_STAGES)
 
 
 def get_result(task: Task) -> tuple[bytes, int] | None:
@@ -449,7 +451,7 @@ class Duty:
     """The fee for running it again, where an agent may refuse that; None elsewhere."""
     is_check: bool = False
     """work: the agent is a verifier."""
-    under_v5: bool = False
+    rules: Rules[bool] = field(default=get_rules(FIRST), repr=False)
     items: int = 1
     """More than one: the input is a pack."""
 

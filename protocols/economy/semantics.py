@@ -1,13 +1,16 @@
 """The versions of the ordered semantics that this program executes, and what came with each.
 
-Ordered code asks `Books.semantics` which version is in force, never what the program supports:
+Ordered code asks `Books.rules` what is in force, never what the program supports:
 members with different programs must execute one batch alike. A program executes every version from
 1 on, so that it replays a log from its genesis.
 """
 
+from collections.abc import Callable
 from dataclasses import dataclass
+from typing import Any
 
 import msgspec
+from msgspec import UNSET
 
 from identity.errors import InvalidSchema
 from protocols.economy.operations.borders import ReopenBorder
@@ -25,6 +28,7 @@ from protocols.economy.operations.payments import PayAll, Transfers
 from protocols.economy.operations.samples import OpenRechecks, OpenSamples
 from protocols.economy.operations.tasks import AcceptWork, GiveKeys
 from protocols.economy.operations.votes import AskVoters, OpenAnswers, SealAnswers
+from protocols.named_rules import SINCE
 
 FIRST = 1
 """What a log begins with whose genesis names no version."""
@@ -77,32 +81,59 @@ VERSIONS = (
     ),
 )
 ADDED: tuple[Added, ...] = (
-    Added(ReopenBorder, None, 2),
-    Added(VoteMember, None, 3),
-    Added(TakePlace, None, 3),
-    Added(GiveKeys, None, 3),
-    Added(WriteCell, None, 3),
-    Added(NameWriter, None, 3),
-    Added(Prepay, None, 3),
-    Added(PayAll, None, 3),
-    Added(SealAnswers, None, 3),
-    Added(AskVoters, None, 3),
-    Added(OpenAnswers, None, 3),
-    Added(Transfers, None, 4),
-    Added(Offer, "again", 5),
-    Added(OpenSamples, None, 5),
-    Added(OpenRechecks, None, 5),
-    Added(AcceptWork, "refused", 5),
-    Added(Offer, "quotes", 5),
-    Added(Offer, "resources", 5),
-    Added(Offer, "buyers", 5),
+    Added(ReopenBorder, None, SINCE.reopened_borders),
+    Added(VoteMember, None, SINCE.member_votes),
+    Added(TakePlace, None, SINCE.member_votes),
+    Added(GiveKeys, None, SINCE.sealed_inputs),
+    Added(WriteCell, None, SINCE.cells),
+    Added(NameWriter, None, SINCE.cells),
+    Added(Prepay, None, SINCE.cells),
+    Added(PayAll, None, SINCE.pay_all),
+    Added(SealAnswers, None, SINCE.voted_results),
+    Added(AskVoters, None, SINCE.voted_results),
+    Added(OpenAnswers, None, SINCE.voted_results),
+    Added(Transfers, None, SINCE.joint_transfers),
+    Added(Offer, "again", SINCE.strikes),
+    Added(OpenSamples, None, SINCE.spot_checks),
+    Added(OpenRechecks, None, SINCE.spot_checks),
+    Added(AcceptWork, "refused", SINCE.tolerances),
+    Added(Offer, "quotes", SINCE.drawn_bidders),
+    Added(Offer, "resources", SINCE.needs),
+    Added(Offer, "buyers", SINCE.needs),
 )
-SEALED_SINCE = 3
-"""The version since which the terms of a task may say `sealed`."""
-VOTES_SINCE = 3
-"""The version since which results may be voted on."""
-WORK_SINCE = 5
-"""The version since which leases, prices, fees and fines fit real work; see `Task.semantics`."""
+_ADDED_TO_ITEMS: tuple[tuple[type[msgspec.Struct], str, int, str, Callable[[Any], object]], ...] = (
+    (OpenTasks, "tasks", SINCE.sealed_inputs, "sealed inputs", lambda x: x.terms.sealed),
+    (OpenTasks, "tasks", SINCE.voted_results, "votes on results", lambda x: x.terms.votes),
+    (
+        OpenTasks,
+        "tasks",
+        SINCE.voted_results,
+        "votes on results",
+        lambda x: x.terms.verification == "votes",
+    ),
+    (
+        Offer,
+        "capabilities",
+        SINCE.voted_results,
+        "votes on results",
+        lambda x: x.answers or x.verification == "votes",
+    ),
+    (OpenTasks, "tasks", SINCE.check_fees, "check_fee", lambda x: x.terms.check_fee is not UNSET),
+    (CommitBids, "bids", SINCE.waiting_for_room, "slots", lambda x: x.slots),
+    (RevealWork, "works", SINCE.paid_rejections, "rejection", lambda x: x.rejection),
+    (OpenTasks, "tasks", SINCE.packs, "items", lambda x: x.terms.items),
+    (OpenTasks, "tasks", SINCE.spot_checks, "checks", lambda x: x.terms.checks),
+    (OpenTasks, "tasks", SINCE.tolerances, "tolerance", lambda x: x.terms.has_tolerance),
+    (Offer, "capabilities", SINCE.tolerances, "tolerance", lambda x: x.way == "tolerance"),
+    (OpenTasks, "tasks", SINCE.files, "files", lambda x: x.terms.files),
+    (OpenTasks, "tasks", SINCE.needs, "needs and avoid", lambda x: x.terms.needs or x.terms.avoid),
+    (Offer, "capabilities", SINCE.packs, "packs", lambda x: x.packs),
+    (Offer, "capabilities", SINCE.files, "files", lambda x: x.files),
+    (CommitWork, "works", SINCE.packs, "run_us", lambda x: x.run_us is not UNSET),
+    (RevealWork, "works", SINCE.packs, "pack", lambda x: x.pack),
+)
+"""Like ADDED, for the items of an operation: its kind, their field, the version, a name for the
+message, and whether an item uses the addition."""
 SUPPORTED = VERSIONS[-1].number
 """The newest version that this program executes."""
 
@@ -125,17 +156,9 @@ def check_operation(operation: Operation, semantics: int) -> None:
     """Raises InvalidSchema for an operation that `semantics` does not know: a program of that
     version alone could not read it, so no member may order it."""
     body = operation.body
-    tasks = body.tasks if isinstance(body, OpenTasks) else ()
-    if semantics < SEALED_SINCE and any(task.terms.sealed for task in tasks):
-        raise InvalidSchema(f"sealed inputs: since version {SEALED_SINCE} of the semantics only")
-    offered = body.capabilities if isinstance(body, Offer) else ()
-    if semantics < VOTES_SINCE and (
-        any(task.terms.votes or task.terms.verification == "votes" for task in tasks)
-        or any(item.answers or item.verification == "votes" for item in offered)
-    ):
-        raise InvalidSchema(f"votes on results: since version {VOTES_SINCE} of the semantics only")
-    if semantics < WORK_SINCE and (name := _find_work_field(body)):
-        raise InvalidSchema(f"{name}: since version {WORK_SINCE} of the semantics only")
+    for kind, items, since, name, uses in _ADDED_TO_ITEMS:
+        if since > semantics and isinstance(body, kind) and any(map(uses, getattr(body, items))):
+            raise InvalidSchema(f"{name}: since version {since} of the semantics only")
     for added in ADDED:
         if added.since <= semantics or not isinstance(body, added.body):
             continue
@@ -145,38 +168,6 @@ def check_operation(operation: Operation, semantics: int) -> None:
             raise InvalidSchema(
                 f"{_name(body)}.{added.field}: since version {added.since} of the semantics only"
             )
-
-
-def _find_work_field(body: msgspec.Struct) -> str | None:
-    """A field of version 5 that one of the operation's items uses."""
-    match body:
-        case OpenTasks(tasks) if any(task.terms.check_fee is not msgspec.UNSET for task in tasks):
-            return "check_fee"
-        case CommitBids(bids) if any(bid.slots for bid in bids):
-            return "slots"
-        case RevealWork(works) if any(work.rejection for work in works):
-            return "rejection"
-        case OpenTasks(tasks) if any(task.terms.items for task in tasks):
-            return "items"
-        case OpenTasks(tasks) if any(task.terms.checks for task in tasks):
-            return "checks"
-        case OpenTasks(tasks) if any(task.terms.has_tolerance for task in tasks):
-            return "tolerance"
-        case Offer(capabilities) if any(each.way == "tolerance" for each in capabilities):
-            return "tolerance"
-        case OpenTasks(tasks) if any(task.terms.files for task in tasks):
-            return "files"
-        case OpenTasks(tasks) if any(task.terms.needs or task.terms.avoid for task in tasks):
-            return "needs and avoid"
-        case Offer(capabilities) if any(each.packs for each in capabilities):
-            return "packs"
-        case Offer(capabilities) if any(each.files for each in capabilities):
-            return "files"
-        case CommitWork(seals) if any(seal.run_us is not msgspec.UNSET for seal in seals):
-            return "run_us"
-        case RevealWork(works) if any(work.pack for work in works):
-            return "pack"
-    return None
 
 
 def _name(body: msgspec.Struct) -> str:

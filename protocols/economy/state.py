@@ -51,7 +51,6 @@ from protocols.economy.operations.operation import (
     AccuseCommittee,
     Operation,
 )
-from protocols.economy.semantics import WORK_SINCE
 from protocols.economy.tasks import bidding
 from protocols.economy.unbondings import Unbonding
 from protocols.genesis import Founding, Parameters
@@ -155,7 +154,7 @@ class EconomyState:
         fees.share(books)
         votes.pass_on(books)
         membership.end_batch(books)
-        if books.semantics >= WORK_SINCE:
+        if books.rules.drawn_bidders:
             books.get_sellers()  # the roll notes this batch's changes before its period can end
         facts, books.facts = tuple(books.facts), []
         return facts

@@ -35,7 +35,7 @@ from protocols.economy.model import (
     Work,
 )
 from protocols.economy.sampling import Spot
-from protocols.economy.semantics import SUPPORTED, WORK_SINCE, UnsupportedSemantics
+from protocols.economy.semantics import SUPPORTED, UnsupportedSemantics
 from protocols.economy.statefile_auctions import AuctionRecord, dump_auction, load_auction
 from protocols.economy.statefile_tables import (
     COLUMN_BUCKETS,
@@ -47,6 +47,7 @@ from protocols.economy.statefile_tables import (
     load_tables,
 )
 from protocols.economy.unbondings import Unbonding, Unbondings
+from protocols.named_rules import SINCE
 from protocols.state_tree import STATE_BYTES_MAX
 
 VERSION = 4
@@ -254,7 +255,7 @@ def dump(books: Books) -> bytes:
 def _dump_accounts(books: Books) -> dict[str, Any]:
     """The fields that grow with the accounts. From version 5 on they are mostly in `tables`."""
     stake, reputation = books.stake, books.reputation
-    if books.semantics >= WORK_SINCE:
+    if books.rules.compact_state:
         return {
             **dict.fromkeys(("accounts", "nonces", "agents"), ()),
             "balances": stake.list_balances(without=COLUMN_BUCKETS),
@@ -295,7 +296,7 @@ def _add_pacing(record: StateRecord, books: Books) -> StateRecord:
     """`record` with what version 5 added to the state."""
     refusals = [(key, a.refused_ms) for key, a in books.agents.items() if a.refused_ms is not None]
     roll = None
-    if books.semantics >= WORK_SINCE:
+    if books.rules.drawn_bidders:
         books.get_sellers()
         if books.roll.earlier or books.roll.recent:
             roll = (dump_changes(books.roll.earlier), dump_changes(books.roll.recent))
@@ -303,7 +304,9 @@ def _add_pacing(record: StateRecord, books: Books) -> StateRecord:
         record,
         roll=roll,
         holders=tuple(books.holders.items()),
-        pacings=tuple(_dump_pacing(task) for task in books.tasks.values() if task.under_v5),
+        pacings=tuple(
+            _dump_pacing(task) for task in books.tasks.values() if task.rules.kept_by_tasks
+        ),
         refusals=tuple(sorted(refusals)),
         strikes=tuple(books.strikes.values()),
     )
@@ -328,8 +331,10 @@ def load(data: bytes, books: Books) -> None:
     books.agents = {
         agent.key: Agent(agent.capabilities, agent.paused, agent.banned) for agent in record.agents
     }
-    if (record.tables is not None) != (books.semantics >= WORK_SINCE):
-        raise InvalidSchema(f"expected tables from version {WORK_SINCE} on, and none before")
+    if (record.tables is not None) != (books.rules.compact_state):
+        raise InvalidSchema(
+            f"expected tables from version {SINCE.compact_state} on, and none before"
+        )
     if record.tables is not None:
         load_tables(record.tables, books)
     books.unbondings = Unbondings(record.unbondings)
@@ -362,7 +367,7 @@ def load(data: bytes, books: Books) -> None:
         books.restore_indexes(record.queued)
     except KeyError as error:
         raise InvalidSchema(f"the state names {error}, which it does not hold") from None
-    if books.semantics >= WORK_SINCE:
+    if books.rules.drawn_bidders:
         books.get_sellers()
         earlier, recent = map(load_changes, record.roll) if record.roll else ({}, {})
         books.roll.restore(earlier, recent)

@@ -50,7 +50,7 @@ def compute_check_ms(rules: Parameters, task: Task) -> int:
 
 def compute_beat_ms(rules: Parameters, task: Task) -> int:
     """The longest time between two heartbeats; 0 where the task needs none."""
-    return task.terms.heartbeat_ms or (rules.work_phase_ms if task.under_v5 else 0)
+    return task.terms.heartbeat_ms or (rules.work_phase_ms if task.rules.heartbeats else 0)
 
 
 def extend_lease_ms(task: Task, lease_ms: int, time_ms: int) -> int:
@@ -77,7 +77,7 @@ def compute_runs_fee(terms: TaskTerms, check_fee: int, runs: int) -> int:
 
 def compute_bid_deposit(rules: Parameters, task: Task) -> int:
     """The credits that a sealed bid locks."""
-    if task.under_v5:
+    if task.rules.deposits_by_price:
         return rules.bond_min // BID_DEPOSITS_PER_BOND
     return compute_share(task.budget, rules.deposit_ppm)
 

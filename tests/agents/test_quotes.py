@@ -11,18 +11,19 @@ from crdt.facts.votes import VoteTerms
 from protocols.agents.price_list import decode_prices, encode_prices
 from protocols.agents.quotes import Seller, Supply, TooDear, Wanted, check_ceiling, make_quote
 from protocols.agents.strategies import MIB, Cost, compute_ask
-from protocols.economy.semantics import WORK_SINCE
+from protocols.economy.semantics import SUPPORTED
 from protocols.economy.task_terms import check_terms
 from protocols.genesis import Parameters
+from protocols.named_rules import get_rules
 from tests.economy.voting import FORM
 
 HOUR_MS = 3_600_000
 
 
-def make_state(semantics=WORK_SINCE, agreeing=2, free=10_000):
+def make_state(semantics=SUPPORTED, agreeing=2, free=10_000):
     return SimpleNamespace(
         parameters=Parameters(),
-        committee=SimpleNamespace(semantics=semantics, f=1),
+        committee=SimpleNamespace(semantics=semantics, rules=get_rules(semantics), f=1),
         books=SimpleNamespace(agreeing_min=agreeing),
         stake=SimpleNamespace(get=lambda _, bucket: free * (bucket == "free")),
     )

@@ -333,7 +333,9 @@ def test_tasks_under_way_keep_their_rules_when_the_version_changes():
     town.run(*town.sign_all([(name, body) for body in steps for name in town.members]))
     assert town.state.committee.semantics == 5
     town.submit(3)
-    assert [task.under_v5 for task in town.state.books.tasks.values()] == [False] * 3 + [True] * 3
+    assert [task.rules.open_leases for task in town.state.books.tasks.values()] == [False] * 3 + [
+        True
+    ] * 3
     town.until()
     assert (town.outcomes(), town.burned()) == (["settled"] * 6, 0)
     assert town.gain("alice") == -3 * 20 - 3 * 21

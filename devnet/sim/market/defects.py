@@ -328,7 +328,7 @@ DEFECTS: tuple[Defect, ...] = (
         "the first acceptance that the primary orders ends a dutch auction",
         (
             "protocols.economy.auctions.bids:accept_price",
-            "if books.semantics >= WORK_SINCE:",
+            "if books.rules.earliest_dutch:",
             "if False:",
         ),
     ),

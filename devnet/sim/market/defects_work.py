@@ -76,12 +76,16 @@ WORK: tuple[Defect, ...] = (
     make(
         "opened_too_early",
         "results are opened although too few are sealed, so the requester need not pay",
-        (f"{TASKS}.verification:close_work", "sealed or task.under_v5", "sealed"),
+        (f"{TASKS}.verification:close_work", "sealed or task.rules.guarded_reveals", "sealed"),
     ),
     make(
         "failure_burns_the_deposit",
         "an executor pays for an input that hits its limits",
-        (f"{TASKS}.verification:close_lease", "0 if task.under_v5 else", "0 if False else"),
+        (
+            f"{TASKS}.verification:close_lease",
+            "0 if task.rules.free_failures else",
+            "0 if False else",
+        ),
     ),
     make(
         "crying_is_free",
@@ -95,7 +99,7 @@ WORK: tuple[Defect, ...] = (
     make(
         "first_difference_bans",
         "a machine that differs once loses its bond",
-        (f"{TASKS}.strikes:is_repeated", "if not task.under_v5:", "if True:"),
+        (f"{TASKS}.strikes:is_repeated", "if not task.rules.strikes:", "if True:"),
     ),
     make(
         "liar_is_never_banned",

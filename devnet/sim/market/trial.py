@@ -31,9 +31,10 @@ from devnet.sim.market.purse import compute_earnings, compute_gain, compute_veri
 from devnet.sim.market.report import MarketReport, SeedVerdict, make_report
 from devnet.sim.market.world import MarketWorld
 from devnet.sim.run import map_in_processes
-from protocols.economy.semantics import SUPPORTED, WORK_SINCE
+from protocols.economy.semantics import SUPPORTED
 from protocols.economy.tasks.room import BIDDERS_DRAWN
 from protocols.genesis import Parameters
+from protocols.named_rules import get_rules
 
 SPARES = 4
 THINK_MS_MAX = 2_500
@@ -239,13 +240,13 @@ def run_market_seed(seed: int) -> SeedVerdict:
         operations=sum(world.operations for world in worlds),
         view_changes=sum(world.view_changes for world in worlds),
         is_plain=attacked.plan.is_plain,
-        has_draws=attacked.state.committee.semantics >= WORK_SINCE
+        has_draws=attacked.state.committee.rules.drawn_bidders
         and len(attacked.state.books.agents) > BIDDERS_DRAWN,
         versions=tuple(_name_version(world.plan) for world in worlds),
         earnings=tuple(
             compute_earnings(world, name)
             for world, name in honest
-            if world.plan.semantics >= WORK_SINCE
+            if get_rules(world.plan.semantics).drawn_bidders
             and not world.plan.is_plain
             and world.parties[name].trader is not None
         ),

@@ -26,8 +26,9 @@ from identity.errors import InvalidSchema
 from protocols.agents.plan import Output
 from protocols.auction.commit_reveal import compute_draw
 from protocols.economy.operations.operation import AnyBody, Operation
-from protocols.economy.semantics import VOTES_SINCE, check_operation
+from protocols.economy.semantics import check_operation
 from protocols.economy.state import EconomyState, OrderedOperation
+from protocols.named_rules import get_rules
 from protocols.pbft.view_change import TIMEOUT_MS
 from protocols.step import Executed
 
@@ -140,7 +141,7 @@ class MarketWorld:
         """Members order nothing that the rules in force do not know. Worlds of the oldest versions
         are exempt: their parties offer votes, too."""
         try:
-            if self.plan.semantics >= VOTES_SINCE:
+            if get_rules(self.plan.semantics).voted_results:
                 check_operation(operation, self.state.committee.semantics)
         except InvalidSchema as error:
             self.referee.report("operations fit the version", f"{party.name}: {error}")

@@ -20,7 +20,7 @@ from identity import cbor, keys, schema
 from protocols.agents.plan import Failure, Planner
 from protocols.agents.strategies import Cost, cost_plus
 from protocols.economy.operations.operation import AnyBody, Offer, OpenTasks, Operation, TaskSpec
-from protocols.economy.semantics import SUPPORTED, WORK_SINCE
+from protocols.economy.semantics import SUPPORTED
 from protocols.economy.state import EconomyState, OrderedOperation
 from protocols.genesis import Allotment, Genesis, Member, Parameters
 
@@ -138,7 +138,7 @@ class Village:
         blob = make_input(self.opened)
         self.opened += 1
         receipts = tuple(cbor.encode([self.keys[name], [blob]]) for name in NAMES[:2])
-        names_fee = self.state.committee.semantics >= WORK_SINCE
+        names_fee = self.state.committee.rules.check_fees
         terms = TaskTerms(check_fee=COST_MAX) if names_fee else TaskTerms()
         spec = TaskSpec(CAPABILITY.id, blob, 1_000, budget, 600_000, terms)
         self.order([(requester, OpenTasks((spec,), receipts))])

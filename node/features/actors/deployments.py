@@ -23,8 +23,7 @@ from node.problem import Problem, not_found
 from node.services.orders import order, require_rules
 from protocols.actors.deployment import NAME_PATTERN, NAME_RULE, PEERS_MAX, Deployment
 from protocols.actors.records import Program
-from protocols.economy.cells.rules import SINCE
-from protocols.economy.semantics import WORK_SINCE
+from protocols.named_rules import SINCE
 
 DEPLOY_S = 40.0
 LOOK_S = 0.2
@@ -63,7 +62,7 @@ class DeploymentService:
         )
 
     async def deploy(self, wanted: schemas.ActorOrder) -> schemas.ActorDeployment:
-        require_rules(self._node.main, SINCE, "there are actors")
+        require_rules(self._node.main, SINCE.cells, "there are actors")
         if not re.fullmatch(NAME_PATTERN, wanted.name):
             raise Problem(
                 "invalid-request",
@@ -104,7 +103,7 @@ class DeploymentService:
         return (await self._describe([found]))[0]
 
     async def consent(self, wanted: schemas.ActorConsent) -> schemas.ActorConsent:
-        require_rules(self._node.main, SINCE, "there are actors")
+        require_rules(self._node.main, SINCE.cells, "there are actors")
         owner = self._calls.find_peer(wanted.owner, "owner")
         if owner == self._me:
             remedy = "run this command on the other machine, with this node's PeerId"
@@ -156,7 +155,7 @@ class DeploymentService:
             generation = plan.generation + 1
             plan = replace(plan, state="new", generation=generation, hosts=hosts, groups=groups)
             # Earlier releases cannot read this field, and cannot follow these rules either.
-            if generation > 1 and self._node.main.committee.semantics >= WORK_SINCE:
+            if generation > 1 and self._node.main.committee.rules.reserved_cells:
                 plan = replace(plan, is_paid_apart=True)
         elif groups != plan.groups:
             detail = (

@@ -34,7 +34,7 @@ from protocols.calls import messages, routing
 from protocols.calls.metering import ByteMeter
 from protocols.calls.rates import MICRO, Rates, compute_most, round_up
 from protocols.calls.routing import Record
-from protocols.economy.semantics import WORK_SINCE
+from protocols.named_rules import SINCE
 
 MARKETS_MAX = 64
 """Capabilities and models that one node calls at a time."""
@@ -147,7 +147,7 @@ class Buyer:
 
     async def call(self, order: Order, deliver: Deliver | None = None) -> Receipt:
         """Make a call. Cancelling it stops the seller's work; the output so far is paid."""
-        require_rules(self._node.main, WORK_SINCE, "calls can be prepaid")
+        require_rules(self._node.main, SINCE.prepaid_series, "calls can be prepaid")
         asker = ASKER.get()
         if asker is not None:
             await asker.book.check_writable()

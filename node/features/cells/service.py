@@ -16,11 +16,11 @@ from node.schemas.refusals import explain_reason
 from node.schemas.service import Executed
 from node.services.log_news import LogNews
 from node.services.orders import order, order_fact, require_rules
-from protocols.economy.cells.rules import NAMES, PREPAID, SINCE
+from protocols.economy.cells.rules import NAMES, PREPAID
 from protocols.economy.cells.store import Cell
 from protocols.economy.operations.cells import NameWriter, WriteCell
-from protocols.economy.semantics import WORK_SINCE
 from protocols.memory.roster import SPACES
+from protocols.named_rules import SINCE
 
 
 class CellService:
@@ -84,7 +84,7 @@ class CellService:
     ) -> schemas.CellWritten:
         """Write a value or (None) delete the cell; see the operation `write_cell`. Problems:
         rules-too-old, and the reasons in docs/protocol-operations.md with - for _."""
-        require_rules(self._place, SINCE, "accounts write cells")
+        require_rules(self._place, SINCE.cells, "accounts write cells")
         if name.startswith(ACTORS_PREFIX):
             raise explain_reason("reserved_cell")
         key, asker = self._parse(owner), ASKER.get()
@@ -94,7 +94,9 @@ class CellService:
             raise explain_right(asker.grant, "owner")
         if name.startswith(PREPAID) and value is None and self._find(key, name):
             # Before, hosts count the next payment against the calls that the deleted ones bought.
-            require_rules(self._place, WORK_SINCE, "prepaid/ cells can be deleted without loss")
+            require_rules(
+                self._place, SINCE.prepaid_series, "prepaid/ cells can be deleted without loss"
+            )
         ordered = await order(self._place, WriteCell(key, name, value, expected, lasts_ms))
         return schemas.CellWritten(
             owner=compute_peer_id(key),
@@ -105,9 +107,9 @@ class CellService:
 
     async def name_writer(self, writer: str, may_write: bool) -> Executed:
         """Problems: as `write`."""
-        require_rules(self._place, SINCE, "accounts write cells")
+        require_rules(self._place, SINCE.cells, "accounts write cells")
         asker, books = ASKER.get(), self._place.chain.state.books
-        if asker is not None and may_write and books.semantics < WORK_SINCE:
+        if asker is not None and may_write and not books.rules.reserved_cells:
             own = (cell.name for cell in books.cells if cell.owner == self._me)
             if any(name.startswith(SPACES) for name in own):  # a writer could change the roster
                 raise explain_right(asker.grant, "owner")

@@ -9,13 +9,14 @@ The node states what its own copy of the neighbour's log shows. It does so only 
 long absence its peers may have shown it a false log, and only people can know whom to trust.
 """
 
-from node.features.crossings.border_state import REOPENING_SINCE, is_closed
+from node.features.crossings.border_state import is_closed
 from node.features.crossings.schemas import Reopened, Reopening
 from node.grants import purse
 from node.place import Place
 from node.problem import Problem
 from node.schemas.refusals import Rejection, explain_reason, explain_refusal
 from protocols.economy.operations.borders import ReopenBorder
+from protocols.named_rules import SINCE
 
 
 async def reopen(place: Place, other: Place) -> Reopened:
@@ -44,13 +45,13 @@ async def reopen(place: Place, other: Place) -> Reopened:
 
 def _check_sight(here: Place, there: Place) -> None:
     """Raises Problem where this node cannot vouch for the neighbour."""
-    if here.committee.semantics < REOPENING_SINCE:
+    if not here.committee.rules.reopened_borders:
         version = here.committee.semantics
         raise Problem(
             "semantics-missing",
             f"committee {here.name} follows version {version} of the consensus rules, which cannot"
             " reopen a bridge (the link that carries credits between two committees)",
-            remedy=f"upgrade it to version {REOPENING_SINCE} first: econode upgrade status",
+            remedy=f"upgrade it to version {SINCE.reopened_borders} first: econode upgrade status",
             status=409,
         )
     if there.committee.semantics > here.committee.semantics:

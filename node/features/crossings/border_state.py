@@ -12,8 +12,6 @@ from node.problem import Problem
 from node.schemas.refusals import explain_reason
 
 DAY_MS = 24 * 3_600_000
-REOPENING_SINCE = 2
-"""The version of the semantics that can open a stale border again."""
 WARN_SHARE = 2
 """People are warned once half of `unbonding_ms` has gone by: nodes renew after a third."""
 
@@ -37,7 +35,7 @@ def find_obstacle(source: Place, target: Place) -> Problem | None:
         )
     if is_closed(target, source):
         return _explain_closed(target, source)
-    if source.committee.semantics >= REOPENING_SINCE and is_closed(source, target):
+    if source.committee.rules.reopened_borders and is_closed(source, target):
         return _explain_closed(source, target)
     return None
 
@@ -85,7 +83,7 @@ def list_closing(places: Iterable[Place]) -> list[str]:
 def _explain_closed(place: Place, other: Place) -> Problem:
     command = f"econode committee reopen {other.name} --committee {place.name}"
     remedy = f"a quorum of the members of {place.name} can vote to resume them: {command}"
-    if place.committee.semantics < REOPENING_SINCE:
+    if not place.committee.rules.reopened_borders:
         remedy = f"upgrade {place.name} first (econode upgrade status); then {remedy}"
     days = place.chain.state.parameters.unbonding_ms / DAY_MS
     detail = (

@@ -24,8 +24,8 @@ from node.services.files import REMEMBERED_MAX, Files, read_sealed
 from node.services.orders import require_rules
 from protocols.bounded import put_newest
 from protocols.economy.operations.operation import TaskSpec
-from protocols.economy.semantics import WORK_SINCE
 from protocols.files.tree import CHUNK_BYTES
+from protocols.named_rules import SINCE
 
 FETCH_SECONDS_MAX = 20.0
 """A request to fetch a file is answered after so long; the fetch goes on."""
@@ -139,7 +139,7 @@ async def name_files(place: Place, digest: bytes, items: int | None, terms: Task
     named = {file[:2]: file for data in inputs for file in find_files(data)}
     if not named:
         return terms
-    require_rules(place, WORK_SINCE, "a task may name files")
+    require_rules(place, SINCE.files, "a task may name files")
     if len(named) > FILES_MAX:
         detail = f"expected at most {FILES_MAX} files in one task, got {len(named)}"
         raise Problem("too-many-files", detail, where=digest.hex(), remedy="make smaller packs")

@@ -12,7 +12,6 @@ from node.features.graphs.run import Run
 from node.features.tasks.run_times import RunTimes
 from node.place import Place
 from protocols.agents.pack_sizes import PackSize
-from protocols.economy.semantics import WORK_SINCE
 from protocols.graphs.graph import TASKS_MAX
 
 
@@ -44,7 +43,7 @@ def find_pace(run: Run, place: Place, name: str) -> Pace:
     left = sum(item.state == "waiting" for item in items)
     work = run.order.works[name]
     is_packable = step.capability and (work.verification == "exact" or work.tolerance is not None)
-    if not (is_packable and left and len(items) > AHEAD) or place.committee.semantics < WORK_SINCE:
+    if not (is_packable and left and len(items) > AHEAD) or not place.committee.rules.packs:
         return Pace()
     tasks = dict.fromkeys(item.task for item in items)
     run_times = place.services[RunTimes]

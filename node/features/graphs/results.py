@@ -18,7 +18,6 @@ from node.ledger.file import open_readonly
 from node.ledger.history import read_paid
 from node.place import NodeContext, Place
 from node.problem import Problem
-from protocols.economy.members.fees import SINCE
 from protocols.economy.operations.tasks import AcceptWork, CancelTask
 from protocols.genesis import PPM
 from protocols.graphs.graph import GraphError
@@ -71,7 +70,7 @@ class ResultTaker:
             await ordered.wait()
         except EconodeError:
             return  # it came too late
-        if isinstance(word, AcceptWork) and place.committee.semantics >= SINCE:
+        if isinstance(word, AcceptWork) and place.committee.rules.free_answers:
             run.walk.refund(at, fee)
 
     async def _submit(self, run: Run, place: Place, word: AcceptWork | CancelTask) -> Ordered:

@@ -18,12 +18,11 @@ from node.light.following import refuse_light
 from node.place import NodeContext
 from node.problem import Problem, not_found
 from node.services.orders import order, require_rules
-from protocols.economy.cells.rules import SINCE
 from protocols.economy.cells.store import Cell
 from protocols.economy.operations.cells import WriteCell
-from protocols.economy.semantics import WORK_SINCE
 from protocols.memory import roster as rosters
 from protocols.memory.roster import SPACES, Roster, RosterMember
+from protocols.named_rules import SINCE
 
 SPACES_MAX = 64
 REGARDS_MAX = 256
@@ -48,7 +47,7 @@ class Keeper:
         if not (kept := [x for x in kept if not x.is_private]):
             return
         books = self._node.main.chain.state.books
-        for owner, deputy in sorted(books.cells.writers) if books.semantics < WORK_SINCE else ():
+        for owner, deputy in sorted(books.cells.writers) if not books.rules.reserved_cells else ():
             if owner == self._me and (names := [x.name for x in kept if not x.may_read(deputy)]):
                 account = compute_peer_id(deputy)
                 yield (
@@ -176,7 +175,7 @@ class Keeper:
 
     async def _record(self, space: HeldSpace, roster: Roster, revision: int) -> None:
         place = self._node.main
-        require_rules(place, SINCE, "spaces have rosters")
+        require_rules(place, SINCE.cells, "spaces have rosters")
         if (
             space.keeper != self._me
             and (space.keeper, self._me) not in place.chain.state.books.cells.writers

@@ -22,7 +22,7 @@ from node.problem import Problem
 from node.services.orders import require_rules
 from protocols.calls.metering import compute_model_id
 from protocols.calls.model_list import MODELS, MODELS_MAX, ListedModel, decode_models, encode_models
-from protocols.economy.semantics import WORK_SINCE
+from protocols.named_rules import SINCE
 
 LEASE_SECONDS = 5.0
 SERVERS_MAX = 16
@@ -68,7 +68,7 @@ class Shelf:
     def offer(self, wanted: ModelOfferRequest) -> ModelOffer:
         """Make, renew or withdraw the offer of a server. Raises Problem."""
         check_agent(self._node)
-        require_rules(self._node.main, WORK_SINCE, "models can be sold")
+        require_rules(self._node.main, SINCE.prepaid_series, "models can be sold")
         buyers, names = read_buyers(wanted.buyers), {model.name for model in wanted.models}
         others = {name for name, sold in self.own.items() if sold.server.offer.url != wanted.url}
         if taken := sorted(names & others):

@@ -33,8 +33,8 @@ from protocols.agents.samples import Sample
 from protocols.agents.task_plan import list_bidders
 from protocols.economy.model import Strike
 from protocols.economy.operations.operation import CAPABILITIES_MAX
-from protocols.economy.semantics import VOTES_SINCE, WORK_SINCE
 from protocols.economy.tasks.strikes import STRIKE_MS
+from protocols.named_rules import SINCE
 
 
 class OfferService:
@@ -153,7 +153,7 @@ class OfferService:
             raise Problem("invalid-answers", str(error), where="answers", remedy=remedy) from None
         if way == "votes":
             newest = max(self._node.places.values(), key=lambda place: place.committee.semantics)
-            require_rules(newest, VOTES_SINCE, "agents may vote on results")
+            require_rules(newest, SINCE.voted_results, "agents may vote on results")
 
     def _check_tolerance(self, wanted: schemas.OfferRequest, way: str | None) -> None:
         try:
@@ -164,7 +164,7 @@ class OfferService:
                 "invalid-tolerance", str(error), where="tolerance", remedy=remedy
             ) from None
         newest = max(self._node.places.values(), key=lambda place: place.committee.semantics)
-        require_rules(newest, WORK_SINCE, "a capability may have a tolerance")
+        require_rules(newest, SINCE.tolerances, "a capability may have a tolerance")
 
     def _choose(self, wanted: schemas.OfferRequest, known: Loan | None) -> schemas.Verification:
         """`exact` needs others that do the same: who repeats this one's work?"""

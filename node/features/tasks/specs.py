@@ -24,10 +24,10 @@ from node.services.orders import require_rules
 from protocols.agents.quotes import Supply, Wanted, multiply_quote
 from protocols.agents.task_plan import list_fitting
 from protocols.economy.operations.operation import TaskSpec
-from protocols.economy.semantics import SEALED_SINCE, WORK_SINCE
 from protocols.economy.task_terms import may_have_tolerance
 from protocols.economy.tasks.packs import is_packable
 from protocols.genesis import PPM
+from protocols.named_rules import SINCE
 
 
 async def make_specs(place: Place, wanted: TaskBatch | FundingRequest) -> list[TaskSpec]:
@@ -69,7 +69,7 @@ async def _make_spec(
         raise not_found("blob", task.input, "upload the input first (PUT /v1/blobs)")
     size, terms = store.size(digest), read_terms(place, chosen, wanted.options)
     if await is_sealed_here(place, digest):
-        require_rules(place, SEALED_SINCE, "inputs can be encrypted")
+        require_rules(place, SINCE.sealed_inputs, "inputs can be encrypted")
         if terms.checks and not terms.has_tolerance:
             raise explain_reason("terms_not_for_spot_checks")
         terms = msgspec.structs.replace(terms, sealed=True)
@@ -85,7 +85,7 @@ async def _make_spec(
 
 async def _check_pack(place: Place, digest: bytes, items: int, terms: TaskTerms) -> None:
     """Raises Problem where a pack would be refused for a fee, or rejected and paid for."""
-    require_rules(place, WORK_SINCE, "a task may hold many inputs")
+    require_rules(place, SINCE.packs, "a task may hold many inputs")
     if not is_packable(terms):
         raise explain_reason("terms_not_for_packs")
     try:
@@ -102,15 +102,15 @@ async def _check_pack(place: Place, digest: bytes, items: int, terms: TaskTerms)
 def read_terms(place: Place, chosen: Chosen, options: TaskOptions) -> TaskTerms:
     """The terms that `options` name. Raises Problem."""
     if options.check_fee is not None:
-        require_rules(place, WORK_SINCE, "a task may name its check fee")
+        require_rules(place, SINCE.check_fees, "a task may name its check fee")
     options = _add_tolerance(options, chosen)
     if options.tolerance is not None:
-        require_rules(place, WORK_SINCE, "a task may have a tolerance")
+        require_rules(place, SINCE.tolerances, "a task may have a tolerance")
         is_run_again = chosen.verification == "exact" or chosen.tolerance is not None
         if not (is_run_again and may_have_tolerance(options.make_terms(chosen.verification))):
             raise explain_reason("terms_not_for_tolerance")
     elif options.checks == "spot":
-        require_rules(place, WORK_SINCE, "a task may ask for spot checks")
+        require_rules(place, SINCE.spot_checks, "a task may ask for spot checks")
         if chosen.verification != "exact" or options.or_judged or options.audit_ppm < PPM:
             raise explain_reason("terms_not_for_spot_checks")
     return options.make_terms(chosen.verification, make_votes(place, chosen, options))

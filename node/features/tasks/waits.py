@@ -110,7 +110,12 @@ class Waits:
             and (why := find_misfit(books, task.capability, task.requester, task.terms))
         ):
             return why.detail, None
-        if task and task.under_v5 and row.state == "opened" and not can_be_checked(books, task):
+        if (
+            task
+            and task.rules.waiting_for_room
+            and row.state == "opened"
+            and not can_be_checked(books, task)
+        ):
             return "too few agents offer its capability now to check a result", None
         if row.reason == NO_BID:
             return explain_unsold(row, self.list_asks(row)), None

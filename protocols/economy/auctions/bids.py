@@ -22,7 +22,6 @@ from protocols.economy.operations.auctions import (
     PlaceBid,
     RevealAuctionBid,
 )
-from protocols.economy.semantics import WORK_SINCE
 
 CLOSING_MS = 500
 """From version 5 on a dutch auction is overdue this long after its clock reached an accepted price.
@@ -162,7 +161,7 @@ def accept_price(books: Books, auction: Auction, signer: bytes, item: AcceptPric
     if auction.stage != "auction_accept":
         raise Refused("too_late" if terms.kind == "dutch" else "not_dutch")
     weight_ppm = check_bidder(books, auction, signer)
-    if books.semantics >= WORK_SINCE:
+    if books.rules.earliest_dutch:
         _place_acceptance(books, auction, signer, item.limit, weight_ppm)
         return
     elapsed_ms = books.time_ms - auction.opened_ms

@@ -3,8 +3,9 @@
 from crdt.facts.auctions import UNITS_MAX, AuctionTerms
 from protocols.auction.clearing import has_rule
 from protocols.economy.model import Refused, compute_share
-from protocols.economy.semantics import FIRST, WORK_SINCE
+from protocols.economy.semantics import FIRST
 from protocols.genesis import Parameters
+from protocols.named_rules import get_rules
 
 DURATION_MS_MAX = 30 * 24 * 3_600_000
 """Longest life of an auction, its delivery included."""
@@ -51,7 +52,7 @@ def count_bidders_max(rules: Parameters, terms: AuctionTerms, semantics: int = F
     if terms.kind != "combinatorial":
         return rules.auction_bidders_max
     total = rules.auction_bundles_total_max
-    if semantics >= WORK_SINCE:
+    if get_rules(semantics).bounded_batches:
         total = min(total, BUNDLES_TOTAL_MAX)
     room = total // rules.auction_bundles_max
     return max(1, min(rules.auction_bidders_max, room))

@@ -11,7 +11,6 @@ from protocols.economy.auction_model import (
 )
 from protocols.economy.auctions.bids import find_last_winning_ms, get_standing
 from protocols.economy.books import Books
-from protocols.economy.semantics import WORK_SINCE
 from protocols.genesis import PPM
 
 _DUTIES: dict[str, AuctionDutyKind] = {
@@ -51,7 +50,7 @@ def quote_price(books: Books, auction: Auction, bidder: bytes, now_ms: int) -> i
     weight_ppm = auction.weights.get(bidder) or books.reputation.weight_ppm(bidder)
     if auction.stage == "auction_accept":
         elapsed_ms = now_ms - auction.opened_ms
-        if books.semantics >= WORK_SINCE:
+        if books.rules.earliest_dutch:
             last_ms = find_last_winning_ms(auction, bidder)
             if last_ms < 0 or bidder in auction.placed:
                 return None

@@ -16,10 +16,7 @@ from protocols.economy.books import Books, compute_moves
 from protocols.economy.cells.store import Cell, Cells
 from protocols.economy.model import OrderedOperation, Refused
 from protocols.economy.operations.cells import NameWriter, Prepay, WriteCell
-from protocols.economy.semantics import WORK_SINCE
 
-SINCE = 3
-"""The version of the semantics that these rules came with."""
 RECORD_DEPOSIT = 256
 """Credits for a cell or a writer, beside one for each byte of the value."""
 DEPOSITS_MAX = 16 * 1024 * 1024
@@ -49,7 +46,7 @@ def execute(books: Books, ordered: OrderedOperation) -> None:
             if body.name.startswith(PREPAID) and not is_own_deletion:
                 raise Refused("reserved_cell")
             is_foreign = body.owner != ordered.signer and body.name.startswith((ACTORS, NAMES))
-            if is_foreign and books.semantics >= WORK_SINCE:
+            if is_foreign and books.rules.reserved_cells:
                 raise Refused("reserved_cell")
             _write(books, ordered, body)
         case NameWriter() as body:
@@ -121,7 +118,7 @@ def _prepay(books: Books, ordered: OrderedOperation, body: Prepay) -> None:
         raise Refused("unknown_account")
     before = count_prepaid(books.cells, signer, body.to, body.purpose)
     books.require_free(signer, body.amount + (0 if before else PREPAID_DEPOSIT))
-    if not before and books.semantics >= WORK_SINCE:
+    if not before and books.rules.prepaid_series:
         before = (books.cells.revision + 1) * SERIES_UNIT % 10**PREPAID_DIGITS
     total = b"%0*d" % (PREPAID_DIGITS, before + body.amount)
     _write(books, ordered, WriteCell(signer, name_prepaid(body.to, body.purpose), total, None, 0))

@@ -29,10 +29,6 @@ from protocols.genesis import Founding
 ACCOUNTS_MAX = 1_000_000
 """Accounts that a committee knows, from version 2 on. It forgets none, or their operations could be
 executed again, and each is some hundred bytes of a state that has a bound."""
-PAY_ALL_SINCE = 3
-"""The version of the semantics that `pay_all` came with."""
-TRANSFERS_SINCE = 4
-"""The version of the semantics that `transfers` came with."""
 NONCES_AHEAD_MAX = 1_024
 """How far beyond the last executed nonce an operation may wait to be ordered."""
 
@@ -99,7 +95,7 @@ def transfer(books: Books, ordered: OrderedOperation, body: Transfer | Payment) 
     signer = ordered.signer
     if not books.stake.has(body.to):
         check_new_account(body.to)
-        if books.semantics >= 2 and books.stake.count_accounts() >= ACCOUNTS_MAX:
+        if books.rules.bounded_accounts and books.stake.count_accounts() >= ACCOUNTS_MAX:
             raise Refused("too_many_accounts")
     books.require_free(signer, body.amount)
     moves = (Move(signer, "free", body.to, "free", body.amount),)

@@ -77,7 +77,11 @@ def _compute_bond_needed(books: Books, account: bytes) -> int:
     if agent is not None and agent.active:
         bonds = [task.bond_min for task in books.tasks.values() if task.executor == account]
         needed = max(needed, books.parameters.bond_min, sum_at_risk(books, account), *bonds)
-    bids = (task.bids.get(account) for task in books.list_invitations(account) if task.under_v5)
+    bids = (
+        task.bids.get(account)
+        for task in books.list_invitations(account)
+        if task.rules.deposits_by_price
+    )
     if any(bid and bid.commitment for bid in bids):  # it is fined if it keeps a bid closed
         needed = max(needed, books.parameters.bond_min)
     return needed

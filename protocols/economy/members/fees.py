@@ -30,8 +30,6 @@ from protocols.economy.operations.upgrades import AnnounceSemantics, ConsentUpgr
 from protocols.economy.operations.variables import CommitReport, RevealReport
 from protocols.economy.operations.votes import AskVoters, OpenAnswers, SealAnswers
 
-SINCE = 2
-"""The version of the semantics that these rules came with."""
 ANSWERS = (
     *(CommitBids, RevealBids, CommitWork, RevealWork, RevealScores, Heartbeat, AcceptWork),
     *(Inventory, CommitReport, RevealReport, SealAnswers, AskVoters, OpenAnswers),
@@ -57,7 +55,7 @@ def find_purse(books: Books, signer: bytes, operation: Operation, amount: int) -
     """Where the account has `amount` credits for the fee of an operation, or None."""
     if books.stake.get(signer, "free") >= amount:
         return "free"
-    may_bond = books.semantics >= SINCE and isinstance(operation.body, FROM_BOND)
+    may_bond = books.rules.shared_fees and isinstance(operation.body, FROM_BOND)
     return "bonded" if may_bond and books.get_standing_bond(signer) >= amount else None
 
 
@@ -76,9 +74,9 @@ def refuse_operation(books: Books, ordered: OrderedOperation) -> None:
 def note_members(books: Books, former: Committee) -> None:
     """An epoch begins: new members get no part of the next sharing, so nobody joins just for
     that."""
-    if books.semantics < SINCE:
+    if not books.rules.shared_fees:
         return
-    if former.semantics < SINCE:
+    if not former.rules.shared_fees:
         # The treasury holds the fees of the whole log: who joined of late kept little of that.
         early = [epoch for epoch in books.epochs if epoch.start <= books.position * 9 // 10]
         former = (books.epochs[:1] + early)[-1]
@@ -90,7 +88,7 @@ def share(books: Books) -> None:
     """Give the treasury to the members, once there is enough of it."""
     fee, members = books.parameters.operation_fee, books.committee.members
     treasury = books.stake.get(COMMON, "treasury")
-    if books.semantics < SINCE or not fee or treasury < SHARED_MIN * fee * len(members):
+    if not books.rules.shared_fees or not fee or treasury < SHARED_MIN * fee * len(members):
         return
     entitled = [k for k in members if k not in books.newcomers and not books.is_banned(k)]
     books.newcomers = set()
@@ -106,7 +104,7 @@ def share(books: Books) -> None:
 
 
 def _is_answer(books: Books, ordered: OrderedOperation) -> bool:
-    return books.semantics >= SINCE and isinstance(ordered.operation.body, ANSWERS)
+    return books.rules.free_answers and isinstance(ordered.operation.body, ANSWERS)
 
 
 def _make_fee(

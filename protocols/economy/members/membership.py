@@ -43,7 +43,7 @@ def join(books: Books, ordered: OrderedOperation, body: JoinCommittee) -> None:
 def leave(books: Books, ordered: OrderedOperation) -> None:
     """Make the signer a member no longer, from the next epoch on. Raises Refused."""
     signer, n = ordered.signer, books.committee.n - len(books.leaving)
-    if books.semantics >= votes.SINCE:  # a newcomer may take the signer's place in the same batch
+    if books.rules.member_votes:  # a newcomer may take the signer's place in the same batch
         n += len(books.joining)
     if not books.committee.is_member(signer) or signer in books.leaving:
         raise Refused("not_a_member")

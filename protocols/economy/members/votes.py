@@ -17,9 +17,6 @@ from protocols.economy.members import upgrades
 from protocols.economy.model import OrderedOperation, Refused
 from protocols.economy.operations.members import TakePlace, VoteMember
 
-SINCE = 3
-"""The version of the semantics that these rules came with."""
-
 
 def vote(books: Books, ordered: OrderedOperation, body: VoteMember) -> None:
     """Record, replace or take back a member's vote about another one. Raises Refused."""

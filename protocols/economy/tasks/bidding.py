@@ -35,7 +35,7 @@ from protocols.economy.model import (
     compute_task_id,
 )
 from protocols.economy.operations.operation import BidCommitment, BidOpening, OpenTasks, TaskSpec
-from protocols.economy.semantics import FIRST, WORK_SINCE
+from protocols.economy.semantics import FIRST
 from protocols.economy.task_terms import (
     check_terms,
     compute_beat_ms,
@@ -47,13 +47,13 @@ from protocols.economy.task_terms import (
     count_draws,
     extend_lease_ms,
 )
-from protocols.economy.tasks import prices, room
+from protocols.economy.tasks import former, prices, room
 from protocols.economy.tasks.deposits import adjust_deposit, fine_unopened
 from protocols.economy.tasks.endings import end_task, open_pool
 from protocols.economy.tasks.holders import forget_holder, note_holder
 from protocols.economy.tasks.in_use import has_free, has_waited
 from protocols.economy.tasks.packs import check_pack_terms
-from protocols.economy.tasks.retries import end_round, list_askable
+from protocols.economy.tasks.retries import end_round
 from protocols.economy.tasks.slashing import pause
 from protocols.economy.tasks.spot_bonds import can_cover
 from protocols.economy.tasks.spot_terms import assign_checks, check_comparers
@@ -171,9 +171,9 @@ def _open_task(
         verification=verification,
         terms=terms,
         bond_min=compute_bond_min(rules, terms, spec.budget) if is_sampled else rules.bond_min,
-        semantics=books.semantics if books.semantics >= WORK_SINCE else FIRST,
+        semantics=books.semantics if books.rules.kept_by_tasks else FIRST,
     )
-    task.opening = ordered.digest if task.under_v5 else b""
+    task.opening = ordered.digest if task.rules.drawn_bidders else b""
     task.deposit = compute_bid_deposit(rules, task)
     task.draws_max = count_draws(rules, books.committee.n, task)
     books.emit(
@@ -191,7 +191,7 @@ def _open_task(
         )
     )
     books.add_task(task)
-    if task.under_v5 and verification != "votes":
+    if task.rules.drawn_bidders and verification != "votes":
         room.check_budget(books, task)
 
 
@@ -213,17 +213,16 @@ def open_bidding(books: Books) -> None:
             continue
         blocked, waiting = 0, set[object]()
         while blocked < BLOCKED_MAX and (tasks := books.queue.get(capability)):
-            if len(books.facts) >= facts_max and books.semantics >= WORK_SINCE:
+            if len(books.facts) >= facts_max and books.rules.bounded_batches:
                 return
             task = next(iter(tasks.values()))
             likeness = _liken(books, task)
-            open_round = _open_round_by_room if task.under_v5 else _open_round
-            outcome = "blocked" if likeness in waiting else open_round(books, task)
+            outcome = "blocked" if likeness in waiting else _open_round(books, task)
             if outcome == "full":
                 break
             if outcome == "blocked":
                 blocked += 1
-                if task.under_v5:
+                if task.rules.drawn_bidders:
                     waiting.add(likeness)
                 if blocked >= len(tasks):
                     break
@@ -233,7 +232,7 @@ def open_bidding(books: Books) -> None:
 def _liken(books: Books, task: Task) -> object:
     """Equal for queued tasks that the same agents can take. Where one of them finds no bidder, a
     draw for the next would be in vain."""
-    if task.excluded or task.declined or not task.under_v5:
+    if task.excluded or task.declined or not task.rules.drawn_bidders:
         return task.id
     size, is_old = room.measure_item(task), has_waited(books, task)
     return task.requester, task.budget, size, is_old, task.verification, task.terms
@@ -241,47 +240,26 @@ def _liken(books: Books, task: Task) -> object:
 
 def _open_round(books: Books, task: Task) -> Literal["left", "blocked", "full"]:
     """left: the task left the queue, because it takes bids now or ended without any eligible agent.
-    blocked: all eligible agents are paused or have no room. full: enough tasks take bids, or a
-    second bidder will soon have room: a single one would be paid the whole budget."""
-    eligible = list_askable(books, task)
-    if not eligible:
-        fail_task(books, task)
-        return "left"
-    room_max = books.parameters.awards_active_max
-    invited: dict[bytes, int] = {}
-    rooms = []
-    for key in eligible:
-        agent = books.agents[key]
-        if not agent.paused and agent.active < room_max:
-            invited[key] = books.reputation.weight_ppm(key)
-            rooms.append(room_max - agent.active)
-    if not invited:
-        return "blocked"
-    # Two bidders have room for every task that takes bids, so that none ends with a single bid only
-    # because the other bidder won its share meanwhile.
-    shared = sorted(rooms)[-2:][0]
-    active = sum(not books.agents[key].paused for key in eligible)
-    is_lone = len(invited) < min(2, active) and books.time_ms < books.lone_bidding_ms(task)
-    if is_lone or len(books.bidding) >= shared:
-        return "full"
-    task.round += 1
-    _invite(books, task, invited)
-    return "left"
-
-
-def _open_round_by_room(books: Books, task: Task) -> Literal["left", "blocked", "full"]:
-    """`_open_round` from version 5 on, where a task also waits for agents that withdrew."""
-    bidders = room.choose_bidders(books, task)
+    blocked: no agent for this task has room. full: enough tasks take bids."""
+    bidders = (_draw_bidders if task.rules.drawn_bidders else former.invite_all)(books, task)
     if bidders == "blocked" or bidders == "full":
         return bidders
     if bidders == "failed":
         fail_task(books, task)
         return "left"
+    _invite(books, task, bidders)
+    return "left"
+
+
+def _draw_bidders(books: Books, task: Task) -> former.Invited:
+    """Begin a round with drawn bidders. The task also waits for agents that withdrew."""
+    bidders = room.choose_bidders(books, task)
+    if isinstance(bidders, str):
+        return bidders
     task.round += 1
     task.is_deserted = False
     task.quotes = {key: quote for key, quote in bidders.items() if quote < task.budget}
-    _invite(books, task, {key: room.draw_weight(books, task, key) for key in bidders})
-    return "left"
+    return {key: room.draw_weight(books, task, key) for key in bidders}
 
 
 def fail_underpaid(books: Books, task: Task) -> None:
@@ -351,7 +329,7 @@ def commit_bid(books: Books, signer: bytes, item: BidCommitment) -> None:
     deposit = task.deposit if item.commitment is not None else 0
     books.require_free(signer, deposit)
     task.bids[signer] = Bid(item.commitment)
-    if item.slots and task.under_v5:
+    if item.slots and task.rules.waiting_for_room:
         task.bids[signer].is_busy = item.commitment is None
         slots = books.agents[signer].slots
         if slots.get(task.capability) != item.slots:
@@ -429,7 +407,7 @@ def award(books: Books, task: Task) -> None:
     winner = result[0]
     spared = (key for key in task.bids if key not in silent and key != winner.bidder)
     moves += return_deposits(task, spared)
-    if task.under_v5:
+    if task.rules.deposits_by_price:
         moves += fine_unopened(books, task, silent, task.bids[winner.bidder].price or 0)
     counted = tuple(TaskBid(bid.bidder, bid.price, bid.weight_ppm) for bid in bids)
     _start_lease(books, task, winner, counted, moves)
@@ -437,8 +415,8 @@ def award(books: Books, task: Task) -> None:
 
 def _has_room(books: Books, task: Task, key: bytes) -> bool:
     agent = books.agents[key]
-    if not task.under_v5:
-        return not agent.paused and agent.active < books.parameters.awards_active_max
+    if not task.rules.waiting_for_room:
+        return former.has_room(books, key)
     is_offered = any(each.id == task.capability for each in agent.capabilities)
     has_slot = is_offered and room.count_room(books, key, task.capability) > 0
     return has_slot and agent.serves(task.capability, task.requester) and has_free(books, task, key)
@@ -450,12 +428,12 @@ def _end_unsold(
     """Nobody won. The round counts as failed unless an agent that is busy may still take the task;
     `skipped` are bidders that had no room left."""
     is_waiting, pause_ms = bool(skipped), 0
-    if task.under_v5:
+    if task.rules.waiting_for_room:
         busy = (*skipped, *(key for key, bid in task.bids.items() if bid.is_busy))
         room.note_declined(task, busy)
         is_waiting = is_waiting or room.may_still_sell(books, task, busy)
         pause_ms = 0 if skipped else room.compute_busy_pause_ms(task)
-    is_busy = is_waiting and task.under_v5
+    is_busy = is_waiting and task.rules.waiting_for_room
     books.emit(Unsold(task=task.id, round=task.round, busy=is_busy or UNSET, moves=moves))
     if is_waiting:
         requeue_task(books, task, pause_ms)
@@ -472,11 +450,13 @@ def _start_lease(
 ) -> None:
     bid = task.bids[winner.bidder].price
     assert bid is not None
-    at_bid = task.terms.mechanism == "first_price" or (task.under_v5 and len(bids) == 1)
+    at_bid = task.terms.mechanism == "first_price" or (
+        task.rules.lone_bid_pays_itself and len(bids) == 1
+    )
     price = bid if at_bid else winner.price
     task.executor, task.price = winner.bidder, price
     task.bids, task.quotes, task.stalled_by = {}, {}, ()
-    if task.under_v5:
+    if task.rules.deposits_by_price:
         moves += adjust_deposit(books, task, winner.bidder)
         note_holder(books, task, winner.bidder)
     books.agents[winner.bidder].active += 1
@@ -492,7 +472,7 @@ def _start_lease(
             budget=task.budget,
             seed=task.seed,
             bids=bids,
-            at_bid=(at_bid and task.under_v5) or UNSET,
+            at_bid=(at_bid and task.rules.lone_bid_pays_itself) or UNSET,
             moves=moves,
         )
     )
@@ -506,7 +486,7 @@ def begin_lease(books: Books, task: Task, executor: bytes, lease_ms: int) -> Non
     task.lease_ms = books.time_ms + lease_ms
     first_ms = lease_ms + task.terms.grace_ms
     if beat_ms := compute_beat_ms(rules, task):
-        awaits_key = task.under_v5 and executor not in task.keys
+        awaits_key = task.rules.heartbeats and executor not in task.keys
         first_ms = min(first_ms, beat_ms + (compute_key_ms(rules, task.terms) if awaits_key else 0))
     books.enter_stage(task, "lease", (executor,), first_ms)
 

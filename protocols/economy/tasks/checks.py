@@ -37,7 +37,7 @@ def begin_checks(
 ) -> None:
     """Wait for the sealed results of `drawn`, for `time_ms` at least. `has_substitutes`: enough
     others can be drawn if none of these gives a result."""
-    if not task.under_v5:
+    if not task.rules.heartbeats:
         books.enter_stage(task, stage, drawn, time_ms)
         return
     if task.verification != "votes" or task.has_open_lease:
@@ -51,7 +51,7 @@ def begin_checks(
 def hurry(books: Books, task: Task, *, is_sure: bool = False) -> None:
     """Enough results are sealed to decide, so the wait for the others is bounded. `is_sure`: they
     are enough even if f of them are lies, which are quick to make."""
-    if task.under_v5 and task.waiting:
+    if task.rules.heartbeats and task.waiting:
         left_ms = _compute_patience_ms(books, task) * (1 if is_sure else UNSURE_FACTOR)
         task.checks_ms = min(task.checks_ms, books.time_ms + left_ms)
         reschedule(books, task)
@@ -97,7 +97,7 @@ def reschedule(books: Books, task: Task) -> None:
 
 def drop_silent(books: Books, task: Task) -> bool:
     """A heartbeat is proven late. True when the stage goes on with the agents that are alive."""
-    if task.stage not in ("work_commit", "extra_commit") or not task.under_v5:
+    if task.stage not in ("work_commit", "extra_commit") or not task.rules.heartbeats:
         return False
     if task.stage_deadline_ms >= task.checks_ms:
         return False
@@ -115,7 +115,7 @@ def drop_silent(books: Books, task: Task) -> bool:
 
 def note_refusal(books: Books, task: Task, party: bytes) -> None:
     """The party gave no result. If it is a verifier, it loses its rank in later draws."""
-    if task.under_v5 and task.verification == "exact" and party in task.verifiers:
+    if task.rules.check_fees and task.verification == "exact" and party in task.verifiers:
         books.agents[party].refused_ms = books.time_ms
 
 

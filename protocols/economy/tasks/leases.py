@@ -15,14 +15,14 @@ from protocols.genesis import PPM
 def hear_beat(books: Books, signer: bytes, item: Beat) -> None:
     """The executor is alive: its next heartbeat is due one interval from now. Raises Refused."""
     task = find_round(books, item.task, item.round)
-    if task.under_v5 and signer in task.verifiers:
+    if task.rules.heartbeats and signer in task.verifiers:
         checks.hear_beat(books, task, signer)
         return
     interval_ms = compute_beat_ms(books.parameters, task)
     end_ms = task.lease_ms + task.terms.grace_ms
     if signer != task.executor:
         raise Refused("not_executor")
-    if task.under_v5 and task.stage == "delivery":
+    if task.rules.heartbeats and task.stage == "delivery":
         outputs.extend_delivery(books, task)
         return
     if task.stage != "lease" or books.time_ms >= end_ms:

@@ -30,7 +30,7 @@ def begin_delivery(books: Books, task: Task) -> None:
     """The executor sealed its result: now it opens it with receipts."""
     assert task.executor is not None
     time_ms = books.parameters.delivery_phase_ms
-    if task.under_v5:
+    if task.rules.heartbeats:
         time_ms = max(time_ms, compute_beat_ms(books.parameters, task))
         task.beat_ms, task.checks_ms = books.time_ms, books.time_ms + max(time_ms, DELIVERY_MS_MAX)
     books.enter_stage(task, "delivery", (task.executor,), time_ms)

@@ -27,7 +27,7 @@ def draw(books: Books, task: Task, *, escalated: bool) -> None:
     room = min(DRAWS_PER_ROUND * task.terms.panel, task.draws_max) - len(task.verifiers)
     count = max(0, min(task.terms.panel, room))
     candidates = _list_candidates(books, task)
-    if task.under_v5 and not escalated:
+    if task.rules.waiting_for_room and not escalated:
         count = min(count, _count_seats(books, task, candidates))
     drawn = tuple(sorted(candidates[:count]))
     task.verifiers += drawn

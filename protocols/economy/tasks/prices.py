@@ -27,8 +27,6 @@ BUCKETS_MAX: Final = 30
 """Parts of the window that the mean is taken over; awards leave it a part at a time."""
 INTERVALS_MAX: Final = 64
 """Missed intervals that move a price; so many bring any price down to its five-thousandth."""
-BOUNDED_SINCE: Final = 2
-"""The version of the semantics from which on prices are bounded and halts are asked for."""
 STEP: Final = 8
 """A price moves by this part of itself at most."""
 
@@ -116,7 +114,7 @@ def _begin_interval(books: Books, market: Market, interval: int, standing: _Stan
         if is_idle and not is_offered:
             del books.markets[capability]
             return
-        if books.semantics >= BOUNDED_SINCE:  # without a bound it may be anything
+        if books.rules.bounded_prices:  # without a bound it may be anything
             market = replace(market, price=min(market.price, U63_MAX))
         budget_max = standing.budgets.get(capability, market.price)
         market = _move_price(books, market, interval - market.interval, in_force, budget_max)
@@ -136,7 +134,7 @@ def _move_price(
     price, used_ppm = market.price, _compute_use(agreements, capacity)
     for _ in range(1 + min(intervals - 1, INTERVALS_MAX)):
         former, price = price, compute_price(price, used_ppm, target_ppm)
-        if books.semantics >= BOUNDED_SINCE:
+        if books.rules.bounded_prices:
             price = bound_price(price, former, budget_max)
         used_ppm = _compute_use(in_force, capacity)
     moved = replace(market, price=price)
@@ -173,7 +171,7 @@ def _count_room(books: Books, capability: bytes) -> int:
 
 
 def _has_halts(books: Books) -> bool:
-    return books.semantics < BOUNDED_SINCE or books.parameters.wants_halts()
+    return not books.rules.halts_by_genesis or books.parameters.wants_halts()
 
 
 def _forget(market: Market) -> Market:
@@ -206,7 +204,7 @@ def _halt(
     books: Books, market: Market, price: int, total: int, awards: int, since_ms: int
 ) -> Market:
     until_ms = books.time_ms + books.parameters.halt_ms
-    if books.semantics >= BOUNDED_SINCE:  # many prices near the whole supply pass 63 bits
+    if books.rules.bounded_prices:  # many prices near the whole supply pass 63 bits
         total = min(total, U63_MAX)
     books.emit(
         MarketHalted(

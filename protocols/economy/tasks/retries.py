@@ -8,8 +8,6 @@ their service as away are asked again once nobody else is left.
 from protocols.economy.books import Books
 from protocols.economy.model import Task
 
-SINCE = 2
-"""The version of the semantics that these rules came with."""
 AWAY = ("blob", "refused", "unreachable")
 """Failures that say: the input, a place in the queue, or the service is not to be had just now."""
 PAUSE_MS = 1_000
@@ -19,7 +17,7 @@ GROWTH = 8
 
 def note_failure(books: Books, task: Task, party: bytes, reason: str) -> None:
     """The executor, or a verifier, gave no result for this reason."""
-    if books.semantics < SINCE:
+    if not books.rules.paused_retries:
         return
     others = {key for key in task.away if key != party}
     task.away = tuple(sorted(others | {party} if reason in AWAY else others))

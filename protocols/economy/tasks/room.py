@@ -286,7 +286,7 @@ def draw_shortlist(
         _list_ruled_out(task).union(barred),
     )
     asked = (task.requester, task.terms.needs)
-    if not task.under_v5 or sellers.count(capability, ELIGIBLE) <= SHORTLIST_MAX:
+    if not task.rules.drawn_bidders or sellers.count(capability, ELIGIBLE) <= SHORTLIST_MAX:
         return [each.key for each in sellers.find(capability, ELIGIBLE, fit, barred, *asked)]
     seed = compute_draw(books.seed, subject, b"shortlist")
     drawn = sellers.draw(capability, PRESENT, fit, barred, seed, SHORTLIST_DRAWN, *asked)

@@ -45,7 +45,7 @@ def give_key(books: Books, signer: bytes, item: TaskKey) -> None:
         raise Refused("key_given")
     rules, terms = books.parameters, task.terms
     key_ms, begun_ms = compute_key_ms(rules, terms), task.awarded_ms
-    if task.stage != "lease" and task.under_v5:
+    if task.stage != "lease" and task.rules.heartbeats:
         begun_ms = task.beats[item.reader] - key_ms
     elif task.stage != "lease":
         begun_ms = task.stage_deadline_ms - compute_check_ms(rules, task)
@@ -54,7 +54,7 @@ def give_key(books: Books, signer: bytes, item: TaskKey) -> None:
     task.keys[item.reader] = item.box
     if task.stage == "lease":
         begin_lease(books, task, item.reader, compute_lease_ms(rules, terms) - key_ms)
-    elif task.under_v5:
+    elif task.rules.heartbeats:
         task.beats[item.reader] = books.time_ms
         reschedule(books, task)
     books.emit(

@@ -67,7 +67,7 @@ def compute_verdict(books: Books, task: Task, *, is_excellent: bool = True) -> V
     assert task.committed_ms is not None
     if task.terms.grace_ms and task.committed_ms > task.lease_ms:
         late = Verdict("poor").degrade(books.parameters)
-        return replace(late, slash_ppm=0) if task.under_v5 else late
+        return replace(late, slash_ppm=0) if task.rules.free_failures else late
     taken_ms, lease_ms = task.committed_ms - task.awarded_ms, task.lease_ms - task.awarded_ms
     return Verdict("excellent" if is_excellent and 2 * taken_ms <= lease_ms else "satisfactory")
 
@@ -82,7 +82,7 @@ def settle_unopened(books: Books, task: Task) -> Grade:
     version 5 on it also loses the price of a sampled task, divided by the chance of the check:
     otherwise it could lie, and open only the results that the sample spares."""
     assert task.executor is not None
-    is_sampled = task.under_v5 and task.terms.audit_ppm < PPM
+    is_sampled = task.rules.covered_samples and task.terms.audit_ppm < PPM
     due = task.price * PPM // task.terms.audit_ppm if is_sampled else 0
     verdict = Verdict("poor", paid_ppm=0, slash_ppm=books.parameters.timeout_slash_ppm)
     return _pay(books, task, verdict, compute_fine_moves(books, task.executor, due))

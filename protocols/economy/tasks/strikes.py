@@ -44,7 +44,7 @@ def make_fault(books: Books, task: Task, party: bytes, result: bytes) -> Fault:
 def is_repeated(books: Books, task: Task, fault: Fault) -> bool:
     """Whether the party's wrong result costs its bond. Tasks that were under way when it offered
     the capability again belong to its first strike."""
-    if not task.under_v5:
+    if not task.rules.strikes:
         return True
     strike = books.strikes.get((fault.party, task.capability))
     if strike is None or strike.renewed_ms is None or fault.is_rejection:

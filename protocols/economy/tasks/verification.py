@@ -124,7 +124,7 @@ def _reveal_work(books: Books, signer: bytes, item: WorkOpening, holders: set[by
     check_opening(task, item.pack, is_rejection=bool(item.rejection))
     if item.rejection:
         rejection = (compute_rejection_digest(item.rejection), 0)
-        if not task.under_v5 or (item.output, item.output_bytes) != rejection:
+        if not task.rules.paid_rejections or (item.output, item.output_bytes) != rejection:
             raise Refused("commitment_mismatch")
     elif is_delivery:
         holders = holders | ({signer} if books.committee.is_member(signer) else set())
@@ -173,11 +173,13 @@ def close_lease(books: Books, task: Task) -> None:
         pause(books, executor)
         # A requester can name a lease or heartbeats that an honest executor is likely to miss.
         silent_ms = task.stage_deadline_ms - task.beat_ms
-        is_hurried = task.under_v5 and silent_ms < books.parameters.work_phase_ms
+        is_hurried = task.rules.heartbeats and silent_ms < books.parameters.work_phase_ms
         fail_round(books, task, 0 if is_hurried else books.parameters.timeout_slash_ppm)
     elif work.commitment is None:
         # From version 5 on it is free to say so: the requester's input may be the cause.
-        fail_round(books, task, 0 if task.under_v5 else books.parameters.failure_slash_ppm)
+        fail_round(
+            books, task, 0 if task.rules.free_failures else books.parameters.failure_slash_ppm
+        )
     elif task.verification != "exact" or not _is_audited(books, task):
         begin_delivery(books, task)
     else:
@@ -192,7 +194,7 @@ def close_work(books: Books, task: Task) -> None:
     if end_withheld(books, task):
         return
     drop_unsealed(books, task)
-    is_guarded = task.terms.sealed or task.under_v5
+    is_guarded = task.terms.sealed or task.rules.guarded_reveals
     if is_guarded and task.verification == "exact" and not may_agree(books, task):
         if not _ask_more(books, task):
             end_undecided(books, task)
@@ -329,9 +331,9 @@ def list_pool(books: Books, task: Task) -> list[bytes]:
         key=lambda key: (
             key in task.excluded,
             books.agents[key].paused,
-            task.under_v5 and has_refused(books, key),
+            task.rules.check_fees and has_refused(books, key),
             task.has_tolerance and not books.committee.is_member(key),
-            task.under_v5 and count_waves(books, key, task.capability),
+            task.rules.waiting_for_room and count_waves(books, key, task.capability),
             compute_draw(books.seed, subject, key),
         )
     )

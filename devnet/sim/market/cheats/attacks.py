@@ -59,7 +59,7 @@ from devnet.sim.market.cheats.work import WORK_ATTACKS
 from devnet.sim.market.parties.goods import KINDS
 from devnet.sim.market.parties.party import Party
 from devnet.sim.market.parties.plan import Extras
-from protocols.economy.semantics import WORK_SINCE
+from protocols.named_rules import SINCE
 
 SEALED: tuple[AuctionKind, ...] = ("vickrey", "first_price", "multi_unit")
 _SPARE: dict[Role, type[Party]] = {"spare": Idle}
@@ -266,7 +266,7 @@ ATTACKS: dict[str, Attack] = {
             leader="censor_bids",
             sells=("dutch",),
             sets_draws_aside=True,
-            since=WORK_SINCE,
+            since=SINCE.kept_by_tasks,
         ),
         Attack(
             "stingy_buyer",

@@ -17,7 +17,6 @@ from protocols.agents.strategies import Cost
 from protocols.economy.model import Duty
 from protocols.economy.operations.operation import AnyBody, Operation
 from protocols.economy.operations.tasks import AcceptWork
-from protocols.economy.semantics import WORK_SINCE
 from protocols.genesis import PPM
 
 if TYPE_CHECKING:
@@ -52,7 +51,7 @@ def choose_errand_terms(party: "Party", errand: Errand, capability: bytes) -> Ta
     chooses the lease and the check fee that the errand leaves open."""
     plan, state = party.world.plan, party.world.state
     terms = make_terms(errand.mode, plan.n, errand.audit_ppm, plan.seats)
-    if errand.check_fee is not None and state.committee.semantics >= WORK_SINCE:
+    if errand.check_fee is not None and state.committee.rules.check_fees:
         terms = replace(terms, check_fee=errand.check_fee)
     terms = replace(terms, items=errand.items) if errand.items > 1 else terms
     terms = replace(terms, checks="spot") if errand.is_spot else terms

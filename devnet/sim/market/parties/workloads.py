@@ -17,8 +17,9 @@ from devnet.sim.market.parties.plan import (
     MarketPlan,
     Trader,
 )
-from protocols.economy.semantics import FIRST, SUPPORTED, WORK_SINCE
+from protocols.economy.semantics import FIRST, SUPPORTED
 from protocols.genesis import PPM
+from protocols.named_rules import SINCE, get_rules
 
 
 class Setting(msgspec.Struct, frozen=True):
@@ -34,7 +35,7 @@ class Setting(msgspec.Struct, frozen=True):
         return SUPPORTED if self.switches else self.semantics
 
 
-FORMER = WORK_SINCE - 1
+FORMER = SINCE.kept_by_tasks - 1
 BRAWLS = {
     Setting(): 14,
     Setting(FORMER, switches=True): 2,
@@ -75,13 +76,13 @@ def add_workload(plan: MarketPlan, setting: Setting) -> MarketPlan:
         return replace(plan, errands=tuple(_cover_sample(plan, each) for each in plan.errands))
     rng = random.Random(f"market/{plan.seed}/{plan.attack or ''}/workload")
     traders = [replace(each, workers=rng.choice(WORKERS)) for each in plan.traders]
-    if plan.attack is None and setting.semantics >= WORK_SINCE:
+    if plan.attack is None and get_rules(setting.semantics).needs:
         _add_drifter(rng, plan, traders)
     errands = [replace(each, run_ms=_draw_run_ms(rng)) for each in plan.errands]
     if not rng.randrange(LONG_ONE_IN):
         index = rng.randrange(len(errands))
         errands[index] = replace(errands[index], run_ms=rng.randint(*LONG_MS))
-    if setting.last >= WORK_SINCE:
+    if get_rules(setting.last).waiting_for_room:
         errands = [_add_terms(rng, plan, each) for each in errands]
     switch_ms = rng.choice(errands).at_ms + rng.randint(0, SWITCH_LEAD_MS)
     return replace(
@@ -95,7 +96,7 @@ def add_workload(plan: MarketPlan, setting: Setting) -> MarketPlan:
 
 def _cover_sample(plan: MarketPlan, errand: Errand) -> Errand:
     """Bonds keep the budget of a sampled task small, so a tenth of it covers no run."""
-    if errand.audit_ppm == PPM or plan.semantics < WORK_SINCE:
+    if errand.audit_ppm == PPM or not get_rules(plan.semantics).covered_samples:
         return errand
     fee = plan.scale * BUDGET_MIN // COST_SHARE_MAX
     return replace(errand, check_fee=fee, value=errand.value + plan.n * fee)
@@ -118,7 +119,7 @@ def _add_terms(rng: random.Random, plan: MarketPlan, errand: Errand) -> Errand:
     if errand.mode == "votes":
         return errand
     budget, fee_max = errand.budget, 2 * plan.scale * BUDGET_MIN // COST_SHARE_MAX
-    if plan.semantics >= WORK_SINCE and errand.audit_ppm == PPM:
+    if get_rules(plan.semantics).waiting_for_room and errand.audit_ppm == PPM:
         budget //= BUDGET_SHARE
     value = max(errand.value, 2 * budget + FEES_MAX * fee_max)
     flaw = None if rng.randrange(BAD_ONE_IN) else "rejected"

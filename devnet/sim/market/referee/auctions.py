@@ -23,7 +23,14 @@ from crdt.facts.auctions import (
 from devnet.sim.market.leaders import SKEW_MS
 from devnet.sim.market.parties.goods import BUDGET, LIMIT, get_names, make_blob
 from devnet.sim.market.referee import winners
-from devnet.sim.market.referee.fold import MILLION, Breach, LogFold, compute_weight, list_flows
+from devnet.sim.market.referee.fold import (
+    MILLION,
+    WORK_SINCE,
+    Breach,
+    LogFold,
+    compute_weight,
+    list_flows,
+)
 from identity import cbor
 from protocols.economy.operations.auctions import (
     AcceptDelivery,
@@ -33,7 +40,6 @@ from protocols.economy.operations.auctions import (
     PlaceBid,
     RevealAuctionBid,
 )
-from protocols.economy.semantics import WORK_SINCE
 
 if TYPE_CHECKING:
     from devnet.sim.market.world import MarketWorld

@@ -18,6 +18,7 @@ from node.commands.common import (
 )
 from node.home.credits import INVITED_MAX, INVITED_PART
 from node.machine.local_time import tell_day
+from protocols.named_rules import get_rules
 
 if TYPE_CHECKING:
     from node.features.invitations.schemas import Invitation, InvitationLine
@@ -98,9 +99,8 @@ def _make_light(made: "InvitationLine") -> "InvitationLine":
 
 def choose_credits(genesis: "Genesis") -> int:
     """The default of `--credits`. Networks founded before version 5 keep the one they had."""
-    from protocols.economy.semantics import WORK_SINCE
 
-    is_new = (genesis.semantics or 0) >= WORK_SINCE
+    is_new = get_rules(genesis.semantics or 0).check_fees
     share = min(genesis.members[0].free // INVITED_PART, INVITED_MAX) if is_new else 0
     return genesis.parameters.bond_min + max(SPENDABLE, share)
 

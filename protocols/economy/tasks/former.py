@@ -1,0 +1,43 @@
+"""Whole rules for tasks that later versions have replaced. Old logs are still replayed by them."""
+
+from typing import Literal
+
+from protocols.economy.books import Books
+from protocols.economy.model import Task
+from protocols.economy.tasks.retries import list_askable
+
+Invited = dict[bytes, int] | Literal["failed", "blocked", "full"]
+"""The bidders of a round with their weights, or why it does not begin."""
+
+
+def has_room(books: Books, key: bytes) -> bool:
+    """Before `waiting_for_room`, only an agent's ungraded agreements count."""
+    agent = books.agents[key]
+    return not agent.paused and agent.active < books.parameters.awards_active_max
+
+
+def invite_all(books: Books, task: Task) -> Invited:
+    """Before `drawn_bidders`, a round begins with every agent that has room. It waits a while for a
+    second one, since a single bidder would be paid the whole budget."""
+    eligible = list_askable(books, task)
+    if not eligible:
+        return "failed"
+    room_max = books.parameters.awards_active_max
+    invited: dict[bytes, int] = {}
+    rooms = []
+    for key in eligible:
+        agent = books.agents[key]
+        if not agent.paused and agent.active < room_max:
+            invited[key] = books.reputation.weight_ppm(key)
+            rooms.append(room_max - agent.active)
+    if not invited:
+        return "blocked"
+    # Two bidders have room for every task that takes bids, so that none ends with a single bid only
+    # because the other bidder won its share meanwhile.
+    shared = sorted(rooms)[-2:][0]
+    active = sum(not books.agents[key].paused for key in eligible)
+    is_lone = len(invited) < min(2, active) and books.time_ms < books.lone_bidding_ms(task)
+    if is_lone or len(books.bidding) >= shared:
+        return "full"
+    task.round += 1
+    return invited
