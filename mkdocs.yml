@@ -72,6 +72,7 @@ nav:
           - operations.md
           - light-nodes.md
           - growth.md
+          - decisions.md
           - deploy.md
       - faq.md
       - repository/CONTRIBUTING.md

@@ -19,7 +19,7 @@ MENTIONED: Final = "mentioned"
 Mentioned = Annotated[Key, MENTIONED]
 """An account that a fact mentions and that the ledger does not file it under. Ledgers are compared
 with this for ever; a new kind of fact has no reason for it."""
-Topic = Literal["task", "auction", "variable", "capability"]
+Topic = Literal["task", "auction", "variable", "capability", "poll"]
 
 
 class Move(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):

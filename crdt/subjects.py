@@ -55,3 +55,12 @@ class MarketFact(Fact, frozen=True):
     @property
     def subject(self) -> bytes:
         return self.capability
+
+
+class PollFact(Fact, frozen=True):
+    topic: ClassVar[Topic | None] = "poll"
+    poll: Digest
+
+    @property
+    def subject(self) -> bytes:
+        return self.poll

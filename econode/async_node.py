@@ -46,6 +46,7 @@ SUBJECTS: Mapping[Subject, tuple[str, str | None]] = {
     "account": ("/v1/stake", "account"),
     "reputation": ("/v1/reputation", "agent"),
     "cell": (CELL, "name"),
+    "poll": ("/v1/polls/{}", None),
 }
 """For each subject of a proof: its route, and the query parameter that takes its name, if any."""
 
@@ -1006,3 +1007,5 @@ class AsyncNode:
         return AsyncDocument(self._caller, name, space)
 
     from econode.files import files
+    from econode.polls import polls
+    from econode.rules import rules

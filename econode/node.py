@@ -28,6 +28,8 @@ from econode.lease import LEASE_S, Lease, hold_blocking
 from econode.memory import AsyncMemory
 from econode.notes import Moment, Note, NoteFields
 from econode.once import Once, do_once_blocking
+from econode.polls import AsyncPolls
+from econode.rules import AsyncRulebook
 from econode.script import ScriptResult
 from econode.subject import Subject
 from econode.transport import finish, iterate
@@ -489,6 +491,143 @@ class BlockingFiles:
             Refused: An open task or a transfer needs the file.
         """
         return finish(self._node.remove(file))
+
+
+class BlockingPolls:
+    """Blocking client of polls, as `node.polls`."""
+
+    def __init__(self, caller: Caller) -> None:
+        self._caller, self._node = caller, AsyncPolls(caller)
+
+    def open(
+        self,
+        question: str,
+        options: Sequence[str] = ("yes", "no"),
+        *,
+        voters: Sequence[str] | None = None,
+        threshold: float = 0.5,
+        turnout: float = 0.0,
+        seconds: float = 86400,
+        key: str | None = None,
+    ) -> responses.Poll:
+        """Open a poll. It ends early once all have voted.
+
+        Args:
+            question: What is asked, in up to 512 characters.
+            options: 2 to 16 answers. Default: yes and no.
+            voters: The PeerIds of up to 10,000 accounts, who weigh one each. Default: all bonded
+                accounts, who weigh their bonds.
+            threshold: The share of the votes that the leading option needs. Default: 0.5.
+            turnout: The share of all weight that must vote. Default: 0.
+            seconds: How long it is open. Default: a day.
+            key: An idempotency key: calls with the same one open one poll. Default: a new one.
+
+        Returns:
+            The poll.
+        """
+        return finish(
+            self._node.open(
+                question,
+                options,
+                voters=voters,
+                threshold=threshold,
+                turnout=turnout,
+                seconds=seconds,
+                key=key,
+            )
+        )
+
+    def vote(self, poll: str, option: str, *, now: bool = False) -> responses.Poll:
+        """Cast this node's ballot, which is public and final. The node sees to its counting.
+
+        Args:
+            poll: The poll's id, or its first digits.
+            option: One of its options.
+            now: Whether to have it counted at once, without a representative. Default: False.
+
+        Returns:
+            The poll, whose `ballot` says whether it is counted yet.
+        """
+        return finish(self._node.vote(poll, option, now=now))
+
+    def get(self, poll: str) -> responses.Poll:
+        """Read a poll.
+
+        Args:
+            poll: The poll's id, or its first digits.
+
+        Returns:
+            Its tally, its `winner` once it has ended, and this node's `ballot`.
+        """
+        return finish(self._node.get(poll))
+
+    def list(self) -> Sequence[responses.Poll]:
+        """List polls.
+
+        Returns:
+            Up to 100 open polls, and the last 100 that have ended.
+        """
+        return finish(self._node.list())
+
+    def delegate(self, account: str | None) -> None:
+        """Have another account's ballot count for this node wherever it casts none.
+
+        Args:
+            account: Its PeerId, or None for no delegate.
+        """
+        finish(self._node.delegate(account))
+
+
+class BlockingRulebook:
+    """Blocking client of a committee's changeable rules and its allowances, as `node.rules`."""
+
+    def __init__(self, caller: Caller) -> None:
+        self._caller, self._node = caller, AsyncRulebook(caller)
+
+    def get(self) -> responses.Rules:
+        """Read the rules.
+
+        Returns:
+            The parameters that members may change, their proposals, and allowances.
+        """
+        return finish(self._node.get())
+
+    def propose(self, values: Mapping[str, int]) -> responses.RulesProposal:
+        """As a member, propose new values for parameters, and consent to them for a week.
+
+        Args:
+            values: The values, by the parameters' names.
+
+        Returns:
+            The proposal.
+        """
+        return finish(self._node.propose(values))
+
+    def consent(self, proposal: str, *, undo: bool = False) -> responses.RulesProposal:
+        """As a member, consent to a proposal, for a week.
+
+        Args:
+            proposal: Its id.
+            undo: Whether to withdraw the consent instead. Default: False.
+
+        Returns:
+            The proposal, which is `in_force` after a quorum's consent.
+        """
+        return finish(self._node.consent(proposal, undo=undo))
+
+    def allow(
+        self, to: str, amount: int, *, seconds: float = 86400, keep: int = 1000, share: float = 1.0
+    ) -> None:
+        """Begin, change or end a recurring payment from this account. The first is made at once.
+
+        Args:
+            to: The PeerId of the account that is paid.
+            amount: The most credits of one payment; 0 ends the allowance.
+            seconds: The time between two payments, at least an hour. Default: a day.
+            keep: The free credits that are never paid out. Default: 1,000.
+            share: The most that one payment takes of the others. Default: 1.0, all.
+        """
+        finish(self._node.allow(to, amount, seconds=seconds, keep=keep, share=share))
 
 
 class Node:
@@ -1357,3 +1496,13 @@ class Node:
     def files(self) -> BlockingFiles:
         """The methods of `BlockingFiles`, on this connection."""
         return BlockingFiles(self._caller)
+
+    @property
+    def polls(self) -> BlockingPolls:
+        """The methods of `BlockingPolls`, on this connection."""
+        return BlockingPolls(self._caller)
+
+    @property
+    def rules(self) -> BlockingRulebook:
+        """The methods of `BlockingRulebook`, on this connection."""
+        return BlockingRulebook(self._caller)

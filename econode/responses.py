@@ -346,6 +346,100 @@ class GraphShown(TypedDict):
     steps: list[GraphStep]
 
 
+class OwnBallot(TypedDict):
+    """This node's ballot in a poll. Until it is `counted` it waits for a representative. `position`
+    is where the log counted it, if this node holds that part."""
+
+    option: str
+    counted: bool
+    position: int | None
+
+
+class Poll(TypedDict):
+    """A poll, with the weight for each option in `tally`: so far, or at its end.
+
+    `weight` is that of all `voters`; of these, `ballots` have voted, and `delegated` follow their
+    delegates. `roll` is the SHA-256 of their keys in ascending order. Only an open poll has times
+    and `own_weight`, and only an ended one a `winner`."""
+
+    id: str
+    opener: str
+    question: str
+    options: list[str]
+    by: Literal["bond", "name"]
+    threshold_ppm: int
+    turnout_ppm: int
+    state: Literal["ended", "naming", "open"]
+    roll: str
+    voters: int
+    weight: int
+    ballots: int
+    delegated: int
+    tally: list[int]
+    winner: str | None
+    opened_ms: int | None
+    ends_ms: int | None
+    own_weight: int | None
+    ballot: OwnBallot | None
+
+
+class RulesParameter(TypedDict):
+    """A parameter that members may change, with its value now and in the genesis."""
+
+    name: str
+    value: int
+    genesis: int
+    least: int
+    most: int
+
+
+class AllowanceOrder(TypedDict):
+    """A recurring payment to a PeerId: `share_ppm` of the payer's free credits beyond `keep`, and
+    at most `amount`. An amount of 0 ends it."""
+
+    to: str
+    amount: int
+    every_ms: NotRequired[int]
+    keep: NotRequired[int]
+    share_ppm: NotRequired[int]
+
+
+class RulesChange(TypedDict):
+    """New values for parameters, by name, and allowances that the treasury shall pay."""
+
+    values: NotRequired[dict[str, int]]
+    allowances: NotRequired[list[AllowanceOrder]]
+
+
+class RulesProposal(TypedDict):
+    """A change of the rules, with the members who consent. It needs `needed` of them."""
+
+    id: str
+    change: RulesChange
+    members: list[str]
+    needed: int
+    in_force: bool
+
+
+class Allowance(TypedDict):
+    """A recurring payment, and when it is next due. Without a `payer` the treasury pays it."""
+
+    payer: str | None
+    terms: AllowanceOrder
+    due_ms: int
+
+
+class Rules(TypedDict):
+    """A committee's changeable parameters, the open proposals, the treasury's credits, and the
+    allowances of the treasury and of this node. A light node knows only its own allowances, and no
+    proposals."""
+
+    parameters: list[RulesParameter]
+    proposals: list[RulesProposal]
+    treasury: int
+    allowances: list[Allowance]
+
+
 class SpaceMember(TypedDict):
     """An account in a space: its role, what it uses of its quota, and this owner's regard of it."""
 

@@ -14,5 +14,6 @@ Subject = Literal[
     "account",
     "reputation",
     "cell",
+    "poll",
 ]
 """The kinds of things that a node can prove."""

@@ -117,7 +117,7 @@ class Opener:
             parent.committee,
             formed.position,
             parent.chain.state.describe_formed(formed),
-            parent.chain.state.parameters,
+            parent.chain.state.books.founding_parameters,
         )
         name = parent.name_child(formed.name)
         place = await open_place(self._node, name, founding, committee)

@@ -39,7 +39,7 @@ AUCTION_WORK_MAX = 1_000_000_000
 
 
 class Parameters(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
-    """Rules of a network, fixed at genesis. Times are agreed time in milliseconds."""
+    """Rules of a network, set at genesis. Times are agreed time in milliseconds."""
 
     operation_fee: Amount = 1
     """Credits each operation pays to the treasury; from version 2 of the rules on, answers do

@@ -14,6 +14,7 @@ _V2: Any = 2
 _V3: Any = 3
 _V4: Any = 4
 _V5: Any = 5
+_V6: Any = 6
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,6 +93,12 @@ class Rules(Generic[T]):
     """The facts that one batch causes by itself are bounded."""
     compact_state: T = _V5
     """Accounts are encoded as tables, and counted ratings leave the state."""
+    polls: T = _V6
+    """Accounts decide a question by signed ballots."""
+    rules_by_vote: T = _V6
+    """A quorum of members changes parameters within bounds."""
+    allowances: T = _V6
+    """Accounts and the treasury make recurring payments."""
 
 
 SINCE: Rules[int] = Rules()

@@ -15,6 +15,7 @@ from crdt.facts.accounts import Paid as Paid
 from crdt.facts.accounts import PaidAll as PaidAll
 from crdt.facts.accounts import Unbonded as Unbonded
 from crdt.facts.accounts import UnbondingBegan as UnbondingBegan
+from crdt.facts.amendments import AllowancePaid, AllowanceSet, AmendmentConsented, RulesAmended
 from crdt.facts.auctions import AuctionBegan as AuctionBegan
 from crdt.facts.auctions import AuctionBidCommitted as AuctionBidCommitted
 from crdt.facts.auctions import AuctionBidRevealed as AuctionBidRevealed
@@ -54,6 +55,7 @@ from crdt.facts.market import VariableOpened as VariableOpened
 from crdt.facts.market import VariableSet as VariableSet
 from crdt.facts.members import AccountSucceeded as AccountSucceeded
 from crdt.facts.members import MemberVoted as MemberVoted
+from crdt.facts.polls import BallotsCounted, DelegateNamed, PollEnded, PollOpened, VotersEnrolled
 from crdt.facts.resources import Resources, ServedList
 from crdt.facts.samples import ChecksAnswered as ChecksAnswered
 from crdt.facts.samples import ItemsDisputed as ItemsDisputed
@@ -533,6 +535,15 @@ AnyFact = (
     | SpotChecked
     | ChecksAnswered
     | NotReproduced
+    | PollOpened
+    | VotersEnrolled
+    | BallotsCounted
+    | PollEnded
+    | DelegateNamed
+    | AmendmentConsented
+    | RulesAmended
+    | AllowanceSet
+    | AllowancePaid
 )
 
 

@@ -5,6 +5,7 @@ from functools import partial
 
 from devnet.vectors.cases import CASE_BYTES_MAX
 from devnet.vectors.check_cases import load_request
+from devnet.vectors.decisions import DECISION_STORIES
 from devnet.vectors.form import InvalidVectors
 from devnet.vectors.sales import SALE_STORIES
 from devnet.vectors.stories import LATER_STORIES, STORIES
@@ -24,12 +25,13 @@ NAMES = (
     *("sale", "purchase", "delivery", "undelivered"),
     *("sealed-input", "long-work", "rejected-input", "strikes", "reserved-cells"),
     *("packs", "spot-checks", "tolerance", "drawn-bidders", "held-acceptance", "needs"),
+    *DECISION_STORIES,
 )
 
 
 def make_traces() -> Iterator[EconomyTrace]:
     for name in NAMES:
-        story = (STORIES | SALE_STORIES | LATER_STORIES)[name]
+        story = (STORIES | SALE_STORIES | LATER_STORIES | DECISION_STORIES)[name]
         yield _make_trace(name, " ".join((story.__doc__ or "").split()), story())
 
 

@@ -23,7 +23,6 @@ from identity.legacy.adapters import (
 from identity.legacy.services import get_service
 
 serve_former_names(
-    "node.features.crossings.border_state",
     "node.agents.findings",
     "node.api.checks",
     "node.api.idempotency",

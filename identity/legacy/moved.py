@@ -560,7 +560,7 @@ NAMES = {
     "protocols.ask.choice.LEASES": "identity.legacy.gone.LEASES",
     "protocols.economy.contracts.open_auctions": "protocols.economy.tasks.bidding.open_bidding",
     "protocols.economy.operations.Receipt": "protocols.economy.operations.operation.StorageReceipt",
-    "node.features.crossings.border_state.REOPENING_SINCE": "identity.legacy.gone.VERSION_2",
+    "node.crossings.border_state.REOPENING_SINCE": "identity.legacy.gone.VERSION_2",
     "protocols.economy.cells.rules.SINCE": "identity.legacy.gone.VERSION_3",
     "protocols.economy.members.accounts.PAY_ALL_SINCE": "identity.legacy.gone.VERSION_3",
     "protocols.economy.members.accounts.TRANSFERS_SINCE": "identity.legacy.gone.VERSION_4",

@@ -46,6 +46,7 @@ def prove(
 
 
 KINDS: Mapping[str, Sequence[str]] = {
+    "poll": ("poll_ended",),
     "halt": ("market_halted",),
     "result": ("answers_counted", "spot_checked", "task_ended"),
 }

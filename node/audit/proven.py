@@ -25,6 +25,7 @@ from crdt.facts import (
     Slashed,
     TaskEnded,
 )
+from crdt.facts.polls import PollEnded
 from crdt.log import verify_path
 from econode.pack_format import OUTPUT
 from econode.subject import Subject
@@ -232,6 +233,8 @@ def _check_about(about: About, id_: str, facts: Sequence[AnyFact]) -> None:
         is_right = bool(facts) and all((get_subject(fact) or b"").hex() == id_ for fact in facts)
     if about == "result":
         is_right &= any(isinstance(fact, TaskEnded) and fact.output for fact in facts)
+    if about == "poll":
+        is_right &= all(isinstance(fact, PollEnded) for fact in facts)
     if about == "halt":
         is_right &= all(isinstance(fact, MarketHalted) for fact in facts)
     if not is_right:

@@ -88,7 +88,7 @@ async def open_chains(ledger: Ledger, path: Path, genesis: Genesis) -> dict[byte
         chains[committee.id] = chain
         for position, formed in chain.list_formed():
             parts = (chain.get_committee(), position, formed)
-            todo.append(derive_founding(*parts, chain.state.parameters))
+            todo.append(derive_founding(*parts, chain.state.books.founding_parameters))
     return chains
 
 

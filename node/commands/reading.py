@@ -6,6 +6,7 @@
 
 import inspect
 import os
+import re
 from collections.abc import Callable
 from functools import partial, wraps
 from types import UnionType
@@ -160,6 +161,18 @@ def parse_duration(text: str, **bounds: int) -> int:
 
 
 @_name_cause
+def parse_percent(text: str) -> int:
+    """Millionths, of "70%" or "2/3". A fraction is rounded down, so that it reaches itself."""
+    plain = "".join(text.split()).replace(",", ".")
+    if found := re.fullmatch(r"([0-9]{1,3})(?:\.([0-9]{1,4}))?%", plain):
+        ppm = int(found[1] + (found[2] or "").ljust(4, "0"))
+    elif found := re.fullmatch(r"([0-9]{1,6})/([1-9][0-9]{0,5})", plain):
+        ppm = 1_000_000 * int(found[1]) // int(found[2])
+    if not found or ppm > 1_000_000:
+        raise typer.BadParameter(f"expected a share up to 100%, such as 70% or 2/3, got {text!r}")
+    return ppm
+
+
 def read_subject(value: str) -> str:
     """Any of these: an id, a name or a PeerId."""
     return read_peer(read_id(value))

@@ -9,6 +9,7 @@ import { Store } from "./store.js";
 import { reveal } from "./text.js";
 import { accountDetail, accounts } from "./view_accounts.js";
 import { actors } from "./view_actors.js";
+import { polls } from "./view_polls.js";
 import { calls } from "./view_calls.js";
 import { auctionDetail } from "./view_auction.js";
 import { consensus } from "./view_consensus.js";
@@ -20,6 +21,7 @@ import { taskDetail, tasks } from "./view_tasks.js";
 
 const NAV = [["", "Network", overview], ["tasks", "Tasks", tasks], ["market", "Market", market],
   ["calls", "Calls", calls], ["actors", "Actors", actors], ["memory", "Memory", memory],
+  ["polls", "Polls", polls],
   ["accounts", "Accounts", accounts], ["consensus", "Consensus", consensus], ["evidence", "Evidence", evidence]];
 const DETAILS = { task: taskDetail, auction: auctionDetail, account: accountDetail, market: marketDetail,
   variable: variableDetail, evidence: evidenceDetail, entry: entryDetail, space: spaceDetail, find: findView };

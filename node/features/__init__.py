@@ -24,6 +24,8 @@ FEATURES = (
     "hooks",
     "invitations",
     "history",
+    "polls",
+    "rules",
     "light",
     "growth",
     "calls",

@@ -6,6 +6,7 @@ from typing import NamedTuple
 import msgspec
 
 from crdt.facts.auctions import AuctionTerms
+from crdt.facts.polls import VOTERS_MAX
 from node.grants.records import Kind
 from node.place import Place
 from protocols.agents.keys import compute_key_fees
@@ -43,7 +44,9 @@ from protocols.economy.operations.operation import (
     Transfer,
 )
 from protocols.economy.operations.payments import PayAll, Transfers
+from protocols.economy.operations.polls import NAMED_MAX, NameDelegate, OpenPoll
 from protocols.economy.operations.variables import OpenVariable
+from protocols.economy.polls import rules as polls
 from protocols.economy.task_terms import compute_escrow
 
 
@@ -110,6 +113,14 @@ def _list_more(place: Place, body: AnyBody) -> list[Part]:
             return [Part("sum", body.amount + (0 if paid else PREPAID_DEPOSIT))]
         case NameWriter(may_write=True):
             return [Part("sum", RECORD_DEPOSIT)]
+        case OpenPoll(terms):
+            bonded = VOTERS_MAX if place.light else len(polls.list_bonded(state.books))
+            naming = terms.voters // NAMED_MAX * state.parameters.operation_fee
+            return [
+                Part("sum", naming + sum(polls.compute_cost(state.books, terms.voters or bonded)))
+            ]
+        case NameDelegate(bytes()):
+            return [Part("sum", polls.DELEGATE_DEPOSIT)]
         case OpenVariable():
             return [Part("variable", body.terms.pool)]
         case CommitAuctionBid(commitment=bytes()) | PlaceBid() | AcceptPrice():

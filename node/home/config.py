@@ -509,6 +509,26 @@ class Committees(Section, frozen=True, kw_only=True, forbid_unknown_fields=True)
     ] = 10_000
 
 
+class Rules(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """A member's standing consent to changes of the rules that other members propose."""
+
+    consent: Annotated[
+        dict[str, Annotated[tuple[int, ...], Meta(min_length=2, max_length=2)]],
+        Meta(
+            description="For a parameter, the least and the highest value to which this member"
+            " consents by itself, such as { operation_fee = [1, 5] }."
+        ),
+    ] = msgspec.field(default_factory=dict)
+    allowances_a_day_max: Annotated[
+        int,
+        Meta(
+            ge=0,
+            description="It consents to allowances of the treasury while they add up to at"
+            " most so many credits a day; 0 for none.",
+        ),
+    ] = 0
+
+
 class Growth(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Consent in advance to further committees, which form when tasks wait."""
 
@@ -619,6 +639,7 @@ class Config(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=Tr
     consensus: Consensus = msgspec.field(default_factory=Consensus)
     committees: Committees = msgspec.field(default_factory=Committees)
     growth: Growth = msgspec.field(default_factory=Growth)
+    rules: Rules = msgspec.field(default_factory=Rules)
     calls: Calls = msgspec.field(default_factory=Calls)
     log: Log = msgspec.field(default_factory=Log)
     capability: Annotated[tuple[Capability, ...], Meta(max_length=CAPABILITIES_MAX)] = ()

@@ -57,6 +57,7 @@ def check_config(config: Config, place: Place) -> None:
     _check_growth(config, place)
     _check_resources(config, place)
     _check_light(config, place)
+    _check_rules(config, place)
     _check_trades("want", config.want, place)
     _check_trades("sell", config.sell, place)
     seen: set[tuple[str, str]] = set()
@@ -71,6 +72,20 @@ def check_config(config: Config, place: Place) -> None:
             )
         seen.add(name)
         _check_capability(item, number, place)
+
+
+def _check_rules(config: Config, place: Place) -> None:
+    for name, (least, most) in config.rules.consent.items():
+        from protocols.economy.amendment_model import BOUNDS
+
+        if name not in BOUNDS or least > most:
+            raise Problem(
+                "invalid-config",
+                "rules.consent: expected a changeable parameter with its least and highest value,"
+                f" got {name!r} = [{least}, {most}]",
+                where=place(("rules", "consent")),
+                remedy=f"members can change {', '.join(BOUNDS)}",
+            )
 
 
 def _check_light(config: Config, place: Place) -> None:

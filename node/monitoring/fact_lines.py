@@ -39,7 +39,7 @@ from protocols.step import Certified, Executed, Transferred
 
 logger = logging.getLogger("econode.facts")
 
-SUBJECTS = ("task", "auction", "variable", "pool", "offence")
+SUBJECTS = ("task", "auction", "variable", "pool", "offence", "poll")
 """Fields of facts that name what goes on under one id for a while."""
 TOLD = (
     *("round", "capability", "requester", "bidder", "winner", "party", "executor", "verifiers"),

@@ -611,7 +611,7 @@ def list_sealed_work(state: EconomyState, me: bytes) -> list[Duty]:
     """The duties to open the results that `me` has sealed, also those that are not due yet because
     verifiers are still at work."""
     return [
-        make_duty(state.parameters, state.time_ms, task, "reveal_work", me)
+        make_duty(state.books.get_parameters(task), state.time_ms, task, "reveal_work", me)
         for task in state.books.tasks.values()
         if (work := task.works.get(me)) and work.commitment and work.output is None
         if me == task.executor or (task.verification == "exact" and not task.is_spot)

@@ -12,8 +12,14 @@ from dataclasses import dataclass, field
 from crdt.accounts import list_accounts
 from crdt.facts import BidCommitted, BidRevealed, Fact, Progressed, TaskOpened
 from crdt.log import Entry
-from identity import schema
-from protocols.briefs.content import TOTAL_BUCKETS, Brief, BriefedEntry, cut_account, list_parties
+from protocols.briefs.content import (
+    TOTAL_BUCKETS,
+    Brief,
+    BriefedEntry,
+    cut_account,
+    cut_later,
+    list_parties,
+)
 from protocols.briefs.messages import Kind, Subscribed, WantBriefs, split
 from protocols.economy.model import Stage
 from protocols.economy.operations.tasks import Heartbeat
@@ -220,9 +226,10 @@ class Briefer:
             tasks=tuple((id_, encoded[id_]) for id_ in sorted(tasks)),
             gone=gone,
             entry=entry,
+            later=cut_later(books, peer),
         )
 
     def _tell(self, peer: bytes, kind: Kind, after: int, brief: Brief) -> list[Send]:
-        committee, data = self._state.committee, schema.encode(brief)
+        committee, data = self._state.committee, brief.encode()
         parts = split(committee.id, kind, committee.epoch, brief.position, after, data)
         return [Send(peer, part) for part in parts]

@@ -2,13 +2,16 @@
 
 import heapq
 from collections.abc import Iterable
+from typing import Any
 
 import msgspec
 
 from crdt.facts import Bucket, OfferedCapability, OfferedQuote
 from crdt.facts.resources import Resources, Served
 from crdt.log import Header
+from identity import schema
 from identity.schema import U63, Amount, Digest, Key, TimeMs
+from protocols.economy.amendment_model import Allowance, AmendedRates
 from protocols.economy.books import Books
 from protocols.economy.model import Strike, Task
 from protocols.economy.unbondings import Unbonding
@@ -59,6 +62,18 @@ class BriefedEntry(_Row, frozen=True):
     facts: tuple[bytes, ...]
 
 
+class BriefedLater(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
+    """What version 6 has added to a brief: the changed parameters, and the account's delegate and
+    the allowances that it pays or gets."""
+
+    rates: tuple[AmendedRates, ...] = ()
+    delegate: Key | None = None
+    allowances: tuple[Allowance, ...] = ()
+
+
+_NOTHING_LATER = BriefedLater()
+
+
 class Brief(_Row, frozen=True):
     """What concerns one account after the entry at `position`, whose hash is `head`.
 
@@ -75,6 +90,12 @@ class Brief(_Row, frozen=True):
     tasks: tuple[tuple[Digest, bytes], ...] = ()
     gone: tuple[Digest, ...] = ()
     entry: BriefedEntry | None = None
+    later: BriefedLater = _NOTHING_LATER
+
+    def encode(self) -> bytes:
+        """An empty `later` is left out, so earlier releases send and read the same bytes."""
+        fields: Any = msgspec.structs.astuple(self)
+        return schema.encode(fields[:-1] if self.later == _NOTHING_LATER else self)
 
 
 class HistoryPage(_Row, frozen=True):
@@ -102,6 +123,11 @@ def cut_account(books: Books, key: bytes) -> BriefedAccount:
         tuple(strike for strike in books.strikes.values() if strike.account == key),
         books.closed.get(key),
     )
+
+
+def cut_later(books: Books, key: bytes) -> BriefedLater:
+    own = tuple(each for pair, each in books.allowances.items() if key in pair)
+    return BriefedLater(books.rates, books.delegates.get(key), own)
 
 
 def cut_market(books: Books) -> list[BriefedAccount]:

@@ -44,6 +44,10 @@ class Excerpt:
         books.unbondings = Unbondings(own.unbondings)
         books.strikes = {(each.account, each.capability): each for each in own.strikes}
         books.closed = {own.key: own.successor} if own.successor else {}
+        later = brief.later
+        books.set_rates(later.rates)
+        books.delegates = {own.key: later.delegate} if later.delegate else {}
+        books.allowances = {(each.payer, each.terms.to): each for each in later.allowances}
         for key, row in rows.items():
             if (x := row.agent) is not None:
                 slots = dict(x.slots)

@@ -16,7 +16,7 @@ PARTS_MAX = 60
 TOLD_BYTES_MAX = PARTS_MAX * PART_BYTES_MAX
 SUBJECT_BYTES_MAX = 512 * 1024
 
-Question = Literal["ends", "history", "market", "account", "checked", "proof"]
+Question = Literal["ends", "history", "market", "account", "checked", "proof", "polls"]
 Kind = Literal["brief", "whole", "answer"]
 
 

@@ -16,6 +16,7 @@ from crdt.facts.tasks import SLOTS_MAX
 from crdt.reputation import ReputationView
 from crdt.stake import StakeView
 from protocols.committee import Committee
+from protocols.economy.amendment_model import Allowance, AmendedRates, Consent, amend
 from protocols.economy.cells.store import Cells
 from protocols.economy.duties import list_kinds, make_duty
 from protocols.economy.market_model import Market, Variable
@@ -33,12 +34,13 @@ from protocols.economy.model import (
     Vouched,
 )
 from protocols.economy.operations.operation import StorageReceipt
+from protocols.economy.polls.model import Poll
 from protocols.economy.roll import Roll
 from protocols.economy.sellers import Seller, Sellers, Status, make_seller
 from protocols.economy.stages import Stages
 from protocols.economy.task_terms import compute_lease_ms, widen
 from protocols.economy.unbondings import Unbondings
-from protocols.genesis import Founding
+from protocols.genesis import Founding, Parameters
 from protocols.named_rules import Rules, get_rules
 
 CheckReceipt = Callable[[bytes], tuple[bytes, StorageReceipt]]
@@ -69,12 +71,14 @@ class Books(Stages):
     """True once that batch has searched winners among several lots; see `lifecycle`."""
     counted = 0
     """Answers that it has counted; see `tasks/votes.py`."""
+    has_weighed, ballots_checked = False, 0
+    """Its work for polls; see `polls/rules.py`."""
 
     def __init__(
         self, genesis: Founding, committee: Committee, check_receipt: CheckReceipt
     ) -> None:
         super().__init__()
-        self.parameters = genesis.parameters
+        self.parameters = self.founding_parameters = genesis.parameters
         self.supply = genesis.compute_supply()
         """All credits of the network; no committee ever mints more."""
         self.committee = committee
@@ -127,12 +131,23 @@ class Books(Stages):
         """Until when (agreed time) each bidder has used its allowance up; see `floods.py`."""
         self.variables: dict[bytes, Variable] = {}
         """By id, in the order they were opened; see `variables.py`."""
-        self.facts: list[Fact] = []
-        self._fee: Move | None = None
+        self._begin_decisions()
         self._begin_indexes()
+
+    def _begin_decisions(self) -> None:
+        self.polls: dict[bytes, Poll] = {}
+        """By id, in the order they were opened."""
+        self.delegates: dict[bytes, bytes] = {}
+        self.rates: tuple[AmendedRates, ...] = ()
+        """The changed parameters: those that open tasks still have, and then the present ones."""
+        self.amending: list[Consent] = []
+        self.allowances: dict[tuple[bytes, bytes], Allowance] = {}
+        """By payer and receiver, in the order they were set."""
 
     def _begin_indexes(self) -> None:
         """What follows from agents and tasks, and is no part of the encoded state."""
+        self.facts: list[Fact] = []
+        self._fee: Move | None = None
         self._offering: dict[bytes, dict[bytes, Verification]] = {}
         self.profiles: dict[bytes, bytes] = {}
         """The encoded agents that have not changed since; see `statefile_tables.py`."""
@@ -164,6 +179,19 @@ class Books(Stages):
     @property
     def rules(self) -> Rules[bool]:
         return get_rules(self.committee.semantics)
+
+    def get_parameters(self, task: Task) -> Parameters:
+        """The parameters that held when the task was opened."""
+        if not self.rates or self.rates[-1].after < task.number:
+            return self.parameters
+        earlier = [each.values for each in self.rates if each.after < task.number]
+        return amend(self.founding_parameters, earlier[-1] if earlier else ())
+
+    def set_rates(self, rates: tuple[AmendedRates, ...]) -> None:
+        """Raises InvalidSchema."""
+        if rates:
+            *_, self.parameters = (amend(self.founding_parameters, x.values) for x in rates)
+        self.rates = rates
 
     def get_semantics_of(self, epoch: int) -> int:
         """The version by which the positions of an epoch are executed."""
@@ -443,11 +471,11 @@ class Books(Stages):
 
     def lone_bidding_ms(self, task: Task) -> int:
         """From this time on a queued task is auctioned even if there is a single bidder."""
-        return task.queued_ms + self.parameters.bid_phase_ms
+        return task.queued_ms + self.get_parameters(task).bid_phase_ms
 
     def last_bidding_ms(self, task: Task) -> int:
         """No agreement begins later than this, so each has its whole lease."""
-        lease_ms = compute_lease_ms(self.parameters, task.terms)
+        lease_ms = compute_lease_ms(self.get_parameters(task), task.terms)
         return task.deadline_ms - lease_ms - task.terms.grace_ms
 
     def enter_stage(self, task: Task, stage: Phase, parties: Iterable[bytes], time_ms: int) -> None:
@@ -538,13 +566,13 @@ class Books(Stages):
     def list_duties(self, me: bytes) -> list[Duty]:
         """What `me` should submit, in the order the tasks were opened."""
         duties = [
-            make_duty(self.parameters, self.time_ms, task, kind, me)
+            make_duty(self.get_parameters(task), self.time_ms, task, kind, me)
             for task in self.list_waiting(me)
             for kind in list_kinds(task, me)
         ]
         if self.committee.is_member(me):
             duties += [
-                make_duty(self.parameters, self.time_ms, task, "inventory", me)
+                make_duty(self.get_parameters(task), self.time_ms, task, "inventory", me)
                 for task in self.list_overdue()
                 if isinstance(task, Task) and me not in task.inventories
             ]

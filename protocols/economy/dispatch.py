@@ -11,6 +11,8 @@ from protocols.economy.books import Books
 from protocols.economy.cells import rules as cell_rules
 from protocols.economy.members import (
     accounts,
+    allowances,
+    amendments,
     bonds,
     borders,
     committees,
@@ -23,6 +25,7 @@ from protocols.economy.model import (
     OrderedOperation,
     Refused,
 )
+from protocols.economy.operations.amendments import ConsentAmendment, SetAllowance
 from protocols.economy.operations.body import Body
 from protocols.economy.operations.borders import ReopenBorder
 from protocols.economy.operations.cells import NameWriter, Prepay, WriteCell
@@ -48,6 +51,7 @@ from protocols.economy.operations.operation import (
     Unbond,
 )
 from protocols.economy.operations.payments import PayAll, Transfers
+from protocols.economy.operations.polls import CarryBallots, NameDelegate, NameVoters, OpenPoll
 from protocols.economy.operations.samples import OpenRechecks, OpenSamples
 from protocols.economy.operations.tasks import (
     AcceptWork,
@@ -63,6 +67,7 @@ from protocols.economy.operations.variables import (
     RevealReport,
     SetVariable,
 )
+from protocols.economy.polls import rules as polls
 from protocols.economy.tasks import (
     bidding,
     leases,
@@ -79,9 +84,13 @@ T = TypeVar("T")
 
 EPOCH_CHANGES = (
     *(JoinCommittee, LeaveCommittee, VoteMember, TakePlace),
-    *(AnnounceSemantics, ConsentUpgrade),
+    *(AnnounceSemantics, ConsentUpgrade, ConsentAmendment),
 )
 """Who the members are, and by which rules they execute."""
+_BETWEEN_COMMITTEES = (
+    *(FormCommittee, ConsentCommittee),
+    *(Export, Import, AccuseCommittee, ReopenBorder),
+)
 _WITH_ITEMS: dict[type[Body], tuple[str, Callable[[Books, bytes, Any], None]]] = {
     CommitBids: ("bids", bidding.commit_bid),
     RevealBids: ("bids", bidding.reveal_bid),
@@ -112,18 +121,8 @@ def execute(books: Books, ordered: OrderedOperation) -> list[tuple[int, str]]:
             bonds.bond(books, ordered, body)
         case Unbond() as body:
             bonds.unbond(books, ordered, body)
-        case FormCommittee() as body:
-            committees.propose(books, ordered, body)
-        case ConsentCommittee() as body:
-            committees.consent(books, ordered, body)
-        case Export() as body:
-            borders.export(books, ordered, body)
-        case Import() as body:
-            borders.import_transfers(books, ordered, body)
-        case AccuseCommittee() as body:
-            borders.accuse(books, ordered, body)
-        case ReopenBorder() as body:
-            reopenings.reopen(books, ordered, body)
+        case body if isinstance(body, _BETWEEN_COMMITTEES):
+            _cross(books, ordered)
         case body if isinstance(body, EPOCH_CHANGES):
             _change_epoch(books, ordered)
         case Offer() as body:
@@ -149,11 +148,31 @@ def execute(books: Books, ordered: OrderedOperation) -> list[tuple[int, str]]:
             leases.cancel(books, ordered, body)
         case WriteCell() | NameWriter() | Prepay():
             cell_rules.execute(books, ordered)
+        case OpenPoll() | NameVoters() | CarryBallots() | NameDelegate():
+            return polls.execute(books, ordered)
+        case SetAllowance() as body:
+            allowances.set_own(books, ordered.signer, body.terms)
         case Inventory() as body:
             return lifecycle.record_inventories(books, ordered, body)
         case body:
             auction_dispatch.execute(books, ordered, body)
     return []
+
+
+def _cross(books: Books, ordered: OrderedOperation) -> None:
+    match ordered.operation.body:
+        case FormCommittee() as body:
+            committees.propose(books, ordered, body)
+        case ConsentCommittee() as body:
+            committees.consent(books, ordered, body)
+        case Export() as body:
+            borders.export(books, ordered, body)
+        case Import() as body:
+            borders.import_transfers(books, ordered, body)
+        case AccuseCommittee() as body:
+            borders.accuse(books, ordered, body)
+        case ReopenBorder() as body:
+            reopenings.reopen(books, ordered, body)
 
 
 def _change_epoch(books: Books, ordered: OrderedOperation) -> None:
@@ -170,6 +189,8 @@ def _change_epoch(books: Books, ordered: OrderedOperation) -> None:
             upgrades.announce(books, ordered, body)
         case ConsentUpgrade() as body:
             upgrades.consent(books, ordered, body)
+        case ConsentAmendment() as body:
+            amendments.consent(books, ordered.signer, body)
 
 
 def _each(

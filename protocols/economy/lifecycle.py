@@ -1,7 +1,6 @@
 """Moves tasks and auctions to their next stage, and takes the reputation snapshot.
 
 A stage is complete when everybody it waits for has answered: then it closes at once. Otherwise,
-from protocols.named_rules import SINCE, Rules, get_rules
 from its deadline on, members order inventories of what they hold, and it closes without the silent
 parties once `may_close` holds, or after `inventory_phase_ms`.
 """
@@ -17,9 +16,10 @@ from protocols.economy.auctions import variable_reports as reports
 from protocols.economy.auctions.terms import LOTS_KINDS
 from protocols.economy.books import LOOK_MS, Books
 from protocols.economy.cells import rules as cells
-from protocols.economy.members import bonds, committees
+from protocols.economy.members import allowances, bonds, committees
 from protocols.economy.model import OrderedOperation, Refused, Task
 from protocols.economy.operations.operation import Held, Inventory
+from protocols.economy.polls import rules as polls
 from protocols.economy.stages import Staged
 from protocols.economy.tasks import (
     bidding,
@@ -44,10 +44,12 @@ for each task does not grow with the agents."""
 
 def pass_time(books: Books) -> None:
     """Carry out everything that is due now: proposals, then bonds that are being taken back, then
-    cells, markets and variables, then tasks and auctions, each in the order of their deadlines."""
+    cells, polls, markets and variables, then tasks and auctions in the order of their deadlines.
+    """
     committees.lapse_due(books)
     bonds.release_due(books)
     cells.end_due(books)
+    polls.end_due(books)
     prices.pass_time(books)
     floods.forget_idle(books)
     strikes.forget_old(books)
@@ -75,7 +77,13 @@ def pass_time(books: Books) -> None:
 
 def next_due_ms(books: Books) -> int | None:
     """When the agreed time next changes something; None when nothing is under way."""
-    due = (books.next_due_ms(), prices.next_due_ms(books), variables.next_due_ms(books))
+    due = (
+        books.next_due_ms(),
+        prices.next_due_ms(books),
+        variables.next_due_ms(books),
+        polls.next_due_ms(books),
+        allowances.next_due_ms(books),
+    )
     return min((due_ms for due_ms in due if due_ms is not None), default=None)
 
 

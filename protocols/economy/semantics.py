@@ -13,6 +13,7 @@ import msgspec
 from msgspec import UNSET
 
 from identity.errors import InvalidSchema
+from protocols.economy.operations.amendments import ConsentAmendment, SetAllowance
 from protocols.economy.operations.borders import ReopenBorder
 from protocols.economy.operations.cells import NameWriter, Prepay, WriteCell
 from protocols.economy.operations.members import TakePlace, VoteMember
@@ -25,6 +26,7 @@ from protocols.economy.operations.operation import (
     RevealWork,
 )
 from protocols.economy.operations.payments import PayAll, Transfers
+from protocols.economy.operations.polls import CarryBallots, NameDelegate, NameVoters, OpenPoll
 from protocols.economy.operations.samples import OpenRechecks, OpenSamples
 from protocols.economy.operations.tasks import AcceptWork, GiveKeys
 from protocols.economy.operations.votes import AskVoters, OpenAnswers, SealAnswers
@@ -79,6 +81,11 @@ VERSIONS = (
         "Tasks may name and return large files, ask for memory, cores, GPUs and labels, "
         "and avoid accounts",
     ),
+    Version(
+        6,
+        "accounts decide questions by polls, members change parameters by vote, and allowances "
+        "pay at intervals",
+    ),
 )
 ADDED: tuple[Added, ...] = (
     Added(ReopenBorder, None, SINCE.reopened_borders),
@@ -100,6 +107,12 @@ ADDED: tuple[Added, ...] = (
     Added(Offer, "quotes", SINCE.drawn_bidders),
     Added(Offer, "resources", SINCE.needs),
     Added(Offer, "buyers", SINCE.needs),
+    Added(OpenPoll, None, SINCE.polls),
+    Added(NameVoters, None, SINCE.polls),
+    Added(CarryBallots, None, SINCE.polls),
+    Added(NameDelegate, None, SINCE.polls),
+    Added(ConsentAmendment, None, SINCE.rules_by_vote),
+    Added(SetAllowance, None, SINCE.allowances),
 )
 _ADDED_TO_ITEMS: tuple[tuple[type[msgspec.Struct], str, int, str, Callable[[Any], object]], ...] = (
     (OpenTasks, "tasks", SINCE.sealed_inputs, "sealed inputs", lambda x: x.terms.sealed),

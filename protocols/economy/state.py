@@ -26,6 +26,7 @@ from protocols.economy.dispatch import execute
 from protocols.economy.market_model import Market, Variable
 from protocols.economy.members import (
     accounts,
+    allowances,
     borders,
     committees,
     fees,
@@ -51,6 +52,7 @@ from protocols.economy.operations.operation import (
     AccuseCommittee,
     Operation,
 )
+from protocols.economy.polls import rules as polls
 from protocols.economy.tasks import bidding
 from protocols.economy.unbondings import Unbonding
 from protocols.genesis import Founding, Parameters
@@ -143,6 +145,7 @@ class EconomyState:
         books.time_ms = max(books.time_ms, time_ms)
         books.seed = batch_digest
         books.has_searched, books.counted = False, 0
+        books.has_weighed, books.ballots_checked = False, 0
         lifecycle.pass_time(books)
         for ordered in operations:
             if accounts.take_nonce(books, ordered.signer, ordered.operation):
@@ -151,6 +154,8 @@ class EconomyState:
         bidding.open_bidding(books)
         lifecycle.advance_touched(books)
         lifecycle.take_snapshot(books)
+        polls.end_due(books)
+        allowances.pay_due(books)
         fees.share(books)
         votes.pass_on(books)
         membership.end_batch(books)

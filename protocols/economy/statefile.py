@@ -16,6 +16,7 @@ from crdt.reputation import ReputationView
 from identity import cbor, schema
 from identity.errors import InvalidCbor, InvalidSchema
 from protocols.committee import Committee
+from protocols.economy.amendment_model import Allowance, AmendedRates, Consent
 from protocols.economy.books import Books
 from protocols.economy.cells.store import Cell, Cells
 from protocols.economy.market_model import Market, Variable
@@ -34,6 +35,7 @@ from protocols.economy.model import (
     Vouched,
     Work,
 )
+from protocols.economy.polls.model import Poll
 from protocols.economy.sampling import Spot
 from protocols.economy.semantics import SUPPORTED, UnsupportedSemantics
 from protocols.economy.statefile_auctions import AuctionRecord, dump_auction, load_auction
@@ -205,6 +207,11 @@ class StateRecord(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_
     tables: Tables | None = None
     roll: tuple[Changes, Changes] | None = None
     holders: tuple[tuple[bytes, tuple[bytes, ...]], ...] = ()
+    polls: tuple[Poll, ...] = ()
+    delegates: tuple[tuple[bytes, bytes], ...] = ()
+    rates: tuple[AmendedRates, ...] = ()
+    amending: tuple[Consent, ...] = ()
+    allowances: tuple[Allowance, ...] = ()
 
 
 def dump(books: Books) -> bytes:
@@ -248,8 +255,26 @@ def dump(books: Books) -> bytes:
         answers=tuple(
             (task.id, _dump_answers(task)) for task in books.tasks.values() if task.answers
         ),
+        **_dump_decisions(books),
     )
     return _encode(_add_pacing(record, books))
+
+
+def _dump_decisions(books: Books) -> dict[str, Any]:
+    return {
+        "polls": tuple(books.polls.values()),
+        "delegates": tuple(sorted(books.delegates.items())),
+        "rates": books.rates,
+        "amending": tuple(books.amending),
+        "allowances": tuple(books.allowances.values()),
+    }
+
+
+def _load_decisions(record: StateRecord, books: Books) -> None:
+    books.polls, books.delegates = {each.id: each for each in record.polls}, dict(record.delegates)
+    books.set_rates(record.rates)
+    books.amending = list(record.amending)
+    books.allowances = {(each.payer, each.terms.to): each for each in record.allowances}
 
 
 def _dump_accounts(books: Books) -> dict[str, Any]:
@@ -353,6 +378,7 @@ def load(data: bytes, books: Books) -> None:
     books.votes = {(voter, member): successor for voter, member, successor in record.votes}
     books.closed = dict(record.closed)
     books.cells = Cells(record.cells, record.cell_revision, record.writers)
+    _load_decisions(record, books)
     books.pools = {pool.id: pool for pool in record.pools}
     books.tasks = {task.id: _load_task(task) for task in record.tasks}
     books.auctions = {each.id: load_auction(each) for each in record.auctions}

@@ -299,6 +299,11 @@ def find_the_first_graph(desk, town):
     desk.stand_ins[ID] = do(town.nodes[0], "graph", "list")["graphs"][1]["id"][:12]
 
 
+@before("econode poll vote")
+def find_the_poll(desk, town):
+    desk.stand_ins[ID] = do(town.nodes[0], "poll", "list")["polls"][0]["id"][:12]
+
+
 @before("econode hook add")
 def choose_a_port(desk, _):
     desk.stand_ins[":8766"] = f":{choose_ports(1)[0]}"

@@ -97,6 +97,17 @@ def pay(w: Walk) -> None:
     w.ask("DELETE /v1/invitations/{id}", b"", "paid", at=made["id"])
 
 
+def decide(w: Walk) -> None:
+    options = [w.text(64, number) for number in range(w.most(16, 2))]
+    poll = w.ask("POST /v1/polls", {"question": w.text(512), "options": options}, "poll_opened")
+    w.ask("POST /v1/polls/{poll}/ballot", {"option": options[0]}, "ballots_counted", at=poll["id"])
+    w.ask("PUT /v1/delegate", {"delegate": w.other.peer_id}, "delegate_named")
+    w.ask("PUT /v1/allowances", {"to": w.other.peer_id, "amount": 5}, "allowance_set")
+    told = "amendment_consented"
+    made = w.ask("POST /v1/rules/proposals", {"values": {"operation_fee": 2}}, told)
+    w.ask("PUT /v1/rules/proposals/{proposal}", {"consents": False}, told, at=made["id"])
+
+
 def keep(w: Walk) -> None:
     def count_revisions():
         return read(w.me, "/v1/cells/value", name=name)["revision"]
@@ -343,6 +354,7 @@ def stop(w: Walk) -> None:
 SCENES = (
     upgrade,
     pay,
+    decide,
     keep,
     write_together,
     remember,

@@ -41,6 +41,9 @@ def market(
             help="Run markets of packs with spot checks instead, each with every attack.",
         ),
     ] = False,
+    polls: Annotated[
+        bool, typer.Option("--polls", help="Run one poll of 10,000 voters for each cheat instead.")
+    ] = False,
 ) -> None:
     """Test whether cheating pays in the market, with cheats of every kind and independent judges.
 
@@ -54,6 +57,8 @@ def market(
       econode sim market --replay 17
       econode sim market --packs --seeds 1000 --jobs 2
     """
+    if polls:
+        _run_polls(start, json)
     if packs:
         if defects or replay is not None:
             raise typer.BadParameter(
@@ -75,6 +80,16 @@ def market(
         report = run_market_seeds(start, seeds, jobs, advance)
     show(report, json, lambda: _render(report))
     raise typer.Exit(1 if report.violations else 0)
+
+
+def _run_polls(seed: int, as_json: bool) -> None:
+    from crdt.facts.polls import VOTERS_MAX
+    from devnet.sim.market.decisions import CHEATS, run_poll
+
+    found = [run_poll(seed, VOTERS_MAX, cheat) for cheat in CHEATS]
+    heads = ("a third of the carriers", "counted", "right", "operations", "cheats' gain")
+    show(found, as_json, lambda: render_table(heads, list(map(msgspec.structs.astuple, found))))
+    raise typer.Exit(any(not each.is_right or each.cheats_gain > 0 for each in found))
 
 
 def _run_packs(start: int, seeds: int, jobs: int, as_json: bool) -> None:

@@ -25,7 +25,7 @@ from devnet.sim.market.parties.plan import (
     draw_traders,
     draw_tunings,
 )
-from devnet.sim.market.parties.rules import draw_rules
+from devnet.sim.market.parties.rules import draw_amendment, draw_rules
 from devnet.sim.market.parties.workloads import BRAWLS, PAIRS, Setting, add_workload
 from devnet.sim.market.purse import compute_earnings, compute_gain, compute_verifying, count_fees
 from devnet.sim.market.report import MarketReport, SeedVerdict, make_report
@@ -113,7 +113,16 @@ def make_plan(
         is_even=attack is not None,
         parameters=rules,
     )
-    return add_workload(plan, setting)
+    return _add_amendments(add_workload(plan, setting), usual)
+
+
+def _add_amendments(plan: MarketPlan, usual: bool) -> MarketPlan:
+    """In every other brawl, members change parameters while tasks are under way."""
+    rng = random.Random(f"market/{plan.seed}/amendments")
+    if usual or plan.attack or not get_rules(plan.semantics).rules_by_vote or rng.randrange(2):
+        return plan
+    times = sorted(rng.choice(plan.errands).at_ms + rng.randint(0, 3_000) for _ in range(3))
+    return msgspec.structs.replace(plan, amendments=tuple((x, draw_amendment(rng)) for x in times))
 
 
 def _add_votes(

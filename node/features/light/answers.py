@@ -1,5 +1,6 @@
 """A full node's answers to the questions of light nodes."""
 
+import re
 from collections.abc import Sequence
 from contextlib import suppress
 
@@ -8,6 +9,7 @@ import trio
 from identity import schema
 from node.agents.cases import list_cases
 from node.audit.prove import prove_about
+from node.features.polls.views import read_polls
 from node.ledger.epoch_ends import read_ends
 from node.ledger.excerpts import read_history
 from node.place import Place
@@ -16,7 +18,7 @@ from protocols.briefs.content import cut_account, cut_market
 from protocols.briefs.messages import PART_BYTES_MAX, AskMember
 from protocols.messages import EPOCHS_OFFERED_MAX
 
-PROVABLE = ("task", "result", "members")
+PROVABLE = ("task", "result", "members", "poll")
 """What a light node may have proven. Other proofs hold the whole state."""
 MARKET_SECONDS = 0.5
 """The market is cut out of the state at most once in this time."""
@@ -48,6 +50,10 @@ class Answers:
                 return list(map(schema.encode, await list_cases(place, peer, asked.subject)))
             case "history":
                 return await self._read_history(peer, asked)
+            case "polls":
+                is_id = re.fullmatch(b"[0-9a-f]{0,64}", asked.subject)
+                found = await read_polls(place, peer, asked.subject.decode()) if is_id else []
+                return list(map(schema.encode, found))
             case "proof":
                 return await self._prove(asked.subject)
 

@@ -7,7 +7,6 @@ the last one's `exported`. Each transfer's link is a hash over it and the link b
 proof covers all that are carried, and a counter makes each count once; no set of ids is kept.
 
 Who must sign a proof is part of the ordered state, too. Each side learns the other's first members
-from protocols.named_rules import SINCE, Rules, get_rules
 from the fact that formed the younger one, and later ones from the epochs that the proof of each
 import shows. Nothing older than `unbonding_ms` is believed: former members may have their bonds
 back. `reopenings.py` tells how a border that grew stale is opened again.

@@ -12,7 +12,9 @@ from typing import Literal
 from crdt.facts import COMMON, FeesShared, Move
 from protocols.committee import Committee
 from protocols.economy.books import Books, compute_moves
+from protocols.economy.members.allowances import compute_reserve
 from protocols.economy.model import OrderedOperation
+from protocols.economy.operations.amendments import ConsentAmendment
 from protocols.economy.operations.members import VoteMember
 from protocols.economy.operations.operation import (
     CommitBids,
@@ -24,6 +26,7 @@ from protocols.economy.operations.operation import (
     RevealWork,
     Unbond,
 )
+from protocols.economy.operations.polls import CarryBallots
 from protocols.economy.operations.samples import OpenRechecks, OpenSamples
 from protocols.economy.operations.tasks import AcceptWork, Heartbeat, RevealScores
 from protocols.economy.operations.upgrades import AnnounceSemantics, ConsentUpgrade
@@ -33,12 +36,12 @@ from protocols.economy.operations.votes import AskVoters, OpenAnswers, SealAnswe
 ANSWERS = (
     *(CommitBids, RevealBids, CommitWork, RevealWork, RevealScores, Heartbeat, AcceptWork),
     *(Inventory, CommitReport, RevealReport, SealAnswers, AskVoters, OpenAnswers),
-    *(OpenSamples, OpenRechecks),
+    *(OpenSamples, OpenRechecks, CarryBallots),
 )
 """Operations whose every item is taken once, and only where it is waited for."""
 FROM_BOND = (
     *(*ANSWERS, LeaveCommittee, Unbond),
-    *(AnnounceSemantics, ConsentUpgrade, VoteMember),
+    *(AnnounceSemantics, ConsentUpgrade, VoteMember, ConsentAmendment),
 )
 """What nobody is kept from for want of a free credit: then the bond pays the fee."""
 SHARED_MIN = 10
@@ -87,7 +90,7 @@ def note_members(books: Books, former: Committee) -> None:
 def share(books: Books) -> None:
     """Give the treasury to the members, once there is enough of it."""
     fee, members = books.parameters.operation_fee, books.committee.members
-    treasury = books.stake.get(COMMON, "treasury")
+    treasury = books.stake.get(COMMON, "treasury") - compute_reserve(books)
     if not books.rules.shared_fees or not fee or treasury < SHARED_MIN * fee * len(members):
         return
     entitled = [k for k in members if k not in books.newcomers and not books.is_banned(k)]

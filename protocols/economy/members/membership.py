@@ -10,7 +10,7 @@ leaves without being asked: f' >= f - 1 holds for n' = n - 1, and one faulty mem
 from crdt.facts import EpochBegan, MemberJoined, MemberLeft
 from protocols.committee import Committee
 from protocols.economy.books import Books, compute_moves
-from protocols.economy.members import fees, upgrades, votes
+from protocols.economy.members import amendments, fees, upgrades, votes
 from protocols.economy.model import OrderedOperation, Refused
 from protocols.economy.operations.operation import JoinCommittee
 from protocols.genesis import MEMBERS_MAX
@@ -55,16 +55,17 @@ def leave(books: Books, ordered: OrderedOperation) -> None:
 
 
 def end_batch(books: Books) -> None:
-    """Begin the next epoch if this batch changed who the members are, or the semantics."""
+    """Begin the next epoch if this batch changed the members, the semantics or the parameters."""
     votes.remove_voted_out(books)
-    if not (books.joining or books.leaving or books.has_offender or books.consents):
+    is_amended = amendments.enact(books)
+    if not (is_amended or books.joining or books.leaving or books.has_offender or books.consents):
         return
     former = books.committee
     wanted = set(former.members).union(books.joining) - books.leaving
     expelled = _expel(books, wanted)
     members = tuple(sorted(wanted))
     semantics = upgrades.find_due(books, members)
-    if (members, semantics) != (former.members, former.semantics):
+    if is_amended or (members, semantics) != (former.members, former.semantics):
         parts = (former.network, former.id, former.epoch + 1, members, books.position)
         committee = Committee(*parts, semantics=semantics)
         books.set_committee(committee)

@@ -13,9 +13,10 @@ finds no bond. Otherwise a thief could burn the successor's at any time.
 
 from crdt.facts import AccountSucceeded, MemberLeft, MemberVoted
 from protocols.economy.books import Books, compute_moves
-from protocols.economy.members import upgrades
+from protocols.economy.members import allowances, upgrades
 from protocols.economy.model import OrderedOperation, Refused
 from protocols.economy.operations.members import TakePlace, VoteMember
+from protocols.economy.polls import rules as polls
 
 
 def vote(books: Books, ordered: OrderedOperation, body: VoteMember) -> None:
@@ -90,6 +91,9 @@ def pass_on(books: Books) -> None:
     """At the end of a batch: what arrived at closed accounts goes to their successors. One that was
     closed itself comes later in that order, and passes it on."""
     for account, successor in books.closed.items():
+        if books.stake.get(account, "locked"):
+            polls.forget_closed(books, account)
+            allowances.forget_closed(books, account)
         if books.stake.get(account, "free"):
             _hand_over(books, account, successor)
 

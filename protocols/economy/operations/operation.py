@@ -15,6 +15,7 @@ from crdt.facts.resources import Resources, ServedList
 from crdt.facts.tasks import PackRoot
 from identity import schema
 from identity.schema import Amount, CommitteeId, Digest, Key, Name, Positive, Salt
+from protocols.economy.operations.amendments import ConsentAmendment, SetAllowance
 from protocols.economy.operations.auctions import (
     AcceptDelivery,
     AcceptPrice,
@@ -30,6 +31,7 @@ from protocols.economy.operations.borders import ReopenBorder
 from protocols.economy.operations.cells import NameWriter, Prepay, WriteCell
 from protocols.economy.operations.members import TakePlace, VoteMember
 from protocols.economy.operations.payments import PayAll, Transfers
+from protocols.economy.operations.polls import CarryBallots, NameDelegate, NameVoters, OpenPoll
 from protocols.economy.operations.samples import OpenRechecks, OpenSamples
 from protocols.economy.operations.solutions import SubmitSolution
 from protocols.economy.operations.tasks import (
@@ -361,6 +363,12 @@ AnyBody = (
     | Transfers
     | OpenSamples
     | OpenRechecks
+    | OpenPoll
+    | NameVoters
+    | CarryBallots
+    | NameDelegate
+    | ConsentAmendment
+    | SetAllowance
 )
 
 

@@ -272,7 +272,7 @@ def fail_underpaid(books: Books, task: Task) -> None:
 
 def _invite(books: Books, task: Task, invited: dict[bytes, int]) -> None:
     task.invited, task.bids = invited, {}
-    phase_ms = books.parameters.bid_phase_ms
+    phase_ms = books.get_parameters(task).bid_phase_ms
     books.enter_stage(task, "bid_commit", invited, phase_ms)
     books.emit(
         BiddingOpened(
@@ -305,7 +305,7 @@ def requeue_task(books: Books, task: Task, pause_ms: int = 0) -> None:
     task.beat_ms, task.progress_ppm, task.answer_ppm = 0, 0, None
     task.verifiers, task.holders, task.works, task.keys = (), (), {}, {}
     task.checks_ms, task.beats = 0, {}
-    task.deposit = compute_bid_deposit(books.parameters, task)
+    task.deposit = compute_bid_deposit(books.get_parameters(task), task)
     if (
         task.failures >= books.parameters.rounds_max
         or task.round >= ROUND_MAX
@@ -374,7 +374,7 @@ def close_bids(books: Books, task: Task) -> None:
     if not sealed:
         _end_unsold(books, task, (), ())
         return
-    books.enter_stage(task, "bid_reveal", sealed, books.parameters.bid_phase_ms)
+    books.enter_stage(task, "bid_reveal", sealed, books.get_parameters(task).bid_phase_ms)
     task.seed = books.seed
     books.emit(
         BidsClosed(
@@ -460,7 +460,9 @@ def _start_lease(
         moves += adjust_deposit(books, task, winner.bidder)
         note_holder(books, task, winner.bidder)
     books.agents[winner.bidder].active += 1
-    begin_lease(books, task, winner.bidder, compute_lease_ms(books.parameters, task.terms))
+    begin_lease(
+        books, task, winner.bidder, compute_lease_ms(books.get_parameters(task), task.terms)
+    )
     books.emit(
         Awarded(
             task=task.id,
@@ -481,7 +483,7 @@ def _start_lease(
 
 def begin_lease(books: Books, task: Task, executor: bytes, lease_ms: int) -> None:
     """The executor has so much time from now on; with an open lease, until the deadline."""
-    rules, lease_ms = books.parameters, extend_lease_ms(task, lease_ms, books.time_ms)
+    rules, lease_ms = books.get_parameters(task), extend_lease_ms(task, lease_ms, books.time_ms)
     task.awarded_ms = task.beat_ms = books.time_ms
     task.lease_ms = books.time_ms + lease_ms
     first_ms = lease_ms + task.terms.grace_ms

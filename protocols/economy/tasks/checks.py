@@ -44,7 +44,9 @@ def begin_checks(
         long_ms = 0 if has_substitutes else min(task.deadline_ms - task.opened_ms, WAIT_MS_MAX)
         time_ms = max(time_ms, long_ms, _compute_patience_ms(books, task))
     task.checks_ms = books.time_ms + time_ms
-    task.beats = dict.fromkeys(drawn, books.time_ms + compute_key_ms(books.parameters, task.terms))
+    task.beats = dict.fromkeys(
+        drawn, books.time_ms + compute_key_ms(books.get_parameters(task), task.terms)
+    )
     _await(books, task, stage, drawn)
 
 
@@ -61,12 +63,15 @@ def is_alive(books: Books, task: Task, party: bytes) -> bool:
     """Whether the heartbeats of a drawn agent reach beyond the stage's deadline."""
     if party not in task.beats:
         return False
-    return task.beats[party] + compute_beat_ms(books.parameters, task) > task.stage_deadline_ms
+    return (
+        task.beats[party] + compute_beat_ms(books.get_parameters(task), task)
+        > task.stage_deadline_ms
+    )
 
 
 def hear_beat(books: Books, task: Task, signer: bytes) -> None:
     """A drawn agent is alive. Raises Refused."""
-    interval_ms = compute_beat_ms(books.parameters, task)
+    interval_ms = compute_beat_ms(books.get_parameters(task), task)
     if task.stage not in ("work_commit", "extra_commit") or signer not in task.waiting:
         raise Refused("too_late")
     if books.time_ms >= task.checks_ms:
@@ -126,7 +131,7 @@ def has_refused(books: Books, key: bytes) -> bool:
 
 def _compute_patience_ms(books: Books, task: Task) -> int:
     """Where agents vote there is no executor: the time since the opening stands for its run."""
-    rules, ended_ms = books.parameters, task.committed_ms
+    rules, ended_ms = books.get_parameters(task), task.committed_ms
     run_ms = books.time_ms - task.opened_ms if ended_ms is None else ended_ms - task.awarded_ms
     return PATIENCE_RUNS * max(run_ms, rules.work_phase_ms) + compute_key_ms(rules, task.terms)
 
@@ -137,5 +142,5 @@ def _await(books: Books, task: Task, stage: Phase, parties: tuple[bytes, ...]) -
 
 def _compute_due_ms(books: Books, task: Task, parties: Iterable[bytes]) -> int:
     """When the next heartbeat, or else the results, are due."""
-    interval_ms = compute_beat_ms(books.parameters, task)
+    interval_ms = compute_beat_ms(books.get_parameters(task), task)
     return min([task.checks_ms, *(task.beats[key] + interval_ms for key in parties)])

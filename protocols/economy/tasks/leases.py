@@ -18,7 +18,7 @@ def hear_beat(books: Books, signer: bytes, item: Beat) -> None:
     if task.rules.heartbeats and signer in task.verifiers:
         checks.hear_beat(books, task, signer)
         return
-    interval_ms = compute_beat_ms(books.parameters, task)
+    interval_ms = compute_beat_ms(books.get_parameters(task), task)
     end_ms = task.lease_ms + task.terms.grace_ms
     if signer != task.executor:
         raise Refused("not_executor")
@@ -67,11 +67,11 @@ def _cancel_agreement(books: Books, task: Task) -> None:
     """Pay the executor for the time it had. What it says of its progress is no proof of it."""
     executor = task.executor
     assert executor is not None
-    lease_ms = compute_lease_ms(books.parameters, task.terms)
+    lease_ms = compute_lease_ms(books.get_parameters(task), task.terms)
     if task.has_open_lease:
         lease_ms = task.lease_ms - task.awarded_ms
     spent_ppm = (books.time_ms - task.awarded_ms) * PPM // lease_ms
-    paid_ppm = min(PPM, max(books.parameters.cancel_pay_ppm_min, spent_ppm))
+    paid_ppm = min(PPM, max(books.get_parameters(task).cancel_pay_ppm_min, spent_ppm))
     paid = compute_share(task.price, paid_ppm)
     books.agents[executor].active -= 1
     task.escrow -= paid

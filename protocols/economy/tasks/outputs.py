@@ -29,9 +29,9 @@ DELIVERY_MS_MAX = 3_600_000
 def begin_delivery(books: Books, task: Task) -> None:
     """The executor sealed its result: now it opens it with receipts."""
     assert task.executor is not None
-    time_ms = books.parameters.delivery_phase_ms
+    time_ms = books.get_parameters(task).delivery_phase_ms
     if task.rules.heartbeats:
-        time_ms = max(time_ms, compute_beat_ms(books.parameters, task))
+        time_ms = max(time_ms, compute_beat_ms(books.get_parameters(task), task))
         task.beat_ms, task.checks_ms = books.time_ms, books.time_ms + max(time_ms, DELIVERY_MS_MAX)
     books.enter_stage(task, "delivery", (task.executor,), time_ms)
     books.emit(
@@ -50,10 +50,13 @@ def extend_delivery(books: Books, task: Task) -> None:
     assert task.executor is not None
     if books.time_ms >= task.checks_ms:
         raise Refused("too_late")
-    interval_ms = compute_beat_ms(books.parameters, task)
+    interval_ms = compute_beat_ms(books.get_parameters(task), task)
     if books.time_ms < task.beat_ms + interval_ms // BEATS_PER_INTERVAL_MAX:
         raise Refused("too_early")
-    task.beat_ms, time_ms = books.time_ms, max(interval_ms, books.parameters.delivery_phase_ms)
+    task.beat_ms, time_ms = (
+        books.time_ms,
+        max(interval_ms, books.get_parameters(task).delivery_phase_ms),
+    )
     books.enter_stage(
         task, "delivery", (task.executor,), min(time_ms, task.checks_ms - task.beat_ms)
     )
@@ -85,7 +88,7 @@ def close_delivery(books: Books, task: Task) -> None:
         return
     is_asked = task.verification == "accepted"
     if is_asked:
-        time_ms = compute_accept_ms(books.parameters, task.terms)
+        time_ms = compute_accept_ms(books.get_parameters(task), task.terms)
         books.enter_stage(task, "acceptance", (task.requester,), time_ms)
     announce_held(books, task, task.stage_deadline_ms if is_asked else None)
     if task.verification == "judged":

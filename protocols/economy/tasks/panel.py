@@ -32,7 +32,7 @@ def draw(books: Books, task: Task, *, escalated: bool) -> None:
     drawn = tuple(sorted(candidates[:count]))
     task.verifiers += drawn
     stage: Phase = "extra_commit" if escalated else "work_commit"
-    begin_checks(books, task, stage, drawn, compute_check_ms(books.parameters, task))
+    begin_checks(books, task, stage, drawn, compute_check_ms(books.get_parameters(task), task))
     books.emit(
         VerifiersDrawn(
             task=task.id,
@@ -82,7 +82,7 @@ def evaluate(books: Books, task: Task) -> None:
         else:
             end_undecided(books, task)
         return
-    rules = books.parameters
+    rules = books.get_parameters(task)
     median = sorted(scores.values())[(len(scores) - 1) // 2]
     agreeing = tuple(
         judge for judge, score in scores.items() if abs(score - median) <= rules.score_tolerance

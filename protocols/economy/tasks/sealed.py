@@ -43,7 +43,7 @@ def give_key(books: Books, signer: bytes, item: TaskKey) -> None:
         raise Refused("needs_no_key")
     if item.reader in task.keys:
         raise Refused("key_given")
-    rules, terms = books.parameters, task.terms
+    rules, terms = books.get_parameters(task), task.terms
     key_ms, begun_ms = compute_key_ms(rules, terms), task.awarded_ms
     if task.stage != "lease" and task.rules.heartbeats:
         begun_ms = task.beats[item.reader] - key_ms
@@ -86,7 +86,7 @@ def end_withheld(books: Books, task: Task) -> bool:
         return False
     executor = task.executor
     assert executor is not None
-    rules = books.parameters
+    rules = books.get_parameters(task)
     fee = compute_check_fee(rules, task.terms, task.budget)
     sealed = [key for key in task.verifiers if (work := task.works.get(key)) and work.commitment]
     parts: list[Part] = [(task.requester, "escrow", executor, "free", task.price)]

@@ -66,7 +66,7 @@ def compute_verdict(books: Books, task: Task, *, is_excellent: bool = True) -> V
     more, if it is excellent otherwise, within half of the lease."""
     assert task.committed_ms is not None
     if task.terms.grace_ms and task.committed_ms > task.lease_ms:
-        late = Verdict("poor").degrade(books.parameters)
+        late = Verdict("poor").degrade(books.get_parameters(task))
         return replace(late, slash_ppm=0) if task.rules.free_failures else late
     taken_ms, lease_ms = task.committed_ms - task.awarded_ms, task.lease_ms - task.awarded_ms
     return Verdict("excellent" if is_excellent and 2 * taken_ms <= lease_ms else "satisfactory")
@@ -147,7 +147,7 @@ def fail_judged(books: Books, task: Task, judges: tuple[bytes, ...]) -> None:
     It costs as much as silence, and more than saying that one failed: the seat of a failed member
     may go to a stranger, and what a judge is paid must not make up for delivering junk."""
     executor = task.executor
-    fee = compute_check_fee(books.parameters, task.terms, task.budget)
+    fee = compute_check_fee(books.get_parameters(task), task.terms, task.budget)
     fees = compute_moves(*((task.requester, "escrow", judge, "free", fee) for judge in judges))
     task.escrow -= fee * len(judges)
     task.draws_max -= len(judges)
@@ -277,9 +277,9 @@ def _pay(books: Books, task: Task, verdict: Verdict, moves: tuple[Move, ...] = (
     burned = compute_share(task.price, verdict.paid_ppm + verdict.burned_ppm) - paid
     bonus = 0
     if verdict.grade == "excellent":
-        bonus = compute_bonus(books.parameters, task.terms, task.price)
+        bonus = compute_bonus(books.get_parameters(task), task.terms, task.price)
     if verdict.burns_bonus:
-        burned += compute_bonus(books.parameters, task.terms, task.price)
+        burned += compute_bonus(books.get_parameters(task), task.terms, task.price)
     slashed = compute_share(task.deposit, verdict.slash_ppm)
     task.escrow -= paid + bonus + burned
     bond = books.get_standing_bond(task.requester)
@@ -314,7 +314,9 @@ def _end_settled(
 ) -> None:
     """Pay the verifiers that were right and give the rest of the escrow back. Without an output the
     task has failed."""
-    fee = packs.count_done(task, pack, compute_check_fee(books.parameters, task.terms, task.budget))
+    fee = packs.count_done(
+        task, pack, compute_check_fee(books.get_parameters(task), task.terms, task.budget)
+    )
     rest = task.escrow - fee * len(right)
     moves = compute_moves(
         *((task.requester, "escrow", verifier, "free", fee) for verifier in right),

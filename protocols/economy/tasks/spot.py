@@ -206,7 +206,7 @@ def _close_delivery(books: Books, task: Task) -> None:
 def _await_openings(books: Books, task: Task) -> None:
     """Verifiers fetch the output first, so they have as long as its delivery had."""
     phases = tolerance.COMPARING_PHASES if task.has_tolerance else 1
-    verification.await_openings(books, task, phases * books.parameters.delivery_phase_ms)
+    verification.await_openings(books, task, phases * books.get_parameters(task).delivery_phase_ms)
 
 
 def _evaluate(books: Books, task: Task) -> None:
@@ -234,7 +234,7 @@ def _evaluate_workers(books: Books, task: Task) -> None:
     """`_evaluate` where workers check."""
     votes = list_disputes(task)
     if votes and (task.spot.disputed or not _dispute(books, task, votes, tuple(votes))):
-        time_ms = compute_accept_ms(books.parameters, task.terms)
+        time_ms = compute_accept_ms(books.get_parameters(task), task.terms)
         books.enter_stage(task, "acceptance", (task.requester,), time_ms)
         due_ms = task.stage_deadline_ms
         books.emit(
@@ -367,7 +367,7 @@ def _list_faults(
 ) -> list[strikes.Fault]:
     """One fault for each party, the gravest. A machine with higher limits may do what others
     reject: that is unpaid, but no offence."""
-    fee = min(task.price, compute_check_fee(books.parameters, task.terms, task.budget))
+    fee = min(task.price, compute_check_fee(books.get_parameters(task), task.terms, task.budget))
     runs, faults = _count_runs(task), dict[bytes, strikes.Fault]()
     for party, leaf, result in sorted(outvoted, key=lambda each: each[1][0] == REJECTED):
         if party in faults or result[0] != OUTPUT:
@@ -382,7 +382,7 @@ def _list_faults(
 
 def _pay_verifiers(books: Books, task: Task, unpaid: set[bytes], wrong: tuple[int, ...]) -> None:
     """Each is paid for its runs, as far as the escrow goes beyond the budget and its bonus."""
-    rules = books.parameters
+    rules = books.get_parameters(task)
     fee = compute_check_fee(rules, task.terms, task.budget)
     kept = task.budget + compute_bonus(rules, task.terms, task.budget)
     runs = {key: count for key, count in _count_runs(task).items() if key not in unpaid}

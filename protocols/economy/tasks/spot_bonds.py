@@ -18,7 +18,7 @@ def can_cover(books: Books, task: Task, key: bytes, *, is_idle: bool = False) ->
     free = books.stake.get(key, "free") + (task.deposit if bid and bid.commitment else 0)
     if is_idle:
         free = books.stake.get(key, "free") + books.stake.get(key, "locked")
-    added = compute_bond_at_risk(books.parameters, task.budget, task.items, free)
+    added = compute_bond_at_risk(books.get_parameters(task), task.budget, task.items, free)
     if not is_idle:
         added += sum_at_risk(books, key) + added * _count_claimed(books, task, key)
     return added <= books.get_standing_bond(key)

@@ -112,5 +112,5 @@ def _compute_fine(books: Books, task: Task, party: bytes) -> int:
     if party == task.executor:
         return FINE_PRICES * task.price * PPM // task.terms.audit_ppm
     # A requester and its own executor could agree on any price; the fee goes to others, too.
-    fee = compute_check_fee(books.parameters, task.terms, task.budget)
+    fee = compute_check_fee(books.get_parameters(task), task.terms, task.budget)
     return FINE_PRICES * min(task.price, fee)

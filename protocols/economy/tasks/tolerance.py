@@ -166,7 +166,7 @@ def evaluate(books: Books, task: Task) -> None:
     """No more openings or answers will come: ask for more of them, or settle."""
     if asked := list_asked(task):
         task.answer_ppm = None
-        time_ms = COMPARING_PHASES * books.parameters.delivery_phase_ms
+        time_ms = COMPARING_PHASES * books.get_parameters(task).delivery_phase_ms
         books.enter_stage(task, "acceptance", (_choose_comparer(task),), time_ms)
         items, due_ms = tuple(sorted({each.item for each in asked})), task.stage_deadline_ms
         books.emit(ItemsDisputed(task=task.id, round=task.round, items=items, deadline_ms=due_ms))
@@ -255,7 +255,7 @@ def _settle(books: Books, task: Task, tally: _Tally) -> None:
     """Pay the verifiers. An outvoted result is auctioned again only while the escrow pays for the
     checks of another round, so chance results end soon."""
     _pay_verifiers(books, task, tally)
-    fee = compute_check_fee(books.parameters, task.terms, task.budget)
+    fee = compute_check_fee(books.get_parameters(task), task.terms, task.budget)
     round_fees = sampling.WORKERS_MAX * compute_runs_fee(task.terms, fee, task.items)
     is_retried = bool(tally.wrong) and _count_spare(books, task) >= round_fees
     if tally.doubted and not is_retried:
@@ -271,14 +271,18 @@ def _settle(books: Books, task: Task, tally: _Tally) -> None:
 
 def _count_spare(books: Books, task: Task) -> int:
     """The credits in escrow beyond the budget and its bonus."""
-    return task.escrow - task.budget - compute_bonus(books.parameters, task.terms, task.budget)
+    return (
+        task.escrow
+        - task.budget
+        - compute_bonus(books.get_parameters(task), task.terms, task.budget)
+    )
 
 
 def _pay_verifiers(books: Books, task: Task, tally: _Tally) -> None:
     """Each check is paid unless its verifier is outvoted. The fee of a false one burns."""
     assert task.executor is not None
     assert task.terms.checks
-    fee = compute_check_fee(books.parameters, task.terms, task.budget)
+    fee = compute_check_fee(books.get_parameters(task), task.terms, task.budget)
     outvoted = {each.party for each in list_dissents(task) if each.item not in tally.doubted}
     outvoted.update(key for key, ayes in tally.ayes.items() if ayes.intersection(tally.wrong))
     checks = [each for each in task.spot.checks if each.party not in outvoted]

@@ -199,7 +199,7 @@ def close_work(books: Books, task: Task) -> None:
         if not _ask_more(books, task):
             end_undecided(books, task)
         return
-    await_openings(books, task, books.parameters.reveal_phase_ms)
+    await_openings(books, task, books.get_parameters(task).reveal_phase_ms)
 
 
 def drop_unsealed(books: Books, task: Task) -> None:
@@ -291,7 +291,7 @@ def ask_verifiers(
     task.verifiers += tuple(key for key in drawn if key not in task.verifiers)
     stage: Phase = "extra_commit" if escalated else "work_commit"
     # A verifier does the executor's work again.
-    time_ms = compute_check_ms(books.parameters, task)
+    time_ms = compute_check_ms(books.get_parameters(task), task)
     begin_checks(books, task, stage, drawn, time_ms, has_substitutes=has_substitutes)
     books.emit(
         VerifiersDrawn(

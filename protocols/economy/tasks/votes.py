@@ -129,14 +129,18 @@ def close(books: Books, task: Task) -> None:
         _count(books, task)
         return
     terms, sealed = _get_terms(task), len(task.answers)
-    has_time = books.time_ms + compute_lease_ms(books.parameters, task.terms) <= task.deadline_ms
+    has_time = (
+        books.time_ms + compute_lease_ms(books.get_parameters(task), task.terms) <= task.deadline_ms
+    )
     room = count_room(books, task) if has_time else 0
     if sealed < terms.seats and room:
         _draw(books, task, terms.seats - sealed, escalated=True)
     elif 2 * sealed <= terms.seats:
         fail_task(books, task)
     elif room:
-        books.enter_stage(task, "asking", (task.requester,), books.parameters.delivery_phase_ms)
+        books.enter_stage(
+            task, "asking", (task.requester,), books.get_parameters(task).delivery_phase_ms
+        )
     else:
         _open(books, task)
 
@@ -171,7 +175,9 @@ def _draw(books: Books, task: Task, count: int, *, escalated: bool) -> None:
     drawn = tuple(sorted(_list_candidates(books, task)[:count]))
     task.verifiers += drawn
     stage: Phase = "extra_commit" if escalated else "work_commit"
-    begin_checks(books, task, stage, drawn, compute_lease_ms(books.parameters, task.terms))
+    begin_checks(
+        books, task, stage, drawn, compute_lease_ms(books.get_parameters(task), task.terms)
+    )
     books.emit(
         VerifiersDrawn(
             task=task.id,
@@ -202,7 +208,7 @@ def _list_candidates(books: Books, task: Task) -> list[bytes]:
 def _open(books: Books, task: Task) -> None:
     parties = [party for party in task.answers if not books.is_banned(party)]
     stage: Phase = "extra_reveal" if len(task.verifiers) > len(parties) else "work_reveal"
-    books.enter_stage(task, stage, parties, books.parameters.reveal_phase_ms)
+    books.enter_stage(task, stage, parties, books.get_parameters(task).reveal_phase_ms)
     books.emit(WorkClosed(task=task.id, round=task.round, deadline_ms=task.stage_deadline_ms))
 
 

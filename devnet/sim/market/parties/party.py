@@ -29,6 +29,7 @@ from protocols.agents.workload import Load
 from protocols.economy.auction_model import AuctionView
 from protocols.economy.market_model import Variable, find_right
 from protocols.economy.model import Duty
+from protocols.economy.operations.amendments import ConsentAmendment
 from protocols.economy.operations.auctions import CommitAuctionBid, Deliver, RevealAuctionBid
 from protocols.economy.operations.operation import (
     AnyBody,
@@ -279,13 +280,15 @@ class Party:
         if world.plan.switch_ms is not None and self.name in world.plan.members:
             bodies.append(AnnounceSemantics(SUPPORTED, "sim"))
             world.wake(world.start_ms + world.plan.switch_ms, self)
+        for at_ms, _ in world.plan.amendments:
+            world.wake(world.start_ms + at_ms, self)
         return bodies
 
     def act(self, world: "MarketWorld") -> None:
         """Submit everything that is due."""
         self.pending = [op for op in self.pending if op.nonce >= world.state.next_nonce(self.key)]
         bodies: list[AnyBody] = [*self.run_errands(world), *goods.open_sales(self, world)]
-        bodies += self._plan_consent(world)
+        bodies += self._plan_consent(world) + self._plan_amendments(world)
         if world.plan.sales or world.plan.tunings:
             bodies += tuning.open_variables(self, world)
             bodies += goods.plan_bids(self, world) if self.may_buy() else ()
@@ -320,6 +323,11 @@ class Party:
                 due_ms = world.now_ms + duty.beat_interval_ms // 2
                 self.beats_ms[duty.task, duty.round] = due_ms
                 world.wake(due_ms, self)
+
+    def _plan_amendments(self, world: "MarketWorld") -> list[AnyBody]:
+        planned = world.plan.amendments if world.state.committee.is_member(self.key) else ()
+        due = (each for at_ms, each in planned if world.now_ms >= world.start_ms + at_ms)
+        return [ConsentAmendment(each, True) for each in due if world.once(self, each)]
 
     def _plan_consent(self, world: "MarketWorld") -> list[AnyBody]:
         switch_ms, committee = world.plan.switch_ms, world.state.committee

@@ -12,6 +12,7 @@ from typing import Literal
 import msgspec
 
 from crdt.facts import Verification
+from crdt.facts.amendments import Amendment
 from crdt.facts.resources import Needs, Resources
 from crdt.facts.tasks import FileRef
 from devnet.sim.market.parties.goods import Sale
@@ -139,6 +140,8 @@ class MarketPlan(msgspec.Struct, frozen=True):
     """See `workloads.py`."""
     duration_ms: int = DURATION_MS
     """Of each task, from its opening to its deadline."""
+    amendments: tuple[tuple[int, Amendment], ...] = ()
+    """The changes of parameters to which its members consent, each with its time."""
 
     @property
     def members(self) -> tuple[str, ...]:

@@ -9,6 +9,8 @@ from typing import Any, Final
 import msgspec
 from msgspec import inspect
 
+from crdt.facts.amendments import Amendment, NewValue
+from protocols.economy.amendment_model import BOUNDS
 from protocols.genesis import PPM, Parameters
 
 USUAL = Parameters()
@@ -48,6 +50,17 @@ KEPT: Final = frozenset(
     }
 )
 """Parameters that the parties or the judge of these worlds need unchanged."""
+
+
+def draw_amendment(rng: random.Random) -> Amendment:
+    """New values for some of the parameters that members may change. Waits stay short, since the
+    tasks of these worlds have minutes."""
+    values = []
+    for name in sorted(rng.sample(sorted(BOUNDS), rng.randint(2, 8))):
+        least, most = RANGES.get(name, BOUNDS[name])
+        most = least * 5 // 4 if name.endswith("_ms") else most
+        values.append(NewValue(name, rng.randint(max(least, BOUNDS[name][0]), most)))
+    return Amendment(tuple(values), ())
 
 
 def draw_rules(rng: random.Random, rules: Parameters) -> Parameters:

@@ -37,7 +37,8 @@ class Setting(msgspec.Struct, frozen=True):
 
 FORMER = SINCE.kept_by_tasks - 1
 BRAWLS = {
-    Setting(): 14,
+    Setting(): 12,
+    Setting(FORMER + 1, switches=True): 2,
     Setting(FORMER, switches=True): 2,
     Setting(FORMER): 2,
     Setting(FIRST, is_plain=True): 2,

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from msgspec import UNSET
+from msgspec.structs import replace
 
 from crdt.facts import (
     COMMON,
@@ -44,6 +45,7 @@ from crdt.facts import (
     Unsold,
     WorkFailed,
 )
+from crdt.facts.amendments import RulesAmended
 from crdt.facts.auctions import (
     AuctionBegan,
     AuctionBidCommitted,
@@ -128,6 +130,8 @@ class Job:
     is_checked: bool = False
     """Whether verifiers confirmed the rejection."""
     input_bytes: int = 0
+    rules: Parameters = field(default_factory=Parameters)
+    """Those of its opening."""
 
     @property
     def is_hurried(self) -> bool:
@@ -313,6 +317,9 @@ class LogFold:
     def _on_snapshot(self, fact: Snapshot) -> None:
         self.scores |= {score.agent: score.score_ppm for score in fact.scores}
 
+    def _on_rulesamended(self, fact: RulesAmended) -> None:
+        self.rules = replace(self.rules, **{x.name: x.value for x in fact.amendment.values})
+
     def _on_taskopened(self, fact: TaskOpened) -> None:
         self.inputs[fact.task] = fact.input
         self.needs.tasks[fact.task] = fact
@@ -330,6 +337,7 @@ class LogFold:
             fact.capability,
             terms.audit_ppm,
             under_v5=under_v5,
+            rules=self.rules,
             input_bytes=fact.input_bytes,
             fee=share if terms.check_fee is UNSET else terms.check_fee,
             lease_ms=terms.lease_ms,

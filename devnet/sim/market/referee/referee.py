@@ -88,7 +88,7 @@ class Referee(Results):
         self, digest: bytes, operations: Sequence[OrderedOperation], facts: Sequence[Fact]
     ) -> None:
         """The facts of one batch, and the state after it."""
-        counted = self._take_operations(operations)
+        counted, self.fees.fee = self._take_operations(operations), self.fold.rules.operation_fee
         for fact in facts:
             try:
                 self._check(fact, digest)

@@ -154,7 +154,7 @@ class Results:
 
     def _check_draw(self, fact: VerifiersDrawn, digest: bytes) -> None:
         """A2 of the draw: the members whose digests, computed with the batch's, are lowest."""
-        job, rules = self.fold.jobs[fact.task], self.world.state.parameters
+        rules = (job := self.fold.jobs[fact.task]).rules
         members, is_exact = set(self.fold.members), job.mode == "exact"
         round_ = self.get_round(fact.task, fact.round)
         seals = self._seals.get((fact.task, fact.round), {})
@@ -286,7 +286,6 @@ class Results:
             raise Breach("A2 recomputed", "another executor is graded")
         if fact.grade == "poor":
             self._failed.setdefault(fact.task, set()).add(fact.executor)
-        rules = self.world.state.parameters
         share = {"excellent": MILLION, "satisfactory": MILLION}.get(fact.grade, 0)
         if job.mode == "accepted":
             share = self._answers.get((fact.task, fact.round), share)
@@ -297,7 +296,7 @@ class Results:
             taken_ms = self._times[fact.task, fact.round]
             if 2 * taken_ms > round_.lease_deadline_ms - round_.awarded_ms:
                 raise Breach("A2 recomputed", "late, and excellent")
-            due += round_.price * rules.bonus_ppm // MILLION
+            due += round_.price * job.rules.bonus_ppm // MILLION
         paid = sum(
             m.amount
             for m in fact.moves

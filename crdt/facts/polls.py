@@ -1,0 +1,77 @@
+"""Log records of polls. Their rules are in `protocols/economy/polls`."""
+
+from typing import Annotated
+
+import msgspec
+
+from crdt.moves import Fact
+from crdt.subjects import PollFact
+from identity.schema import Amount, Digest, Key, Name, Text, TimeMs
+
+VOTERS_MAX = 10_000
+OPTIONS_MAX = 16
+BALLOTS_MAX = 256
+"""The ballots in one operation, and the voters in one fact."""
+
+Choice = Annotated[int, msgspec.Meta(ge=0, le=OPTIONS_MAX - 1)]
+Share = Annotated[int, msgspec.Meta(ge=0, le=1_000_000)]
+Options = Annotated[tuple[Name, ...], msgspec.Meta(min_length=2, max_length=OPTIONS_MAX)]
+
+
+class PollTerms(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A poll's question. An option wins if it has more weight than any other and `threshold_ppm` of
+    the weight that voted, and if `turnout_ppm` of all weight voted. `voters` is the number of named
+    voters, who weigh one each; with 0, all accounts with the least bond weigh their bonds."""
+
+    question: Text
+    options: Options
+    threshold_ppm: Share
+    turnout_ppm: Share
+    voters: Annotated[int, msgspec.Meta(ge=0, le=VOTERS_MAX)]
+
+
+class PollOpened(PollFact, frozen=True, tag="poll_opened"):
+    """Records that an account opened a poll, paid for its voters, and locked a deposit."""
+
+    opener: Key
+    terms: PollTerms
+    ends_ms: TimeMs
+
+
+class VotersEnrolled(PollFact, frozen=True, tag="voters_enrolled"):
+    """Records some of the accounts that may vote in a poll, each with its weight."""
+
+    voters: tuple[Key, ...]
+    weights: tuple[Amount, ...]
+
+
+class BallotsCounted(PollFact, frozen=True, tag="ballots_counted"):
+    """Records the ballots of some voters in a poll: for each the number of its option."""
+
+    voters: tuple[Key, ...]
+    choices: tuple[Choice, ...]
+
+
+class PollEnded(PollFact, frozen=True, tag="poll_ended"):
+    """Records the result of a poll: the weight for each option, and the option that won, if any.
+
+    `weight` is that of all `voters`. Of these, `ballots` voted, and `delegated` followed their
+    delegates. `roll` is the SHA-256 of the voters' keys in ascending order.
+    """
+
+    opener: Key
+    terms: PollTerms
+    roll: Digest
+    voters: Amount
+    weight: Amount
+    ballots: Amount
+    delegated: Amount
+    tally: tuple[Amount, ...]
+    winner: Choice | None
+
+
+class DelegateNamed(Fact, frozen=True, tag="delegate_named"):
+    """Records whose ballot counts for an account in the polls in which it casts none."""
+
+    account: Key
+    delegate: Key | None

@@ -1,0 +1,1 @@
+"""Polls: accounts decide a question by signed, public ballots."""

@@ -1,0 +1,16 @@
+"""Declares the feature `polls` to the node."""
+
+from node.feature import Feature, Metric
+from node.features.polls.handlers import PollHandlers
+from node.features.polls.representative import Representative
+from node.features.polls.service import Polls
+
+FEATURE = Feature(
+    handlers=PollHandlers,
+    per_node=(Polls, Representative),
+    metrics=(
+        Metric("econode_ballots_waiting", "gauge", (), "Own ballots that are still published."),
+        Metric("econode_ballots_carried_total", "counter", (), "Ballots carried as a member."),
+    ),
+    works_light=True,
+)

@@ -1,0 +1,50 @@
+"""Carries others' ballots when it is this member's turn."""
+
+from collections.abc import Iterator
+from contextlib import suppress
+
+import trio
+
+from node.machine.beat import await_beat
+from node.place import NodeContext
+from node.problem import Problem
+from node.service_set import Sample
+from node.services.orders import order
+from protocols.agents import ballots
+from protocols.economy.polls.model import Poll
+
+
+class Representative:
+    """Acts once in each of its turns; see `protocols/agents/ballots.py`."""
+
+    def __init__(self, node: NodeContext) -> None:
+        self._node, self._carried = node, 0
+
+    async def run(self) -> None:
+        place, turns = self._node.main, dict[bytes, int | None]()
+        while True:
+            await await_beat(0.5)
+            polls, now_ms = dict(place.chain.state.books.polls), place.estimate_agreed_ms()
+            former, turns = turns, {id_: ballots.find_turn(x, now_ms) for id_, x in polls.items()}
+            for id_, turn in turns.items():
+                if turn is None or turn == former.get(id_) or place.seat.catch_up.is_behind():
+                    continue
+                if ballots.draw_representative(place.committee, id_, turn) == self._node.key.public:
+                    with suppress(Problem):  # another was first, or the next turn carries them
+                        await self._carry(polls[id_])
+
+    async def _carry(self, poll: Poll) -> None:
+        place, directory = self._node.main, self._node.logs.directory
+
+        def read(voter: bytes) -> bytes:
+            held = directory.get_data(voter, ballots.NAMESPACE, poll.id.hex())
+            return b"" if held is None else held.value
+
+        for body in ballots.gather(place.chain.state.books, poll, read):
+            await trio.lowlevel.checkpoint()
+            if body is not None:
+                await order(place, body)
+                self._carried += len(body.ballots)
+
+    def list_samples(self) -> Iterator[Sample]:
+        yield "econode_ballots_carried_total", (), self._carried

@@ -1,0 +1,1 @@
+"""Rules by vote, and allowances."""

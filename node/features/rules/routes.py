@@ -1,0 +1,29 @@
+"""Routes of the local API for rules and allowances. No token's limit could bound a payment that
+recurs, so only the owner sets one."""
+
+from node.features.rules import schemas
+from node.routes.route import Route
+from node.schemas.service import Executed
+
+SHOW = Route("GET", "/v1/rules", schemas.Rules, right="read")
+PROPOSE = Route(
+    "POST",
+    "/v1/rules/proposals",
+    schemas.RulesProposal,
+    right="owner",
+    repeat="harmless",
+    body=schemas.RulesChange,
+    light="refused",
+)
+CONSENT = Route(
+    "PUT",
+    "/v1/rules/proposals/{proposal}",
+    schemas.RulesProposal,
+    right="owner",
+    repeat="harmless",
+    body=schemas.RulesConsent,
+    light="refused",
+)
+ALLOW = Route(
+    "PUT", "/v1/allowances", Executed, right="owner", repeat="harmless", body=schemas.AllowanceOrder
+)

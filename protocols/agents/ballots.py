@@ -1,0 +1,77 @@
+"""How ballots reach the log: voters publish them, and members take turns as representatives.
+
+In each turn one member carries all ballots that wait, so the next turn replaces a silent one. The
+number of turns is fixed, which bounds a poll's operations however its ballots are spread in time.
+None of this is an ordered rule.
+"""
+
+import hashlib
+from collections.abc import Callable, Iterator
+
+from crdt.facts.polls import BALLOTS_MAX, OPTIONS_MAX
+from identity.keys import SIGNATURE_BYTES
+from protocols.committee import Committee
+from protocols.economy.books import Books
+from protocols.economy.operations.polls import Ballot, CarryBallots
+from protocols.economy.polls.model import Poll, is_valid
+
+NAMESPACE = "econode-ballots"
+"""A voter's application data holds each ballot here, under its poll's id in hex."""
+TURNS, TURN_MS_MIN = 40, 3_000
+TURNS_MISSED = 10
+"""A voter carries its ballot itself after so many turns."""
+CLOSING_MS, OWN_MS = 60_000, 20_000
+"""In a poll's last minute the turns are short, and its last 20 seconds are left to the voters."""
+FEW_VOTERS = 16
+"""So few carry their ballots themselves."""
+
+
+def encode_ballot(ballot: Ballot) -> bytes:
+    return bytes([ballot.choice]) + ballot.signature
+
+
+def decode_ballot(voter: bytes, data: bytes) -> Ballot | None:
+    """The ballot in a voter's data, unchecked; None if it has another form."""
+    is_ballot = len(data) == 1 + SIGNATURE_BYTES and data[0] < OPTIONS_MAX
+    return Ballot(voter, data[0], data[1:]) if is_ballot else None
+
+
+def _measure_turn(opened_ms: int, ends_ms: int) -> int:
+    return max(TURN_MS_MIN, (ends_ms - opened_ms) // TURNS)
+
+
+def find_turn(poll: Poll, now_ms: int) -> int | None:
+    """The number of the present turn; None where voters carry their own ballots."""
+    if len(poll.choices) <= FEW_VOTERS or not poll.is_whole or now_ms >= poll.ends_ms - OWN_MS:
+        return None
+    closing_ms = max(0, now_ms - (poll.ends_ms - CLOSING_MS))
+    long_turns = (now_ms - closing_ms - poll.opened_ms) // _measure_turn(
+        poll.opened_ms, poll.ends_ms
+    )
+    return long_turns + closing_ms // TURN_MS_MIN
+
+
+def draw_representative(committee: Committee, poll: bytes, turn: int) -> bytes:
+    ranked = sorted(committee.members, key=lambda key: hashlib.sha256(poll + key).digest())
+    return ranked[turn % committee.n]
+
+
+def choose_own_ms(opened_ms: int, ends_ms: int, voters: int, cast_ms: int) -> int:
+    """When a voter carries a ballot that it has cast at `cast_ms`, unless that has been counted."""
+    if voters <= FEW_VOTERS:
+        return cast_ms
+    patient_ms = cast_ms + TURNS_MISSED * _measure_turn(opened_ms, ends_ms)
+    return max(cast_ms, min(patient_ms, ends_ms - OWN_MS + TURN_MS_MIN))
+
+
+def gather(
+    books: Books, poll: Poll, read: Callable[[bytes], bytes]
+) -> Iterator[CarryBallots | None]:
+    """The operations that carry the published ballots which are not counted yet. Each step checks
+    at most BALLOTS_MAX signatures, and gives None if all were bad."""
+    waiting = (key for key in poll.list_waiting() if key not in books.closed)
+    found = [ballot for key in waiting if (ballot := decode_ballot(key, read(key)))]
+    for start in range(0, len(found), BALLOTS_MAX):
+        part = found[start : start + BALLOTS_MAX]
+        valid = tuple(each for each in part if is_valid(each, books.committee, poll))
+        yield CarryBallots(poll.id, valid) if valid else None

@@ -1,0 +1,72 @@
+"""What a committee's state holds of changed parameters, consents to changes, and allowances."""
+
+import hashlib
+from functools import lru_cache
+
+import msgspec
+from msgspec.structs import replace
+
+from crdt.facts.amendments import AllowanceTerms, Amendment, NewValue
+from identity import schema
+from identity.errors import InvalidSchema
+from protocols.genesis import PPM, Parameters
+
+BOUNDS = {
+    "accept_phase_ms": (600_000, 7 * 86_400_000),
+    "auctions_open_max": (16, 10_000),
+    "bid_phase_ms": (4_000, 30_000),
+    "bonus_ppm": (0, 200_000),
+    "cancel_pay_ppm_min": (100_000, PPM),
+    "delivery_phase_ms": (15_000, 120_000),
+    "member_bond_min": (1_000, 10**12),
+    "operation_fee": (1, 20),
+    "poor_pay_ppm": (100_000, PPM),
+    "reveal_phase_ms": (4_000, 30_000),
+    "tasks_open_max": (1_000, 100_000),
+    "variables_open_max": (4, 1_000),
+    "verifier_fee_ppm": (10_000, 500_000),
+}
+"""The parameters that members may change, with their least and highest values. Fines, deposits and
+shorter deadlines are left out: by those a quorum could take others' credits."""
+
+
+class AmendedRates(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """All parameters that members had changed by `time_ms`. They hold for the tasks whose numbers
+    come `after` this one."""
+
+    after: int
+    time_ms: int
+    values: tuple[NewValue, ...]
+
+
+class Consent(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+    id: bytes
+    member: bytes
+    amendment: Amendment
+    until_ms: int
+
+
+class Allowance(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """The `payer` of the treasury's is COMMON."""
+
+    payer: bytes
+    terms: AllowanceTerms
+    due_ms: int
+
+
+def compute_amendment_id(amendment: Amendment) -> bytes:
+    return hashlib.sha256(b"econode/amendment" + schema.encode(amendment)).digest()
+
+
+def get_bounds(founded: Parameters, name: str) -> tuple[int, int]:
+    """The genesis's own value is always within them."""
+    (least, most), first = BOUNDS[name], getattr(founded, name)
+    return min(least, first), max(most, first)
+
+
+@lru_cache(64)
+def amend(founded: Parameters, values: tuple[NewValue, ...]) -> Parameters:
+    """Raises InvalidSchema for a name that members cannot change."""
+    if not BOUNDS.keys() >= (named := {each.name: each.value for each in values}).keys():
+        raise InvalidSchema("a changed parameter is not known")
+    return replace(founded, **named)

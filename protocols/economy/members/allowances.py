@@ -1,0 +1,93 @@
+"""Allowances: recurring payments from an account that has set them, or from the treasury.
+
+The first payment is due at once. What a payer lacks, or what fell due while the committee stood
+still, is not made up later.
+"""
+
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from crdt.facts import COMMON, Bucket
+from crdt.facts.amendments import AllowancePaid, AllowanceSet, AllowanceTerms
+from crdt.moves import is_transit_account
+from protocols.economy.amendment_model import Allowance
+from protocols.economy.books import Books, compute_moves
+from protocols.economy.model import Refused, compute_share
+
+ALLOWANCE_DEPOSIT = 256
+ALLOWANCES_MAX, TREASURY_ALLOWANCES_MAX = 4_096, 256
+"""Those of all accounts together, and those of the treasury."""
+
+
+def set_own(books: Books, signer: bytes, terms: AllowanceTerms) -> None:
+    """Raises Refused."""
+    check(books, signer, [terms])
+    if not differs(books, signer, terms):
+        raise Refused("already_in_force")
+    locked = 0 if (signer, terms.to) in books.allowances else ALLOWANCE_DEPOSIT
+    books.require_free(signer, locked)
+    put(books, signer, terms)
+    moves = compute_moves(
+        (signer, "free", signer, "locked", locked),
+        (signer, "locked", signer, "free", 0 if terms.amount else ALLOWANCE_DEPOSIT),
+    )
+    books.emit(AllowanceSet(account=signer, terms=terms, moves=moves))
+
+
+def check(books: Books, payer: bytes, wanted: Sequence[AllowanceTerms]) -> None:
+    """Raises Refused."""
+    for to in (terms.to for terms in wanted):
+        if to in (payer, COMMON) or is_transit_account(to) or not books.stake.has(to):
+            raise Refused("unknown_account")
+    if added := sum(x.amount > 0 and (payer, x.to) not in books.allowances for x in wanted):
+        alike = sum((other == COMMON) == (payer == COMMON) for other, _ in books.allowances)
+        if alike + added > (TREASURY_ALLOWANCES_MAX if payer == COMMON else ALLOWANCES_MAX):
+            raise Refused("too_many_allowances")
+
+
+def differs(books: Books, payer: bytes, terms: AllowanceTerms) -> bool:
+    former = books.allowances.get((payer, terms.to))
+    return terms.amount > 0 if former is None else former.terms != terms
+
+
+def put(books: Books, payer: bytes, terms: AllowanceTerms) -> None:
+    """A changed allowance counts its new period from its last payment."""
+    former, due_ms = books.allowances.pop((payer, terms.to), None), books.time_ms
+    if former and former.due_ms > due_ms:
+        due_ms = max(due_ms, former.due_ms - former.terms.every_ms + terms.every_ms)
+    if terms.amount:
+        books.allowances[payer, terms.to] = Allowance(payer, terms, due_ms)
+
+
+def forget_closed(books: Books, account: bytes) -> None:
+    """End the allowances of a member whose key was replaced."""
+    for each in [each for each in books.allowances.values() if each.payer == account]:
+        set_own(books, account, replace(each.terms, amount=0))
+
+
+def compute_reserve(books: Books) -> int:
+    """The credits that the treasury saves for its next payments, and does not share."""
+    return sum(
+        x.terms.amount + x.terms.keep for x in books.allowances.values() if x.payer == COMMON
+    )
+
+
+def next_due_ms(books: Books) -> int | None:
+    return min((each.due_ms for each in books.allowances.values()), default=None)
+
+
+def pay_due(books: Books) -> None:
+    """Pay what is due, in the order in which the allowances were set."""
+    for each in [each for each in books.allowances.values() if each.due_ms <= books.time_ms]:
+        payer, terms = each.payer, each.terms
+        periods = (books.time_ms - each.due_ms) // terms.every_ms + 1
+        books.allowances[payer, terms.to] = replace(
+            each, due_ms=each.due_ms + periods * terms.every_ms
+        )
+        bucket: Bucket = "treasury" if payer == COMMON else "free"
+        spare = max(0, books.stake.get(payer, bucket) - terms.keep)
+        amount = min(terms.amount, compute_share(spare, terms.share_ppm))
+        if moves := compute_moves((payer, bucket, terms.to, "free", amount)):
+            account = None if payer == COMMON else payer
+            books.emit(AllowancePaid(account=account, to=terms.to, amount=amount, moves=moves))

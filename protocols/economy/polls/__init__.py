@@ -1,0 +1,1 @@
+"""Polls: `model` is their state and their count, `rules` what a committee executes."""

@@ -1,0 +1,106 @@
+"""An open poll in a committee's state, its ballots, and its count."""
+
+import hashlib
+from bisect import bisect_left
+from collections.abc import Mapping
+
+import msgspec
+
+from crdt.facts.polls import PollEnded, PollTerms
+from identity import cbor, envelope
+from identity.errors import InvalidBytes, InvalidKey
+from identity.keys import PUBLIC_KEY_BYTES, PrivateKey
+from protocols.committee import Committee
+from protocols.economy.operations.operation import STATEMENT_EPOCH
+from protocols.economy.operations.polls import Ballot
+from protocols.genesis import PPM
+
+BALLOT_KIND = "ballot"
+NO_BALLOT = 255
+WEIGHT_BYTES = 8
+
+
+class Poll(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """`keys` are the voters', ascending. Each has 8 bytes in `weights`, and one in `choices`."""
+
+    id: bytes
+    opener: bytes
+    terms: PollTerms
+    opened_ms: int
+    ends_ms: int
+    deposit: int
+    keys: bytes = b""
+    weights: bytes = b""
+    choices: bytes = b""
+
+    @property
+    def is_whole(self) -> bool:
+        """Whether all its voters have been named."""
+        return len(self.choices) >= self.terms.voters
+
+    def get_key(self, number: int) -> bytes:
+        return self.keys[number * PUBLIC_KEY_BYTES : (number + 1) * PUBLIC_KEY_BYTES]
+
+    def get_weight(self, number: int) -> int:
+        return int.from_bytes(self.weights[number * WEIGHT_BYTES : (number + 1) * WEIGHT_BYTES])
+
+    def find(self, key: bytes) -> int | None:
+        """The voter's number; None for another account."""
+        number = bisect_left(range(len(self.choices)), key, key=self.get_key)
+        return number if self.get_key(number) == key else None
+
+    def list_waiting(self) -> list[bytes]:
+        """The voters without a counted ballot."""
+        return [self.get_key(at) for at, choice in enumerate(self.choices) if choice == NO_BALLOT]
+
+
+def compute_poll_id(committee: Committee, opener: bytes, nonce: int) -> bytes:
+    content = ["econode/poll", committee.network, committee.id, opener, nonce]
+    return hashlib.sha256(cbor.encode(content)).digest()
+
+
+def sign_ballot(key: PrivateKey, committee: Committee, poll: bytes, choice: int) -> Ballot:
+    signed = envelope.sign(key, _locate(committee), poll + bytes([choice]))
+    return Ballot(key.public, choice, signed.signature)
+
+
+def is_valid(ballot: Ballot, committee: Committee, poll: Poll) -> bool:
+    """Whether the voter has signed one of this poll's options."""
+    parts = ballot.voter, poll.id + bytes([ballot.choice]), ballot.signature
+    try:
+        envelope.rebuild(_locate(committee), *parts).check(committee.network)
+    except (InvalidBytes, InvalidKey):
+        return False
+    return ballot.choice < len(poll.terms.options)
+
+
+def _locate(committee: Committee) -> envelope.Context:
+    return envelope.Context(committee.network, committee.id, STATEMENT_EPOCH, BALLOT_KIND)
+
+
+def count(poll: Poll, delegates: Mapping[bytes, bytes]) -> PollEnded:
+    """The result if the poll ended now. Only a delegate's own ballot counts for others."""
+    terms, keys = poll.terms, list(map(poll.get_key, range(len(poll.choices))))
+    cast = {key: each for key, each in zip(keys, poll.choices, strict=True) if each != NO_BALLOT}
+    tally, weight, delegated = [0] * len(terms.options), 0, 0
+    for number, key in enumerate(keys):
+        weight += (own := poll.get_weight(number))
+        if (choice := cast.get(key, cast.get(delegates.get(key, b"")))) is not None:
+            tally[choice] += own
+            delegated += key not in cast
+    most, voted = max(tally), sum(tally)
+    is_enough = (
+        most * PPM >= voted * terms.threshold_ppm and voted * PPM >= weight * terms.turnout_ppm
+    )
+    return PollEnded(
+        poll=poll.id,
+        opener=poll.opener,
+        terms=terms,
+        roll=hashlib.sha256(poll.keys).digest(),
+        voters=len(keys),
+        weight=weight,
+        ballots=len(cast),
+        delegated=delegated,
+        tally=tuple(tally),
+        winner=tally.index(most) if is_enough and tally.count(most) == 1 else None,
+    )

@@ -1,0 +1,197 @@
+"""Who may vote in a poll, what it costs, and when it ends.
+
+Keys are nearly free, so voters are named, or weigh their bonds at the opening. Anybody may carry
+signed ballots, for no fee: each counts once, and the opener has paid for them.
+"""
+
+from collections.abc import Sequence
+from itertools import pairwise
+
+from msgspec.structs import replace
+
+from crdt.facts import COMMON
+from crdt.facts.polls import (
+    BALLOTS_MAX,
+    VOTERS_MAX,
+    BallotsCounted,
+    DelegateNamed,
+    PollOpened,
+    VotersEnrolled,
+)
+from protocols.economy.books import Books, compute_moves
+from protocols.economy.model import OrderedOperation, Refused
+from protocols.economy.operations.polls import CarryBallots, NameDelegate, NameVoters, OpenPoll
+from protocols.economy.polls.model import (
+    NO_BALLOT,
+    WEIGHT_BYTES,
+    Poll,
+    compute_poll_id,
+    count,
+    is_valid,
+)
+
+POLL_DEPOSIT, VOTER_DEPOSIT, DELEGATE_DEPOSIT = 1_000, 16, 64
+POLL_DEPOSITS_MAX = 2_000_000
+"""For all open polls of a committee, which so take at most 5 MB of its state."""
+DELEGATES_MAX = 100_000
+VOTERS_PER_FEE = 8
+SIGNATURES_MAX = 2_048
+"""The ballots whose signatures one batch checks."""
+NAMING_MS = 600_000
+"""A poll whose voters are not all named after so long ends without a winner."""
+
+
+def execute(books: Books, ordered: OrderedOperation) -> list[tuple[int, str]]:
+    """An operation about polls. Returns a refused ballot as (index, reason). Raises Refused."""
+    match ordered.operation.body:
+        case OpenPoll() as body:
+            _open(books, ordered, body)
+        case NameVoters() as body:
+            poll = _find(books, body.poll)
+            if ordered.signer != poll.opener:
+                raise Refused("not_pollster")
+            _check_named(books, poll, body.voters)
+            _enrol(books, poll, dict.fromkeys(body.voters, 1))
+        case CarryBallots() as body:
+            return _carry(books, _find(books, body.poll), body)
+        case NameDelegate() as body:
+            _name_delegate(books, ordered.signer, body.delegate)
+    return []
+
+
+def compute_cost(books: Books, voters: int) -> tuple[int, int]:
+    """The deposit of a poll, and what it costs beside its operations' fees."""
+    fees = voters // VOTERS_PER_FEE * books.parameters.operation_fee
+    return POLL_DEPOSIT + VOTER_DEPOSIT * voters, fees
+
+
+def list_bonded(books: Books) -> dict[bytes, int]:
+    """The standing bonds of at least the least bond, ascending by account."""
+    least, balances = max(1, books.parameters.bond_min), books.stake.balances()
+    keys = sorted(key for (key, bucket), x in balances.items() if bucket == "bonded" and x >= least)
+    return {key: bond for key in keys if (bond := books.get_standing_bond(key)) >= least}
+
+
+def _open(books: Books, ordered: OrderedOperation, body: OpenPoll) -> None:
+    opener, terms, now_ms = ordered.signer, body.terms, books.time_ms
+    if len(set(terms.options)) < len(terms.options):
+        raise Refused("options_repeat")
+    id_ = compute_poll_id(books.committee, opener, ordered.operation.nonce)
+    poll = Poll(id_, opener, terms, now_ms, now_ms + body.duration_ms, 0)
+    _check_named(books, poll, body.voters)
+    weights = dict.fromkeys(body.voters, 1) if terms.voters else _weigh(books, opener)
+    deposit, fees = compute_cost(books, terms.voters or len(weights))
+    if deposit + sum(each.deposit for each in books.polls.values()) > POLL_DEPOSITS_MAX:
+        raise Refused("too_many_polls")
+    books.require_free(opener, deposit + fees)
+    moves = compute_moves(
+        (opener, "free", opener, "locked", deposit), (opener, "free", COMMON, "treasury", fees)
+    )
+    books.emit(PollOpened(poll=id_, opener=opener, terms=terms, ends_ms=poll.ends_ms, moves=moves))
+    _enrol(books, replace(poll, deposit=deposit), weights)
+
+
+def _weigh(books: Books, opener: bytes) -> dict[bytes, int]:
+    """This looks at all accounts, so a batch does it once."""
+    books.require_free(opener, POLL_DEPOSIT)
+    if books.has_weighed:
+        raise Refused("polls_busy")
+    books.has_weighed = True
+    if not 0 < len(weights := list_bonded(books)) <= VOTERS_MAX:
+        raise Refused("wrong_voters")
+    return weights
+
+
+def _check_named(books: Books, poll: Poll, voters: Sequence[bytes]) -> None:
+    known = len(poll.choices)
+    in_order = all(a < b for a, b in pairwise([poll.get_key(max(0, known - 1)), *voters]))
+    if not in_order or known + len(voters) > poll.terms.voters:
+        raise Refused("wrong_voters")
+    if not all(map(books.stake.has, voters)):
+        raise Refused("unknown_account")
+
+
+def _enrol(books: Books, poll: Poll, weights: dict[bytes, int]) -> None:
+    keys, values = tuple(weights), tuple(weights.values())
+    books.polls[poll.id] = replace(
+        poll,
+        keys=poll.keys + b"".join(keys),
+        weights=poll.weights + b"".join(each.to_bytes(WEIGHT_BYTES) for each in values),
+        choices=poll.choices + bytes([NO_BALLOT]) * len(keys),
+    )
+    for start in range(0, len(keys), BALLOTS_MAX):
+        part = slice(start, start + BALLOTS_MAX)
+        books.emit(VotersEnrolled(poll=poll.id, voters=keys[part], weights=values[part]))
+
+
+def _carry(books: Books, poll: Poll, body: CarryBallots) -> list[tuple[int, str]]:
+    """Those who have voted are passed over: two may carry one ballot. The first bad one ends the
+    operation, and those before it count, so no good signature is checked twice."""
+    if not poll.is_whole:
+        raise Refused("voters_missing")
+    choices, counted, refused = bytearray(poll.choices), dict[bytes, int](), list[tuple[int, str]]()
+    for index, ballot in enumerate(body.ballots):
+        number = None if ballot.voter in books.closed else poll.find(ballot.voter)
+        if number is not None and choices[number] != NO_BALLOT:
+            continue
+        if books.ballots_checked >= SIGNATURES_MAX:
+            refused.append((index, "polls_busy"))
+            break
+        books.ballots_checked += 1
+        if number is None or not is_valid(ballot, books.committee, poll):
+            refused.append((index, "not_a_voter" if number is None else "invalid_ballot"))
+            break
+        choices[number] = counted[ballot.voter] = ballot.choice
+    if not counted:
+        return refused or [(0, "ballot_counted")]
+    ends_ms = poll.ends_ms if NO_BALLOT in choices else books.time_ms
+    books.polls[poll.id] = replace(poll, choices=bytes(choices), ends_ms=ends_ms)
+    books.emit(BallotsCounted(poll=poll.id, voters=tuple(counted), choices=tuple(counted.values())))
+    return refused
+
+
+def _name_delegate(books: Books, signer: bytes, delegate: bytes | None) -> None:
+    former = books.delegates.get(signer)
+    if delegate in (signer, former):
+        raise Refused("same_delegate")
+    if delegate is None:
+        del books.delegates[signer]
+        moves = compute_moves((signer, "locked", signer, "free", DELEGATE_DEPOSIT))
+    else:
+        if not books.stake.has(delegate):
+            raise Refused("unknown_account")
+        if not former and len(books.delegates) >= DELEGATES_MAX:
+            raise Refused("too_many_polls")
+        books.require_free(signer, deposit := 0 if former else DELEGATE_DEPOSIT)
+        books.delegates[signer] = delegate
+        moves = compute_moves((signer, "free", signer, "locked", deposit))
+    books.emit(DelegateNamed(account=signer, delegate=delegate, moves=moves))
+
+
+def forget_closed(books: Books, account: bytes) -> None:
+    """Whoever has a replaced member's key must not vote through a delegate."""
+    if account in books.delegates:
+        _name_delegate(books, account, None)
+
+
+def _find(books: Books, id_: bytes) -> Poll:
+    poll = books.polls.get(id_)
+    if poll is None or _get_end_ms(poll) <= books.time_ms:
+        raise Refused("unknown_poll")
+    return poll
+
+
+def _get_end_ms(poll: Poll) -> int:
+    return poll.ends_ms if poll.is_whole else min(poll.ends_ms, poll.opened_ms + NAMING_MS)
+
+
+def next_due_ms(books: Books) -> int | None:
+    return min(map(_get_end_ms, books.polls.values()), default=None)
+
+
+def end_due(books: Books) -> None:
+    """End the polls whose time is over, or in which all have voted."""
+    for poll in [each for each in books.polls.values() if _get_end_ms(each) <= books.time_ms]:
+        del books.polls[poll.id]
+        moves = compute_moves((poll.opener, "locked", poll.opener, "free", poll.deposit))
+        books.emit(replace(count(poll, books.delegates), moves=moves))

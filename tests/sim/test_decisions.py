@@ -1,0 +1,36 @@
+"""Polls, rules by vote and allowances in the simulated market."""
+
+import pytest
+
+from crdt.facts.amendments import RulesAmended
+from devnet.sim.market.decisions import CHEATS, run_poll, run_pure_buyer
+from devnet.sim.market.trial import make_plan
+from devnet.sim.market.world import MarketWorld
+from protocols.economy.books import Books
+
+
+def test_ten_thousand_ballots_count_with_a_third_of_the_representatives_silent():
+    verdict = run_poll(0, 10_000, "silent")
+    assert (verdict.counted, verdict.is_right) == (10_000, True)
+    assert verdict.operations <= 100
+
+
+@pytest.mark.parametrize("cheat", CHEATS)
+def test_no_representative_changes_a_result_or_gains(cheat):
+    verdict = run_poll(1, 200, cheat)
+    assert verdict.is_right
+    assert verdict.cheats_gain <= 0
+
+
+def test_an_allowance_keeps_a_pure_buyer_going():
+    assert run_pure_buyer(has_allowance=False) == 400
+    assert run_pure_buyer(has_allowance=True) >= 0.95 * 1_400
+
+
+def test_the_market_balances_only_since_tasks_keep_their_rates(monkeypatch):
+    plans = [plan for seed in range(40) if (plan := make_plan(seed, None)).amendments][:4]
+    worlds = [MarketWorld(plan).run() for plan in plans]
+    assert [world.referee.violations for world in worlds] == [[]] * 4
+    assert sum(isinstance(fact, RulesAmended) for world in worlds for fact in world.log) >= 8
+    monkeypatch.setattr(Books, "get_parameters", lambda books, _: books.parameters)
+    assert any(MarketWorld(plan).run(to_the_end=False).referee.violations for plan in plans)
