@@ -13,6 +13,7 @@ OPTIONS_MAX = 16
 BALLOTS_MAX = 256
 """The ballots in one operation, and the voters in one fact."""
 
+_PART = msgspec.Meta(max_length=BALLOTS_MAX)
 Choice = Annotated[int, msgspec.Meta(ge=0, le=OPTIONS_MAX - 1)]
 Share = Annotated[int, msgspec.Meta(ge=0, le=1_000_000)]
 Options = Annotated[tuple[Name, ...], msgspec.Meta(min_length=2, max_length=OPTIONS_MAX)]
@@ -41,15 +42,15 @@ class PollOpened(PollFact, frozen=True, tag="poll_opened"):
 class VotersEnrolled(PollFact, frozen=True, tag="voters_enrolled"):
     """Records some of the accounts that may vote in a poll, each with its weight."""
 
-    voters: tuple[Key, ...]
-    weights: tuple[Amount, ...]
+    voters: Annotated[tuple[Key, ...], _PART]
+    weights: Annotated[tuple[Amount, ...], _PART]
 
 
 class BallotsCounted(PollFact, frozen=True, tag="ballots_counted"):
     """Records the ballots of some voters in a poll: for each the number of its option."""
 
-    voters: tuple[Key, ...]
-    choices: tuple[Choice, ...]
+    voters: Annotated[tuple[Key, ...], _PART]
+    choices: Annotated[tuple[Choice, ...], _PART]
 
 
 class PollEnded(PollFact, frozen=True, tag="poll_ended"):
@@ -66,7 +67,7 @@ class PollEnded(PollFact, frozen=True, tag="poll_ended"):
     weight: Amount
     ballots: Amount
     delegated: Amount
-    tally: tuple[Amount, ...]
+    tally: Annotated[tuple[Amount, ...], msgspec.Meta(max_length=OPTIONS_MAX)]
     winner: Choice | None
 
 

@@ -2,7 +2,6 @@
 
 import heapq
 from collections.abc import Iterable
-from typing import Any
 
 import msgspec
 
@@ -94,8 +93,9 @@ class Brief(_Row, frozen=True):
 
     def encode(self) -> bytes:
         """An empty `later` is left out, so earlier releases send and read the same bytes."""
-        fields: Any = msgspec.structs.astuple(self)
-        return schema.encode(fields[:-1] if self.later == _NOTHING_LATER else self)
+        data = schema.encode(self)
+        # The array's first byte holds its length, and an empty map takes one byte.
+        return bytes([data[0] - 1]) + data[1:-1] if self.later == _NOTHING_LATER else data
 
 
 class HistoryPage(_Row, frozen=True):

@@ -354,7 +354,7 @@ def test_every_field_of_bytes_in_facts_is_named_as_key_or_digest():
         *("operation", "id", "task", "capability", "input", "commitment", "output", "seed"),
         *("offence", "root", "committee", "parent", "fact", "link", "auction", "blob"),
         *("lots", "variable", "pool", "tasks", "value", "answers", "result", "salt", "leaves"),
-        *("found", "items"),
+        *("found", "items", "poll", "roll"),
     }
     found = set()
     pending = [*facts.AnyFact.__args__, facts.Move, facts.Score, facts.OfferedCapability]

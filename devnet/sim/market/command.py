@@ -68,18 +68,22 @@ def market(
     if replay is not None:
         _replay(replay, json)
     if defects:
-        from devnet.sim.market.defects import DEFECTS, find_market_defects
-
-        with open_progress("defects", len(DEFECTS), json) as advance:
-            found = find_market_defects(min(seeds, SEEDS_DEFECTS), jobs, advance)
-        show(found, json, lambda: _render_defects(found))
-        raise typer.Exit(1 if found.missed else 0)
+        _find_defects(seeds, jobs, json)
     from devnet.sim.market.trial import run_market_seeds
 
     with open_progress("seeds", seeds, json) as advance:
         report = run_market_seeds(start, seeds, jobs, advance)
     show(report, json, lambda: _render(report))
     raise typer.Exit(1 if report.violations else 0)
+
+
+def _find_defects(seeds: int, jobs: int, json: bool) -> None:
+    from devnet.sim.market.defects import DEFECTS, find_market_defects
+
+    with open_progress("defects", len(DEFECTS), json) as advance:
+        found = find_market_defects(min(seeds, SEEDS_DEFECTS), jobs, advance)
+    show(found, json, lambda: _render_defects(found))
+    raise typer.Exit(1 if found.missed else 0)
 
 
 def _run_polls(seed: int, as_json: bool) -> None:

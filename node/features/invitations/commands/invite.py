@@ -18,7 +18,6 @@ from node.commands.common import (
 )
 from node.home.credits import INVITED_MAX, INVITED_PART
 from node.machine.local_time import tell_day
-from protocols.named_rules import get_rules
 
 if TYPE_CHECKING:
     from node.features.invitations.schemas import Invitation, InvitationLine
@@ -99,6 +98,7 @@ def _make_light(made: "InvitationLine") -> "InvitationLine":
 
 def choose_credits(genesis: "Genesis") -> int:
     """The default of `--credits`. Networks founded before version 5 keep the one they had."""
+    from protocols.named_rules import get_rules
 
     is_new = get_rules(genesis.semantics or 0).check_fees
     share = min(genesis.members[0].free // INVITED_PART, INVITED_MAX) if is_new else 0
