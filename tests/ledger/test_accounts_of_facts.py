@@ -43,7 +43,7 @@ ONE = (
     *("offender", "opener"),
 )
 SEVERAL = ["bidders", "verifiers", "holders", "members", "winners", "agreeing"]
-SUBJECTS = ("task", "auction", "variable", "capability")
+SUBJECTS = ("task", "auction", "variable", "capability", "poll")
 
 
 def list_by_names(fact):
