@@ -60,7 +60,7 @@ class Endings:
                 if call.future.done() or not (reply := self._read(call, outcome, is_new)):
                     self.discard(outcome.files)
                     return
-            except Exception as raised:
+            except Exception as raised:  # whatever a result's reading raises ends its call
                 reply = Reply(None, raised)
             if not call.future.done():
                 for event in (*output, *reply.notes.output) if is_new else ():

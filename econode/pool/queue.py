@@ -16,6 +16,8 @@ from econode.pool.own_machine import OwnWorker
 
 ALONE_SECONDS = 2.0
 """Work that the own machine does in so long is not worth a task."""
+SENT_BYTES_PER_SECOND = 50_000_000
+"""Nor is work that it does before a first call's files would have reached a partner."""
 
 Check = Callable[[OwnWorker], None]
 
@@ -65,9 +67,12 @@ class Queue:
             count = 0 if program.stays_home else len(self._waiting.get(program, ()))
             if not (count and program.runs_here):
                 return count
-            is_new = time.monotonic() < self._first_s[program] + ALONE_SECONDS
-            run_s = self._run_s.get(program, 0.0 if is_new else inf)
-            if count * run_s < self._workers * ALONE_SECONDS:
+            unsent = () if program.has_worked else self._waiting[program][-1].paths
+            alone_s = ALONE_SECONDS + sum(file.size for file in unsent) / SENT_BYTES_PER_SECOND
+            is_new = time.monotonic() < self._first_s[program] + alone_s
+            # The first runs include imports and copies, so they say little.
+            run_s = 0.0 if is_new else self._run_s.get(program, inf)
+            if count * run_s < self._workers * alone_s:
                 return 0
             return max(0, count - self._idle)
 
