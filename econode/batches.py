@@ -215,7 +215,8 @@ class Feeder(Generic[T]):
 
     async def _store(self, room: Room) -> list[Parcel[T]]:
         """Upload the inputs of further tasks to the node. Returns the inputs that are unreadable or
-        too large."""
+        too large. After a failed upload, the next call has the same inputs again."""
+        taken: list[Sequence[Item[T]]] = []
         good: list[Parcel[T]] = []
         faulty: list[Parcel[T]] = []
         contents: list[bytes] = []
@@ -228,6 +229,7 @@ class Feeder(Generic[T]):
                 self._again.popleft() if self._again else await self._take(room, until_s, faulty)
             )
             if inputs:
+                taken.append(inputs)
                 items = [each.data for each in inputs]
                 contents.append(items[0] if len(items) == 1 else encode_items(items))
                 # Only the inputs of packs are ever submitted again.
@@ -235,7 +237,13 @@ class Feeder(Generic[T]):
                 good.append(Parcel(kept, len(contents[-1])))
             if self._calls.put_bytes >= full_at:  # a large file's task waits for no further file
                 break
-        digests = await put_all(self._caller, contents, self._sealed)
+        try:
+            digests = await put_all(self._caller, contents, self._sealed)
+        except Error:
+            self._again.extendleft(reversed(taken))
+            if faulty:  # nothing else would tell of them
+                return faulty
+            raise
         for parcel, digest in zip(good, digests, strict=True):
             parcel.digest = digest
         self._stored += good
