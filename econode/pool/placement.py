@@ -123,4 +123,4 @@ class Placement:
 def _is_of_sandbox(reply: Reply) -> bool:
     """Whether a call failed in a way that a sandbox or a worker may have caused."""
     is_lacking = isinstance(reply.error, OSError | ImportError)
-    return reply.notes.unloaded or is_lacking or reply.is_unreadable
+    return reply.error is not None and (reply.notes.unloaded or is_lacking or reply.is_unreadable)

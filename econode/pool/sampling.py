@@ -48,7 +48,7 @@ class Sampler:
 
     def take(self, pairs: Pairs, seconds: float) -> None:
         """Begin to end the calls of one task, which took so many seconds for each."""
-        program, seller = pairs[0][0].program, pairs[0][1].executor
+        program = pairs[0][0].program
         if self._checks == "all":  # an earlier program opened the task
             for call, _ in pairs:
                 self._queue.put(call)
@@ -60,17 +60,31 @@ class Sampler:
             return
         drawn = {call for call, _ in pairs if not secrets.randbelow(ONE_IN)}
         is_cheap = seconds < FIRST_SECONDS_MAX and not program.runs_here
-        if (program, seller) not in self._confirmed and (is_cheap or self._queue.is_quick(program)):
-            drawn = drawn or {secrets.choice([x for x in pairs if x[0].needs_run] or pairs)[0]}
+        sample = [pair for pair in pairs if pair[0] in drawn]
         rest = [pair for pair in pairs if pair[0] not in drawn]
-        self._go_on([pair for pair in pairs if pair[0] in drawn], rest, BY_BUYER)
+        self._go_on(sample, rest, BY_BUYER, insists=is_cheap or self._queue.is_quick(program))
 
-    def _go_on(self, sample: Pairs, rest: Pairs, checks: str) -> None:
-        """Check the next call of the sample; after the last one, deliver the rest."""
+    def _draw_first(self, pairs: Pairs) -> Pairs:
+        """One call, unless a result of its program and seller has been compared."""
+        unknown = [
+            (call, result)
+            for call, result in pairs
+            if call.needs_run
+            and not (call.program.doubt or (call.program, result.executor) in self._confirmed)
+        ]
+        return [secrets.choice(unknown)] if unknown else []
+
+    def _go_on(self, sample: Pairs, rest: Pairs, checks: str, *, insists: bool = False) -> None:
+        """Check the next call of the sample; after the last one, deliver the rest. `insists`:
+        draw further calls until one could be compared."""
+        if insists and not sample and (sample := self._draw_first(rest)):
+            rest = [pair for pair in rest if pair[0] is not sample[0][0]]
 
         def check(outcome: Outcome, worker: OwnWorker) -> None:
-            is_made = self._check(sample[0][0], outcome, worker)
-            self._go_on(sample[1:], rest, checks if is_made else UNCHECKED)
+            if self._check(sample[0][0], outcome, worker):
+                self._go_on(sample[1:], rest, checks, insists=insists)
+            else:
+                self._go_on(sample[1:], rest, UNCHECKED)
 
         def begin(outcome: Outcome | None) -> None:
             if outcome is not None:

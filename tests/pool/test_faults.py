@@ -44,6 +44,7 @@ from econode.pool.progress import Warner
 from econode.pool.purse import Purse
 from econode.pool.queue import Queue
 from econode.pool.results import read_result
+from econode.pool.sampling import Sampler
 from econode.pool.shared_copies import SharedCopy
 from econode.pool.watcher import Watcher
 from econode.transport import finish
@@ -376,3 +377,34 @@ def test_nothing_more_is_bought_until_a_failed_call_is_tried_at_home(tmp_path):
     assert (queue.count_spare(program), queue.await_own()) == (0, failed)
     endings.end(failed, lambda: Outcome(body))  # the function's own error
     assert queue.count_spare(program) == 1
+
+
+def sample(folder, monkeypatch, *replies):
+    """The futures of one task's calls, which give 0 here. Chance draws none; the first check takes
+    the first call."""
+    monkeypatch.setattr("secrets.randbelow", lambda _: 1)
+    monkeypatch.setattr("secrets.choice", lambda pairs: pairs[0])
+    endings, program, pairs = Endings(folder, None), Program(CODE, CODE, False, frozenset()), []
+    queue = endings.placement.queue
+    for reply in replies:
+        call, result = make_call(folder), Result(encode_with_files([], values.encode(reply)))
+        call.program, result.task, result.executor, result.checks = program, "ab", "x", "accepted"
+        queue.put(call)
+        pairs.append((queue.take_out(program), result))
+    queue.close()
+    Sampler(endings, Downloads(None, endings), "spot", 0.0, True).take(pairs, 0.0)
+    with closing(OwnWorker(folder)) as worker:
+        for check in iter(queue.await_own, None):
+            check(worker)
+    return [call.future for call, _ in pairs]
+
+
+@pytest.mark.parametrize(
+    "replies",
+    [
+        [(RETURNED, 7, {"unloaded": True})],
+        [(RAISED, "OSError", "OSError", "no", ""), (RETURNED, 7)],
+    ],
+)
+def test_no_excuse_spares_a_lone_seller_its_first_check(tmp_path, monkeypatch, replies):
+    assert isinstance(sample(tmp_path, monkeypatch, *replies)[-1].exception(0), NotReproducible)
