@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from crdt.facts import TaskTerms
 from crdt.facts.resources import Needs, Resources
-from econode.function_call import CAPABILITY, NO_GPUS
+from econode.function_call import ACCEPTED_CAPABILITY, CAPABILITY, NO_GPUS
 from node.place import Place
 from node.problem import Problem
 from node.schemas.needs import tell_amounts, tell_count, tell_size
@@ -35,10 +35,11 @@ def check_fit(place: Place, capability: bytes, terms: TaskTerms) -> None:
 
 
 def _is_native(books: Books, capability: bytes) -> bool:
-    """Whether the capability is `native`, for any version of Python."""
-    sellers = books.list_eligible(capability, b"", "judged")
+    """Whether the capability is `native` or its second offer, for any version of Python."""
+    sellers = books.list_eligible(capability, b"", None)
     offered = (each for key in sellers[:1] for each in books.agents[key].capabilities)
-    return any((x.id, x.name, x.way) == (capability, CAPABILITY, "tolerance") for x in offered)
+    ways = ((CAPABILITY, "tolerance"), (ACCEPTED_CAPABILITY, "accepted"))
+    return any(x.id == capability and (x.name, x.way) in ways for x in offered)
 
 
 def find_misfit(books: Books, capability: bytes, buyer: bytes, terms: TaskTerms) -> Problem | None:
