@@ -138,46 +138,26 @@ def _count(
     _edit(name, CounterEdit(field, by), space, copies, home, as_json)
 
 
-@app.command("add")
-def _add(
-    name: _Name,
-    field: _Field,
-    value: _Value,
-    space: _Space = "private",
-    copies: _Copies = 0,
-    home: HomeOption = None,
-    as_json: JsonOption = False,
-) -> None:
-    """Add a member to a set.
+def _add_set_command(verb: str, summary: str) -> None:
+    """`verb` is also the field of `SetEdit`."""
 
-    \b
-    Example:
-      econode doc add plan halls north
-    """
-    from node.features.documents.schemas import SetEdit
+    @app.command(verb, help=f"{summary}\n\n\b\nExample:\n  econode doc {verb} plan halls north")
+    def change(
+        name: _Name,
+        field: _Field,
+        value: _Value,
+        space: _Space = "private",
+        copies: _Copies = 0,
+        home: HomeOption = None,
+        as_json: JsonOption = False,
+    ) -> None:
+        from node.features.documents.schemas import SetEdit
 
-    _edit(name, SetEdit(field, add=(_read_value(value),)), space, copies, home, as_json)
+        _edit(name, SetEdit(field, **{verb: (_read_value(value),)}), space, copies, home, as_json)
 
 
-@app.command("discard")
-def _discard(
-    name: _Name,
-    field: _Field,
-    value: _Value,
-    space: _Space = "private",
-    copies: _Copies = 0,
-    home: HomeOption = None,
-    as_json: JsonOption = False,
-) -> None:
-    """Take a member out of a set.
-
-    \b
-    Example:
-      econode doc discard plan halls north
-    """
-    from node.features.documents.schemas import SetEdit
-
-    _edit(name, SetEdit(field, discard=(_read_value(value),)), space, copies, home, as_json)
+_add_set_command("add", "Add a member to a set.")
+_add_set_command("discard", "Take a member out of a set.")
 
 
 @app.command("put")

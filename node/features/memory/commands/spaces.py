@@ -161,66 +161,35 @@ def _allow(
     _ask("SET_ROLE", home, json, {"account": account, "role": role}, space=name)
 
 
-@app.command("remove")
-def _remove(
-    name: _Name, account: _Account, home: HomeOption = None, json: JsonOption = False
-) -> None:
-    """Take an account off the roster, and keep what it wrote so far.
-
-    \b
-    Example:
-      econode space remove lab PEERID
-    """
-    _ask("SET_ROLE", home, json, {"account": account, "role": "removed"}, space=name)
+def _make_help(verb: str, summary: str) -> str:
+    return f"{summary}\n\n\b\nExample:\n  econode space {verb} lab PEERID"
 
 
-@app.command("close")
-def _close(
-    name: _Name, account: _Account, home: HomeOption = None, json: JsonOption = False
-) -> None:
-    """Take an account off the roster, and withdraw all that it wrote or replaced.
-
-    \b
-    Example:
-      econode space close lab PEERID
-    """
-    _ask("SET_ROLE", home, json, {"account": account, "role": "closed"}, space=name)
+def _add_removal(verb: str, role: str, effect: str) -> None:
+    @app.command(verb, help=_make_help(verb, f"Take an account off the roster, and {effect}."))
+    def remove(
+        name: _Name, account: _Account, home: HomeOption = None, json: JsonOption = False
+    ) -> None:
+        _ask("SET_ROLE", home, json, {"account": account, "role": role}, space=name)
 
 
-@app.command("mute")
-def _mute(
-    name: _Name,
-    account: _Account,
-    undo: _Undo = False,
-    home: HomeOption = None,
-    json: JsonOption = False,
-) -> None:
-    """Hide an author's notes on this node.
-
-    \b
-    Example:
-      econode space mute lab PEERID
-    """
-    wanted = {"account": account, "regard": "neutral" if undo else "muted"}
-    _ask("SET_REGARD", home, json, wanted, space=name)
+def _add_regard(verb: str, regard: str, summary: str) -> None:
+    @app.command(verb, help=_make_help(verb, summary))
+    def set_regard(
+        name: _Name,
+        account: _Account,
+        undo: _Undo = False,
+        home: HomeOption = None,
+        json: JsonOption = False,
+    ) -> None:
+        wanted = {"account": account, "regard": "neutral" if undo else regard}
+        _ask("SET_REGARD", home, json, wanted, space=name)
 
 
-@app.command("trust")
-def _trust(
-    name: _Name,
-    account: _Account,
-    undo: _Undo = False,
-    home: HomeOption = None,
-    json: JsonOption = False,
-) -> None:
-    """Rank an author's notes with those of this node and the editors.
-
-    \b
-    Example:
-      econode space trust lab PEERID
-    """
-    wanted = {"account": account, "regard": "neutral" if undo else "trusted"}
-    _ask("SET_REGARD", home, json, wanted, space=name)
+_add_removal("remove", "removed", "keep what it wrote so far")
+_add_removal("close", "closed", "withdraw all that it wrote or replaced")
+_add_regard("mute", "muted", "Hide an author's notes on this node.")
+_add_regard("trust", "trusted", "Rank an author's notes with those of this node and the editors.")
 
 
 def _make_order(
