@@ -164,18 +164,19 @@ def test_a_job_ends_while_the_founder_is_frozen(lab, node, open_pool):
 
 
 @pytest.mark.filterwarnings("ignore:partners' results wait")
-def test_a_lost_response_opens_and_pays_one_task(node, open_pool, monkeypatch):
+@pytest.mark.parametrize("lost", ["/v1/tasks", "/v1/blobs"])
+def test_a_lost_response_opens_and_pays_one_task(node, open_pool, monkeypatch, lost):
     async def lose_once(self, method, path, *given, **named):
         answer = await send(self, method, path, *given, **named)
-        if (method, path) == ("POST", "/v1/tasks"):
+        if method != "GET" and path == lost:
             monkeypatch.setattr(Caller, "send", send)
-            raise econode.NoAnswer("lost", path, named["key"])
+            raise econode.NoAnswer("lost", path, named.get("key"))
         return answer
 
     send = Caller.send
     monkeypatch.setattr(Caller, "send", lose_once)
     with open_pool() as pool:
-        assert pool.submit(abs, -3).result() == 3
+        assert pool.submit(abs, -3).result(30) == 3
     assert Caller.send is send
 
 
@@ -189,3 +190,8 @@ def test_paid_results_survive_a_restart_of_the_buyers_node(lab, node, monkeypatc
         lab.start("buyer")
     assert (future.result(), "responds again" in str(recwarn[0].message)) == (None, True)
     assert pool.spent < 20
+
+
+def test_the_second_offer_has_no_gpus_either(node):
+    with pytest.raises(econode.Refused, match="has no GPUs"):
+        node.submit("native-accepted", b"", needs={"gpus": 1})
