@@ -479,8 +479,9 @@ class Space(TypedDict):
 class OpenTab(TypedDict):
     """One tab of this node. `peer` is the other side.
 
-    The buyer has prepaid `cover` credits, and has signed that `calls` calls used `total` of them.
-    The buyer's `cell` records the cover."""
+    The buyer has put in `cover` credits, and has signed that `calls` calls used `total` of them.
+    The seller has got `paid` credits. Unspent cover returns after `ends_ms`. A tab from before
+    version 6 has no end, and the buyer's `cell` records it."""
 
     role: Literal["buyer", "seller"]
     peer: str
@@ -489,6 +490,8 @@ class OpenTab(TypedDict):
     total: float
     under_way: int
     cell: str
+    paid: int
+    ends_ms: int | None
 
 
 class CallRates(TypedDict):

@@ -276,7 +276,8 @@ class Place:
 
     def is_account(self, key: bytes) -> bool:
         """Members, and whoever ever held credits here."""
-        return self.committee.is_member(key) or self.chain.state.stake.has(key)
+        is_met = self.light is not None and key in self.light.met
+        return is_met or self.committee.is_member(key) or self.chain.state.stake.has(key)
 
     def estimate_agreed_ms(self) -> int:
         """What the committee's agreed time is about now, when the next operation would be ordered:

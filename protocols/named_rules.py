@@ -99,6 +99,8 @@ class Rules(Generic[T]):
     """A quorum of members changes parameters within bounds."""
     allowances: T = _V6
     """Accounts and the treasury make recurring payments."""
+    escrowed_tabs: T = _V6
+    """The cover for calls is in escrow, and returns if it is not spent."""
 
 
 SINCE: Rules[int] = Rules()

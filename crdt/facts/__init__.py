@@ -65,6 +65,7 @@ from crdt.facts.samples import SampleOpened as SampleOpened
 from crdt.facts.samples import SpotChecked as SpotChecked
 from crdt.facts.solutions import SolutionAwaited as SolutionAwaited
 from crdt.facts.solutions import SolutionSubmitted as SolutionSubmitted
+from crdt.facts.tabs import TabClaimed, TabClosed, TabFunded, TabLapsed
 from crdt.facts.tasks import AgreementCancelled as AgreementCancelled
 from crdt.facts.tasks import DeliveryBegan as DeliveryBegan
 from crdt.facts.tasks import InputRejected as InputRejected
@@ -544,6 +545,10 @@ AnyFact = (
     | RulesAmended
     | AllowanceSet
     | AllowancePaid
+    | TabFunded
+    | TabClaimed
+    | TabLapsed
+    | TabClosed
 )
 
 

@@ -24,6 +24,7 @@ from protocols.economy.operations.operation import (
     Operation,
     StorageReceipt,
 )
+from protocols.economy.operations.tabs import STATEMENT_BYTES_MAX as TOTAL_BYTES_MAX
 from protocols.memory import entries
 from protocols.memory.entries import SpaceEntry
 from protocols.messages import (
@@ -124,7 +125,7 @@ def list_kinds() -> Iterator[Kind]:
     )
     about = f"A buyer's total: {describe(tabs.Total)}"
     yield Kind(
-        *("call-total", tabs.Total.KIND, tabs.Total, about, tabs.STATEMENT_BYTES_MAX, CLIENT),
+        *("call-total", tabs.Total.KIND, tabs.Total, about, TOTAL_BYTES_MAX, CLIENT),
         members=(CLIENT.public,),
         check="call_total",
     )

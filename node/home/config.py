@@ -620,8 +620,8 @@ class Calls(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
     prepaid_max: Annotated[
         Credits,
         Meta(
-            description="The most unspent prepayment at all sellers together. It never returns."
-            " One seller holds 1,000 credits at most."
+            description="The most unspent cover in all tabs together."
+            " One tab holds 1,000 credits at most."
         ),
     ] = 5_000
 

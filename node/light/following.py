@@ -4,6 +4,7 @@ import hashlib
 import logging
 from collections import deque
 from collections.abc import Callable
+from contextlib import suppress
 
 import trio
 
@@ -42,6 +43,8 @@ MARKET_SECONDS = 1.0
 """A look at the market is good for so long."""
 SEEKING_SECONDS_MAX = 60.0
 REQUESTERS_MAX = 16_384
+MEETINGS_MAX = 4
+"""Strangers whose accounts are asked for at a time."""
 WAIT_SECONDS_MAX = 10.0
 """The longest wait for members that agree on an answer."""
 
@@ -71,6 +74,9 @@ class Following:
         """Linked peers that have not said yet that they take these messages."""
         self._outdated: set[bytes] = set()
         self._requesters: dict[bytes, bytes] = {}
+        self.met: dict[bytes, None] = {}
+        """Peers that the members have confirmed to be accounts."""
+        self._meetings = trio.CapacityLimiter(MEETINGS_MAX)
         self._changed, self._news = trio.Event(), trio.Event()
         self._looking, self._looked_s = trio.Lock(), float("-inf")
         self._current_s = trio.current_time()
@@ -186,6 +192,18 @@ class Following:
     async def read_account(self, key: bytes) -> BriefedAccount | None:
         """Any account; None if it never held credits. Raises Problem."""
         return next(map(_decode_account, await self.ask("account", key)), None)
+
+    async def meet(self, peer: bytes) -> None:
+        """Put a peer into `met` if it is an account. One that is none keeps its turn for a while,
+        so strangers cannot make this node flood the members."""
+        with suppress(Problem), trio.move_on_after(WAIT_SECONDS_MAX):
+            async with self._meetings:
+                if self._chain.state.books.tabs.get(peer, self._me) or await self.read_account(
+                    peer
+                ):
+                    put_newest(self.met, peer, None, REQUESTERS_MAX)
+                else:
+                    await trio.sleep(MARKET_SECONDS)
 
     async def look_at_market(self, age_s_max: float = MARKET_SECONDS) -> None:
         """Bring the sellers in the state and their logs up to date. Raises Problem."""

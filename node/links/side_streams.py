@@ -70,6 +70,8 @@ class SideStreams:
         self._readers: dict[bytes, trio.CancelScope] = {}
         self._declined: dict[bytes, float] = {}
         self._nursery: trio.Nursery | None = None
+        self.meet: Callable[[bytes], Awaitable[None]] | None = None
+        """Awaited before a stranger is refused; it may find out that the stranger is allowed."""
         host.serve(protocol, self._read)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
@@ -138,6 +140,8 @@ class SideStreams:
 
     async def _read(self, net_stream: Any) -> None:
         peer, stream = read_public_key(net_stream.muxed_conn.peer_id), net_stream.muxed_stream
+        if peer is not None and self.meet is not None and not self._allow(peer):
+            await self.meet(peer)
         if peer is None or not self._allow(peer):
             stream.cut()
             return

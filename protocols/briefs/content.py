@@ -13,6 +13,8 @@ from identity.schema import U63, Amount, Digest, Key, TimeMs
 from protocols.economy.amendment_model import Allowance, AmendedRates
 from protocols.economy.books import Books
 from protocols.economy.model import Strike, Task
+from protocols.economy.polls.rules import list_bonded
+from protocols.economy.tabs.store import HeldTab
 from protocols.economy.unbondings import Unbonding
 
 OWN_BUCKETS: tuple[Bucket, ...] = ("free", "bonded", "locked", "escrow")
@@ -62,12 +64,13 @@ class BriefedEntry(_Row, frozen=True):
 
 
 class BriefedLater(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
-    """What version 6 has added to a brief: the changed parameters, and the account's delegate and
-    the allowances that it pays or gets."""
+    """What version 6 has added to a brief: the changed parameters, and the account's delegate,
+    allowances and tabs."""
 
     rates: tuple[AmendedRates, ...] = ()
     delegate: Key | None = None
     allowances: tuple[Allowance, ...] = ()
+    tabs: tuple[HeldTab, ...] = ()
 
 
 _NOTHING_LATER = BriefedLater()
@@ -127,7 +130,7 @@ def cut_account(books: Books, key: bytes) -> BriefedAccount:
 
 def cut_later(books: Books, key: bytes) -> BriefedLater:
     own = tuple(each for pair, each in books.allowances.items() if key in pair)
-    return BriefedLater(books.rates, books.delegates.get(key), own)
+    return BriefedLater(books.rates, books.delegates.get(key), own, tuple(books.tabs.list_of(key)))
 
 
 def cut_market(books: Books) -> list[BriefedAccount]:
@@ -138,6 +141,11 @@ def cut_market(books: Books) -> list[BriefedAccount]:
         rank = (-books.get_standing_bond(key), key)
         for capability in () if agent.banned else agent.capabilities:
             sellers.setdefault(capability.id, []).append(rank)
+    if books.rules.escrowed_tabs:  # a seller of models has a bond, and may have no offer
+        offering = {key for ranks in sellers.values() for _, key in ranks}
+        sellers[b""] = [
+            (-bond, key) for key, bond in list_bonded(books).items() if key not in offering
+        ]
     # Each capability's first seller comes before any capability's second.
     turns = (
         pair

@@ -11,6 +11,7 @@ from protocols.briefs.content import OWN_BUCKETS, TOTAL_BUCKETS, Brief, BriefedA
 from protocols.economy.books import Books
 from protocols.economy.model import Agent, Task
 from protocols.economy.statefile import load_task
+from protocols.economy.tabs.store import HeldTabs
 from protocols.economy.unbondings import Unbondings
 
 
@@ -45,6 +46,7 @@ class Excerpt:
         books.strikes = {(each.account, each.capability): each for each in own.strikes}
         books.closed = {own.key: own.successor} if own.successor else {}
         later = brief.later
+        books.tabs = HeldTabs(later.tabs)
         books.set_rates(later.rates)
         books.delegates = {own.key: later.delegate} if later.delegate else {}
         books.allowances = {(each.payer, each.terms.to): each for each in later.allowances}

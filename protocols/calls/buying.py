@@ -36,9 +36,9 @@ class Tab:
         if (total.amount, total.calls) >= (self.amount, self.calls):
             self.calls, self.amount, self.signed = total.calls, total.amount, statement
 
-    def begin(self) -> bytes:
+    def begin(self, claimed: int = 0) -> bytes:
         """The total for a new session. A buyer that has lost it signs the lowest possible."""
-        self.amount = max(self.amount, Cover(self.terms.tab, self.cover).total_min)
+        self.amount = max(self.amount, Cover(self.terms.tab, self.cover, claimed).total_min)
         self.signed = self.terms.sign(self._key, self.calls, self.amount)
         return self.signed
 

@@ -1,5 +1,5 @@
-"""A tab joins a buyer and a seller. Its cover is the sum that the buyer has prepaid through the
-committee. Its total is the sum that calls have used, and the buyer signs it."""
+"""A tab joins a buyer and a seller. Its cover is the sum that the buyer has put into escrow, or
+before version 6 has prepaid. Its total is the sum that calls have used, and the buyer signs it."""
 
 from dataclasses import dataclass
 from typing import ClassVar, NamedTuple
@@ -11,15 +11,15 @@ from identity.errors import InvalidSchema, InvalidSignature
 from identity.keys import PrivateKey
 from identity.schema import U63, Key
 from protocols.calls.rates import MICRO
+from protocols.economy.books import Books
 from protocols.economy.cells.rules import SERIES_UNIT, count_prepaid
-from protocols.economy.cells.store import Cells
+from protocols.economy.operations.tabs import STATEMENT_BYTES_MAX
 
 PURPOSE = b"econode/calls/v1"
 """The purpose of each `prepay` for calls."""
 UNSPENT_MAX = 1_000
 """The whole credits of cover that may be unspent. A buyer prepays no more, and a seller honours no
 more at the beginning of a session."""
-STATEMENT_BYTES_MAX = 510
 
 
 class Total(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -35,19 +35,25 @@ class Total(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Cover(NamedTuple):
-    """A tab's number, and the credits that were prepaid under it. Both are 0 without a tab."""
+    """A tab's number, and the credits that were put into it. Both are 0 without a tab."""
 
     tab: int
     credits: int
+    claimed: int = 0
+    """The highest total that the seller has claimed."""
+    ends_ms: int | None = None
+    """The end of its term; a prepaid tab has none."""
 
     @property
     def total_min(self) -> int:
         """The lowest total that an honest buyer can have reached."""
-        return max(0, self.credits - UNSPENT_MAX - 1) * MICRO
+        return max(self.claimed, (self.credits - UNSPENT_MAX - 1) * MICRO)
 
 
-def read_cover(cells: Cells, buyer: bytes, seller: bytes) -> Cover:
-    return Cover(*divmod(count_prepaid(cells, buyer, seller, PURPOSE), SERIES_UNIT))
+def read_cover(books: Books, buyer: bytes, seller: bytes) -> Cover:
+    if tab := books.tabs.get(buyer, seller):
+        return Cover(tab.number, tab.cover, tab.total, tab.ends_ms)
+    return Cover(*divmod(count_prepaid(books.cells, buyer, seller, PURPOSE), SERIES_UNIT))
 
 
 @dataclass(frozen=True, slots=True)

@@ -38,6 +38,7 @@ from protocols.economy.polls.model import Poll
 from protocols.economy.roll import Roll
 from protocols.economy.sellers import Seller, Sellers, Status, make_seller
 from protocols.economy.stages import Stages
+from protocols.economy.tabs.store import HeldTabs
 from protocols.economy.task_terms import compute_lease_ms, widen
 from protocols.economy.unbondings import Unbondings
 from protocols.genesis import Founding, Parameters
@@ -131,6 +132,7 @@ class Books(Stages):
         """Until when (agreed time) each bidder has used its allowance up; see `floods.py`."""
         self.variables: dict[bytes, Variable] = {}
         """By id, in the order they were opened; see `variables.py`."""
+        self.tabs = HeldTabs()
         self._begin_decisions()
         self._begin_indexes()
 

@@ -53,6 +53,7 @@ from protocols.economy.operations.operation import (
 from protocols.economy.operations.payments import PayAll, Transfers
 from protocols.economy.operations.polls import CarryBallots, NameDelegate, NameVoters, OpenPoll
 from protocols.economy.operations.samples import OpenRechecks, OpenSamples
+from protocols.economy.operations.tabs import ClaimTab, CloseTab, FundTab
 from protocols.economy.operations.tasks import (
     AcceptWork,
     CancelTask,
@@ -68,6 +69,7 @@ from protocols.economy.operations.variables import (
     SetVariable,
 )
 from protocols.economy.polls import rules as polls
+from protocols.economy.tabs import rules as tabs
 from protocols.economy.tasks import (
     bidding,
     leases,
@@ -150,6 +152,8 @@ def execute(books: Books, ordered: OrderedOperation) -> list[tuple[int, str]]:
             cell_rules.execute(books, ordered)
         case OpenPoll() | NameVoters() | CarryBallots() | NameDelegate():
             return polls.execute(books, ordered)
+        case FundTab() | ClaimTab() | CloseTab():
+            tabs.execute(books, ordered)
         case SetAllowance() as body:
             allowances.set_own(books, ordered.signer, body.terms)
         case Inventory() as body:

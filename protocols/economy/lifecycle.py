@@ -21,6 +21,7 @@ from protocols.economy.model import OrderedOperation, Refused, Task
 from protocols.economy.operations.operation import Held, Inventory
 from protocols.economy.polls import rules as polls
 from protocols.economy.stages import Staged
+from protocols.economy.tabs import rules as tabs
 from protocols.economy.tasks import (
     bidding,
     checks,
@@ -44,12 +45,13 @@ for each task does not grow with the agents."""
 
 def pass_time(books: Books) -> None:
     """Carry out everything that is due now: proposals, then bonds that are being taken back, then
-    cells, polls, markets and variables, then tasks and auctions in the order of their deadlines.
+    cells, polls, tabs, markets and variables, then tasks and auctions by their deadlines.
     """
     committees.lapse_due(books)
     bonds.release_due(books)
     cells.end_due(books)
     polls.end_due(books)
+    tabs.end_due(books)
     prices.pass_time(books)
     floods.forget_idle(books)
     strikes.forget_old(books)
@@ -82,6 +84,7 @@ def next_due_ms(books: Books) -> int | None:
         prices.next_due_ms(books),
         variables.next_due_ms(books),
         polls.next_due_ms(books),
+        tabs.next_due_ms(books),
         allowances.next_due_ms(books),
     )
     return min((due_ms for due_ms in due if due_ms is not None), default=None)

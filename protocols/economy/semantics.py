@@ -28,6 +28,7 @@ from protocols.economy.operations.operation import (
 from protocols.economy.operations.payments import PayAll, Transfers
 from protocols.economy.operations.polls import CarryBallots, NameDelegate, NameVoters, OpenPoll
 from protocols.economy.operations.samples import OpenRechecks, OpenSamples
+from protocols.economy.operations.tabs import ClaimTab, CloseTab, FundTab
 from protocols.economy.operations.tasks import AcceptWork, GiveKeys
 from protocols.economy.operations.votes import AskVoters, OpenAnswers, SealAnswers
 from protocols.named_rules import SINCE
@@ -113,6 +114,7 @@ ADDED: tuple[Added, ...] = (
     Added(NameDelegate, None, SINCE.polls),
     Added(ConsentAmendment, None, SINCE.rules_by_vote),
     Added(SetAllowance, None, SINCE.allowances),
+    *(Added(each, None, SINCE.escrowed_tabs) for each in (FundTab, ClaimTab, CloseTab)),
 )
 _ADDED_TO_ITEMS: tuple[tuple[type[msgspec.Struct], str, int, str, Callable[[Any], object]], ...] = (
     (OpenTasks, "tasks", SINCE.sealed_inputs, "sealed inputs", lambda x: x.terms.sealed),

@@ -48,6 +48,7 @@ from protocols.economy.statefile_tables import (
     load_changes,
     load_tables,
 )
+from protocols.economy.tabs.store import HeldTab, HeldTabs
 from protocols.economy.unbondings import Unbonding, Unbondings
 from protocols.named_rules import SINCE
 from protocols.state_tree import STATE_BYTES_MAX
@@ -212,6 +213,7 @@ class StateRecord(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_
     rates: tuple[AmendedRates, ...] = ()
     amending: tuple[Consent, ...] = ()
     allowances: tuple[Allowance, ...] = ()
+    tabs: tuple[HeldTab, ...] = ()
 
 
 def dump(books: Books) -> bytes:
@@ -255,6 +257,7 @@ def dump(books: Books) -> bytes:
         answers=tuple(
             (task.id, _dump_answers(task)) for task in books.tasks.values() if task.answers
         ),
+        tabs=tuple(books.tabs),
         **_dump_decisions(books),
     )
     return _encode(_add_pacing(record, books))
@@ -378,6 +381,7 @@ def load(data: bytes, books: Books) -> None:
     books.votes = {(voter, member): successor for voter, member, successor in record.votes}
     books.closed = dict(record.closed)
     books.cells = Cells(record.cells, record.cell_revision, record.writers)
+    books.tabs = HeldTabs(record.tabs)
     _load_decisions(record, books)
     books.pools = {pool.id: pool for pool in record.pools}
     books.tasks = {task.id: _load_task(task) for task in record.tasks}

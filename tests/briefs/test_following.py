@@ -135,7 +135,7 @@ def test_a_liar_and_lost_frames_delay_a_light_node_and_never_mislead_it(crowd, s
 
     def check(light, brief):
         kind = "whole" if brief.entry is None else "brief"
-        assert schema.encode(brief) == truth[light.key, kind, brief.position]
+        assert brief.encode() == truth[light.key, kind, brief.position]
 
     star.alter, star.check = alter, check
     for _ in range(4):

@@ -8,6 +8,7 @@ from devnet.sim.market.parties.workloads import Setting
 from devnet.sim.market.purse import compute_earnings, compute_gain, count_fees
 from devnet.sim.market.trial import make_plan
 from devnet.sim.market.world import MarketWorld
+from protocols.economy.semantics import SUPPORTED
 from tests.sim.test_market import list_facts
 
 WORK = b"c" * 32
@@ -70,7 +71,7 @@ def test_tasks_are_under_way_when_a_world_switches():
     plan = make_honest(1, Setting(4, switches=True))
     errands = tuple(replace(each, at_ms=1_000 * i) for i, each in enumerate(plan.errands[:10]))
     world = MarketWorld(replace(plan, errands=errands, switch_ms=4_500)).run()
-    assert (world.referee.violations, world.state.committee.semantics) == ([], 5)
+    assert (world.referee.violations, world.state.committee.semantics) == ([], SUPPORTED)
     versions = [job.under_v5 for job in world.referee.fold.done.values()]
     assert versions.count(True) == versions.count(False) == 5
     assert versions != sorted(versions)  # an older task ended after a newer one

@@ -6,9 +6,12 @@ from contextlib import closing
 import pytest
 
 import econode
+from devnet.scripted_model import Script
+from devnet.scripted_model import serving as run_model
 from node.problem import Problem
 from node.routes import core
 from tests.system.network import Network, RealNode, wait_until
+from tests.system.test_models import HELLO, connect
 from tests.system.test_serve import Serving
 
 WORK = """import pathlib, time
@@ -135,12 +138,29 @@ def test_everyday_commands_work(town, words):
     assert done.code == 0, done.err
 
 
-def test_a_light_node_refuses_calls_in_words(town):
+def test_a_light_node_calls_another(town):
     with econode.connect(town.buyer.home.path) as node:
-        with pytest.raises(econode.Refused, match="light"):
-            node.call("word-count", "a b")
-        with pytest.raises(econode.Refused, match="light"):
-            node.ask("POST", "/v1/models", body={"url": "http://127.0.0.1:1/v1", "models": []})
+
+        def is_sold():
+            assert node.call("shout", "hello") == b"HELLO"
+            tabs = node.ask("GET", "/v1/tabs")["tabs"]
+            return any(x["peer"] == town.worker.peer_id and x["total"] >= 10 for x in tabs)
+
+        wait_until(is_sold, "a call at the cheapest seller")
+    (tab,) = town.worker.econode("tabs", "--json").document["tabs"]
+    assert (tab["role"], tab["peer"]) == ("seller", town.buyer.peer_id)
+    _assert_calm(town)
+
+
+def test_a_light_node_without_an_offer_sells_a_model_to_another(town, tmp_path):
+    assert town.buyer.econode("stake", "bond", 10_000).code == 0
+    with (
+        run_model(Script(models=("small",))) as server,
+        Serving(town.buyer, tmp_path, "--openai", server.url),
+        connect(town.worker, "small") as client,
+    ):
+        answer = client.chat.completions.create(model="small", messages=HELLO)
+    assert (answer.usage.seller, answer.usage.cost > 0) == (town.buyer.peer_id, True)
 
 
 def test_a_light_node_has_private_notes_and_no_shared_space(town):

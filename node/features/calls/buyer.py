@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -19,7 +20,7 @@ from node.features.calls.deals import (
     Unpaid,
 )
 from node.features.calls.market import FRESH_SECONDS, UNREACHED, Market, Scout
-from node.features.calls.prepayments import ORDER_SECONDS_MAX, Prepayments
+from node.features.calls.prepayments import ORDER_SECONDS_MAX, Prepayments, require_tabs
 from node.features.calls.spending import Spending
 from node.features.calls.wire import Wire, split
 from node.grants.purse import ASKER, Asker
@@ -28,13 +29,11 @@ from node.machine.clock import read_clock_ms
 from node.place import NodeContext
 from node.problem import Problem
 from node.service_set import Sample
-from node.services.orders import require_rules
 from protocols.bounded import put_newest
 from protocols.calls import messages, routing
 from protocols.calls.metering import ByteMeter
 from protocols.calls.rates import MICRO, Rates, compute_most, round_up
 from protocols.calls.routing import Record
-from protocols.named_rules import SINCE
 
 MARKETS_MAX = 64
 """Capabilities and models that one node calls at a time."""
@@ -109,6 +108,7 @@ class Buyer:
         self._spending = Spending()
         self._conversations: dict[bytes, bytes] = {}
         self._calls = self.spent = self._failed = 0
+        self._looked = float("-inf")
 
     async def run(self) -> None:
         async with trio.open_nursery() as nursery:
@@ -143,11 +143,26 @@ class Buyer:
         invited = [seller for market in lively for seller in market.invited]
         self._node.dial("calls", dict.fromkeys([*dealing, *invited]))
 
+    async def look_at_market(self, *, is_known: bool) -> None:
+        """Have a light node fetch the sellers. A call of what it knows does not wait for that, and
+        so goes on while the members are away."""
+        main = self._node.main
+
+        async def look() -> None:
+            with suppress(Problem):  # the node's alarm tells that the members are away
+                await main.look_at_market()
+
+        if not is_known:
+            await main.look_at_market()
+        elif main.light and trio.current_time() > self._looked + FRESH_SECONDS:
+            self._looked = trio.current_time()
+            self._get_nursery().start_soon(look)
+
     # --- one call -----------------------------------------------------------------------------
 
     async def call(self, order: Order, deliver: Deliver | None = None) -> Receipt:
         """Make a call. Cancelling it stops the seller's work; the output so far is paid."""
-        require_rules(self._node.main, SINCE.prepaid_series, "calls can be prepaid")
+        require_tabs(self._node.main, "calls can be paid")
         asker = ASKER.get()
         if asker is not None:
             await asker.book.check_writable()
@@ -376,7 +391,7 @@ class Buyer:
         if deal.tab.cover and not deal.is_ready:
             self.deals.begin(deal)  # first, since the seller may know of a higher total
         elif record.seller in search.market.waiting:
-            pass  # its quote is old, and a prepayment never returns
+            pass  # its quote is old, and cover is bound for long
         elif not self._wire.can_reach(record.seller):
             record.rates, record.note = None, UNREACHED
         else:

@@ -17,10 +17,10 @@ if TYPE_CHECKING:
 
 
 def _list(home: HomeOption = None, as_json: JsonOption = False) -> None:
-    """Show the credits prepaid for calls.
+    """Show the credits set aside for calls.
 
     Calls to a model, and those of `node.call`, are paid from a tab at their seller. The node
-    prepays by itself. This also lists the sellers that it has asked.
+    funds it by itself. This also lists the sellers that it has asked.
 
     \b
     Example:
@@ -34,9 +34,9 @@ def _list(home: HomeOption = None, as_json: JsonOption = False) -> None:
 
 
 def _render(found: "Tabs") -> list[str]:
-    head = ("role", "peer", "calls", "used", "unspent", "under way")
+    head = ("role", "peer", "calls", "used", "unspent", "paid out", "under way")
     rows = [
-        (x.role, x.peer, x.calls, f"{x.total:.3f}", f"{x.cover - x.total:.3f}", x.under_way)
+        (x.role, x.peer, x.calls, f"{x.total:.3f}", f"{x.cover - x.total:.3f}", x.paid, x.under_way)
         for x in found.tabs
     ]
     lines = list(render_table(head, rows)) if rows else ["no tabs: the first call opens one"]

@@ -98,7 +98,7 @@ class Deals:
         cover = self._totals.read_cover(key.public, seller)
         if deal is None or deal.tab.terms.tab != cover.tab:
             if deal is not None:
-                self._break(deal, "the tab's cell was deleted", "well")
+                self._break(deal, "the tab has ended", "well")
             terms = self._totals.make_terms(key.public, seller, cover.tab)
             deal = self.all[seller] = Deal(Tab(terms, key))
             if stored := self._totals.get(terms):
@@ -120,8 +120,9 @@ class Deals:
 
     def _send_begin(self, deal: Deal, session: int) -> None:
         tab = deal.tab
-        if deal.session == session and not deal.is_ready:
-            self._totals.put(tab.terms, tab.begin())
+        if deal.session == session and not deal.is_ready and self.get(tab.terms.seller) is deal:
+            cover = self._totals.read_cover(tab.terms.buyer, tab.terms.seller)
+            self._totals.put(tab.terms, tab.begin(cover.claimed))
             self._wire.send(tab.terms.seller, messages.BeginSession(session, tab.signed))
 
     async def _begin_later(self, deal: Deal, session: int) -> None:
@@ -200,7 +201,14 @@ class Deals:
             self.nursery.start_soon(self._begin_later, deal, gone.session)
             return
         detail = make_plain(gone.detail) or "it has lost the session"
-        self._break(deal, detail, "well" if deal.is_ready and deal.exchanges else "failed")
+        self._break(
+            deal,
+            detail,
+            "well" if deal.is_ready and (deal.exchanges or self._is_over(deal)) else "failed",
+        )
+
+    def _is_over(self, deal: Deal) -> bool:
+        return self._totals.is_over(deal.tab.terms.buyer, deal.tab.terms.seller)
 
     def on_away(self, peer: bytes) -> None:
         if (deal := self.all.get(peer)) is not None:

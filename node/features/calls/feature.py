@@ -3,6 +3,7 @@
 from node.feature import Feature, Metric
 from node.features.calls import totals
 from node.features.calls.buyer import Buyer
+from node.features.calls.claims import Claims
 from node.features.calls.handlers import CallHandlers
 from node.features.calls.seller import Seller
 from node.features.calls.service import CallService
@@ -11,7 +12,8 @@ from node.features.calls.wire import Wire
 
 FEATURE = Feature(
     handlers=CallHandlers,
-    per_node=(Wire, Wares, totals.Totals, Seller, Buyer, CallService),
+    per_node=(Wire, Wares, totals.Totals, Seller, Claims, Buyer, CallService),
+    works_light=True,
     files={totals.NAME: totals.FILE_BYTES_MAX},
     metrics=(
         Metric("econode_calls_total", "counter", ("kind",), "Calls: bought, sold, or failed."),

@@ -1,4 +1,4 @@
-"""Prepays sellers through the committee, ahead of need and within the owner's ceiling."""
+"""Adds cover to tabs through the committee, ahead of need and within the owner's ceiling."""
 
 from dataclasses import dataclass, field
 
@@ -8,20 +8,30 @@ from identity.errors import EconodeError
 from node.features.calls.deals import Deals
 from node.features.calls.totals import Totals
 from node.grants.purse import ASKER
-from node.place import NodeContext
+from node.place import NodeContext, Place
 from node.problem import Problem
 from node.services.once import ASKED
-from node.services.orders import order
+from node.services.orders import order, require_rules
 from protocols.calls.buying import SPARE_MIN, Tab
 from protocols.calls.tabs import PURPOSE
 from protocols.economy.cells.rules import PREPAID_DEPOSIT
 from protocols.economy.operations.cells import Prepay
+from protocols.economy.operations.tabs import FundTab
+from protocols.economy.tabs.rules import TAB_DEPOSIT
+from protocols.named_rules import SINCE
 
 ORDER_SECONDS_MAX = 20.0
 """A call waits so long for the committee to order its prepayment."""
 FREE_SHARE = 4
 """Spare cover takes at most this part of the free credits."""
 _AGAIN_SECONDS = 2.0
+
+
+def require_tabs(place: Place, what: str) -> None:
+    """Raises Problem. A light node does not see the cells of prepayments."""
+    if place.light:
+        require_rules(place, SINCE.escrowed_tabs, f"{what} by a light node")
+    require_rules(place, SINCE.prepaid_series, what)
 
 
 @dataclass(slots=True)
@@ -63,9 +73,12 @@ class Prepayments:
     def _afford(self, tab: Tab, lacking: int, wanted: int) -> int:
         """The credits to prepay. Raises Problem if even `lacking` are too many."""
         state, me = self._node.main.chain.state, self._node.key.public
-        extra = state.parameters.operation_fee + (0 if tab.cover else PREPAID_DEPOSIT)
+        deposit = 0 if tab.cover else PREPAID_DEPOSIT
+        if state.books.rules.escrowed_tabs:
+            deposit = 0 if state.books.tabs.get(me, tab.terms.seller) else TAB_DEPOSIT
+        extra = state.parameters.operation_fee + deposit
         if (free := state.stake.get(me, "free")) < lacking + extra:
-            parts = "fee" if tab.cover else f"fee and a deposit of {PREPAID_DEPOSIT}"
+            parts = f"fee and a deposit of {deposit}" if deposit else "fee"
             raise Problem(
                 "insufficient-credits",
                 f"this call needs {lacking + extra} credits with the {parts}, and {free} are free",
@@ -78,7 +91,7 @@ class Prepayments:
         if (room := self._node.config.calls.prepaid_max - unspent) < lacking:
             raise Problem(
                 "prepaid-limit",
-                f"sellers hold {unspent} unspent credits, and {lacking} more exceed prepaid_max",
+                f"tabs hold {unspent} unspent credits, and {lacking} more exceed prepaid_max",
                 remedy="see `econode tabs`, or raise [calls] prepaid_max in config.toml",
                 status=403,
             )
@@ -88,8 +101,12 @@ class Prepayments:
         ASKER.set(None)  # tokens are charged for their calls, not for the cover
         ASKED.set(None)
         payment = self._payments[seller]
+        main, credits = self._node.main, payment.credits
+        has_escrow = main.committee.rules.escrowed_tabs
         try:
-            await order(self._node.main, Prepay(seller, PURPOSE, payment.credits))
+            await order(
+                main, FundTab(seller, credits) if has_escrow else Prepay(seller, PURPOSE, credits)
+            )
         except EconodeError as error:
             lost = Problem("not-ordered", str(error), status=503)
             payment.problem = error if isinstance(error, Problem) else lost

@@ -17,8 +17,9 @@ class CallRates(Answer, frozen=True):
 class OpenTab(Answer, frozen=True):
     """One tab of this node. `peer` is the other side.
 
-    The buyer has prepaid `cover` credits, and has signed that `calls` calls used `total` of them.
-    The buyer's `cell` records the cover.
+    The buyer has put in `cover` credits, and has signed that `calls` calls used `total` of them.
+    The seller has got `paid` credits. Unspent cover returns after `ends_ms`. A tab from before
+    version 6 has no end, and the buyer's `cell` records it.
     """
 
     role: Literal["buyer", "seller"]
@@ -28,6 +29,8 @@ class OpenTab(Answer, frozen=True):
     total: float
     under_way: int
     cell: str
+    paid: int = 0
+    ends_ms: int | None = None
 
 
 class KnownSeller(Answer, frozen=True):

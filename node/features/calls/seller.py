@@ -1,4 +1,4 @@
-"""The selling side of calls: quotes rates, runs calls, and bills them against prepaid cover."""
+"""The selling side of calls: quotes rates, runs calls, and bills them against a tab's cover."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -19,6 +19,7 @@ from protocols.calls.metering import BODY_BYTES_MAX, ByteMeter
 from protocols.calls.rates import MICRO, Rates, compute_most
 from protocols.calls.selling import Debtors, Till, choose_window
 from protocols.calls.tabs import read_total
+from protocols.economy.tabs.rules import GRACE_MS
 
 LOOK_SECONDS = 1.0
 SILENCE_SECONDS, IDLE_SECONDS = 15.0, 600.0
@@ -28,6 +29,7 @@ COVER_SECONDS = 8.0
 INPUT_BYTES_HELD_MAX = 512 << 20
 """The inputs of all calls together; one buyer gets a quarter."""
 _COVER_PAUSE_SECONDS = 0.02
+_OVER = "the tab's term is over"
 
 
 @dataclass(slots=True, eq=False)
@@ -53,6 +55,10 @@ class Sale:
     held_bytes: int = 0
     heard: float = field(default_factory=trio.current_time)
 
+    @property
+    def is_owed(self) -> bool:
+        return bool(self.runs) or self.till.billed > self.till.amount
+
 
 class Seller:
     """Sells in the network's founding committee. `sales` are by buyer."""
@@ -73,14 +79,21 @@ class Seller:
                 while True:
                     await await_beat(LOOK_SECONDS)
                     for buyer, sale in list(self.sales.items()):
-                        is_owed = sale.runs or sale.till.billed > sale.till.amount
                         silent_s = trio.current_time() - sale.heard
-                        if silent_s > (SILENCE_SECONDS if is_owed else IDLE_SECONDS):
+                        if silent_s > (SILENCE_SECONDS if sale.is_owed else IDLE_SECONDS):
                             self._end_session(buyer, "the buyer was silent")
+                        elif self._totals.is_over(buyer, sale.till.terms.seller, GRACE_MS // 2):
+                            self._end_session(buyer, _OVER)
             finally:
                 self._nursery = None
                 for buyer in list(self.sales):
                     self._end_session(buyer)
+
+    def end_if_idle(self, buyer: bytes) -> bool:
+        """End the session before its tab is closed. False while it has unpaid work."""
+        if buyer in self.sales and not self.sales[buyer].is_owed:
+            self._end_session(buyer, _OVER)
+        return buyer not in self.sales
 
     def list_samples(self) -> Iterator[Sample]:
         yield "econode_calls_total", ("sold",), self.calls
@@ -133,7 +146,9 @@ class Seller:
         total = read_total(begin.total, node.network, node.main_id)[1]
         terms = totals.make_terms(buyer, node.key.public, total.tab)
         is_current = cover.credits and cover.tab == total.tab and not totals.is_superseded(terms)
-        if not is_current or total.amount < cover.total_min:
+        # After the term, this node may have sent the last claim already.
+        is_over = totals.is_over(buyer, node.key.public)
+        if not is_current or is_over or total.amount < cover.total_min:
             self._wire.send(buyer, messages.Gone(begin.session, "unknown"))
             return
         self._end_session(buyer)

@@ -43,6 +43,7 @@ class CallService:
         self._result_bytes = 0
 
     async def call(self, name: str, data: bytes, deliver: Deliver | None = None) -> Receipt:
+        await self._buyer.look_at_market(is_known=name in self._names)
         chosen = self._choose(name)
         sellers, judge = partial(self._list_sellers, chosen), partial(self._judge, chosen.id)
         return await self._buyer.call(Order(chosen.id, name, sellers, data, judge=judge), deliver)
@@ -100,14 +101,18 @@ class CallService:
     def _describe(self, terms: Terms, statement: bytes) -> schemas.OpenTab:
         is_buyer, total = terms.buyer == self._node.key.public, terms.read(statement)
         deal, sale = self._buyer.deals.all.get(terms.seller), self._seller.sales.get(terms.buyer)
+        cover = self._totals.read_cover(terms.buyer, terms.seller)
+        held = self._node.main.chain.state.books.tabs.get(terms.buyer, terms.seller)
         return schemas.OpenTab(
             role="buyer" if is_buyer else "seller",
             peer=compute_peer_id(terms.seller if is_buyer else terms.buyer),
-            cover=self._totals.read_cover(terms.buyer, terms.seller).credits,
+            cover=cover.credits,
             calls=total.calls,
             total=total.amount / MICRO,
             under_way=len(deal.exchanges if deal else sale.runs if sale else ()),
-            cell=name_prepaid(terms.seller, PURPOSE),
+            cell="" if held else name_prepaid(terms.seller, PURPOSE),
+            paid=held.paid if held else cover.credits,
+            ends_ms=cover.ends_ms,
         )
 
     def _list_known(self) -> Iterator[schemas.KnownSeller]:

@@ -12,11 +12,12 @@ import trio
 from identity.errors import InvalidBytes
 from node.machine.beat import await_beat
 from node.place import NodeContext
-from protocols.calls.tabs import STATEMENT_BYTES_MAX, Cover, Terms, read_cover, read_total
+from protocols.calls.tabs import Cover, Terms, read_cover, read_total
+from protocols.economy.operations.tabs import STATEMENT_BYTES_MAX
 
 NAME = "call-totals"
 TABS_MAX = 65_536
-"""More than a committee has room for cells."""
+"""More than a committee has room for cells and tabs."""
 SLOT_BYTES = 2 + STATEMENT_BYTES_MAX
 FILE_BYTES_MAX = TABS_MAX * SLOT_BYTES
 _SYNC_SECONDS = 1.0
@@ -78,7 +79,7 @@ class Totals:
         self._node, self._file = node, TotalFile(node.home.path / NAME)
         self._kept: dict[tuple[bytes, bytes], _Kept] = {}
         self._unwritten: dict[int, bytes] = {}
-        self._is_read, self._damaged = False, 0
+        self.is_read, self._damaged = False, 0
         self.trouble = ""
 
     async def load(self) -> None:
@@ -89,7 +90,7 @@ class Totals:
                 f"{self._file.path} cannot be read: {error.strerror}; mend it and restart"
             )
             return
-        self._is_read = True
+        self.is_read = True
         for slot, statement in stored.items():
             try:
                 buyer, total = read_total(statement, self._node.network, self._node.main_id)
@@ -116,13 +117,18 @@ class Totals:
         return [told] if self._damaged else []
 
     def read_cover(self, buyer: bytes, seller: bytes) -> Cover:
-        return read_cover(self._node.main.chain.state.books.cells, buyer, seller)
+        return read_cover(self._node.main.chain.state.books, buyer, seller)
+
+    def is_over(self, buyer: bytes, seller: bytes, by_ms: int = 0) -> bool:
+        """Whether the term ended at least so long ago, by the clock: the log may be behind."""
+        ends_ms = self.read_cover(buyer, seller).ends_ms
+        return ends_ms is not None and self._node.main.estimate_agreed_ms() >= ends_ms + by_ms
 
     def make_terms(self, buyer: bytes, seller: bytes, tab: int) -> Terms:
         return Terms(self._node.network, self._node.main_id, buyer, seller, tab)
 
     def list_open(self) -> Iterator[tuple[Terms, bytes]]:
-        """The tabs whose cell exists, each with its statement."""
+        """The tabs that the log has, each with its statement."""
         for pair, kept in self._kept.items():
             if self.read_cover(*pair).tab == kept.tab:
                 yield self.make_terms(*pair, kept.tab), kept.statement
@@ -138,7 +144,7 @@ class Totals:
 
     def put(self, terms: Terms, statement: bytes) -> None:
         pair = (terms.buyer, terms.seller)
-        if self._is_read and not self.is_superseded(terms):
+        if self.is_read and not self.is_superseded(terms):
             slot = self._kept[pair].slot if pair in self._kept else self._find_slot()
             self._kept[pair] = _Kept(slot, terms.tab, statement)
             self._write(slot, statement)

@@ -124,6 +124,9 @@ class Wares:
 
     def find(self, capability: bytes, buyer: bytes) -> Ware | str:
         """The ware, or why this buyer cannot have it."""
+        main = self._node.main
+        if main.light and not main.committee.rules.escrowed_tabs:
+            return "it is a light node, which takes calls only from version 6 of the rules on"
         self._look()
         ware = self.models.get(capability) or self._capabilities.get(capability)
         if ware is None:

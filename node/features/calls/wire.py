@@ -45,7 +45,13 @@ class Wire:
             FEATURE, MESSAGE_BYTES_MAX, self._on_frame, self._on_away
         )
         self.can_reach: Callable[[bytes], bool] = self._streams.can_reach
-        self._is_breaking = False
+        self._node, self._streams.meet, self._is_breaking = node, self._meet, False
+
+    async def _meet(self, peer: bytes) -> None:
+        """A light seller does not know its buyers' accounts."""
+        main = self._node.places.get(self._node.main_id)
+        if main and main.light and main.chain.state.get_standing_bond(self._node.key.public):
+            await main.light.meet(peer)
 
     async def run(self) -> None:
         await self._streams.run()

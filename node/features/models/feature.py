@@ -5,4 +5,4 @@ from node.features.models.handlers import ModelHandlers
 from node.features.models.service import ModelService
 from node.features.models.shelf import Shelf
 
-FEATURE = Feature(handlers=ModelHandlers, per_node=(Shelf, ModelService))
+FEATURE = Feature(handlers=ModelHandlers, per_node=(Shelf, ModelService), works_light=True)

@@ -66,11 +66,13 @@ class ModelHandlers(Handlers):
             asked = decode_request(_OBJECT, await request.body())
         except InvalidBytes as error:
             raise explain_invalid(error) from None
-        meter = self._node.services[ModelService].read("chat/completions", translate_request(asked))
+        meter = await self._node.services[ModelService].read(
+            "chat/completions", translate_request(asked)
+        )
         return self._make_relay(meter, ResponseEvents(asked))
 
     async def _relay(self, path: Path, request: Request) -> Response:
-        meter = self._node.services[ModelService].read(path, await request.body())
+        meter = await self._node.services[ModelService].read(path, await request.body())
         options = parse(meter.body, _Streamed).stream_options if meter.is_streamed else None
         return self._make_relay(meter, Events(bool(options and options.include_usage)))
 

@@ -25,8 +25,8 @@ def _declare(path: str) -> Route[bytes]:
 
 CHAT, COMPLETE, EMBED = map(_declare, ("chat/completions", "completions", "embeddings"))
 RESPOND = _declare("responses")
-LIST = Route("GET", f"{BASE}/models", schemas.Models, right="read")
-SHOW = Route("GET", f"{BASE}/models/{{name:path}}", schemas.Model, right="read")
+LIST = Route("GET", f"{BASE}/models", schemas.Models, right="read", light="market")
+SHOW = Route("GET", f"{BASE}/models/{{name:path}}", schemas.Model, right="read", light="market")
 # The node sends requests to the address in it. Sent each second, and means the same each time.
 OFFER = Route(
     "POST",

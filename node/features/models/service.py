@@ -63,7 +63,7 @@ class ModelService:
             status=404,
         )
 
-    def read(self, path: Path, body: bytes) -> TokenMeter:
+    async def read(self, path: Path, body: bytes) -> TokenMeter:
         """The request, if it is valid and its model is offered."""
         try:
             meter = TokenMeter(join_request(path, body))
@@ -71,6 +71,7 @@ class ModelService:
             raise explain_invalid(error) from None
         name = meter.asked.model
         is_known = name in self._shelf.own or name in self._shelf.list_others()
+        await self._buyer.look_at_market(is_known=is_known)
         if not is_known and name not in self._shelf.list_others(afresh=True):
             raise self.explain_absence(name)
         return meter

@@ -11,6 +11,7 @@ from econode.authorities import make_context
 from econode.errors import Error
 from identity.errors import InvalidBytes
 from node.features.calls.buyer import Buyer
+from node.features.calls.prepayments import require_tabs
 from node.features.calls.wares import Wares
 from node.features.models.schemas import ModelOffer, ModelOfferRequest
 from node.features.models.upstream import Server, SoldModel
@@ -19,10 +20,8 @@ from node.home.buyers import read_buyers
 from node.machine.beat import await_beat
 from node.place import NodeContext
 from node.problem import Problem
-from node.services.orders import require_rules
 from protocols.calls.metering import compute_model_id
 from protocols.calls.model_list import MODELS, MODELS_MAX, ListedModel, decode_models, encode_models
-from protocols.named_rules import SINCE
 
 LEASE_SECONDS = 5.0
 SERVERS_MAX = 16
@@ -68,7 +67,7 @@ class Shelf:
     def offer(self, wanted: ModelOfferRequest) -> ModelOffer:
         """Make, renew or withdraw the offer of a server. Raises Problem."""
         check_agent(self._node)
-        require_rules(self._node.main, SINCE.prepaid_series, "models can be sold")
+        require_tabs(self._node.main, "models can be sold")
         buyers, names = read_buyers(wanted.buyers), {model.name for model in wanted.models}
         others = {name for name, sold in self.own.items() if sold.server.offer.url != wanted.url}
         if taken := sorted(names & others):
@@ -108,7 +107,8 @@ class Shelf:
     def list_others(self, *, afresh: bool = False) -> dict[str, list[Listing]]:
         """The listings of the agents that this node may call, by model, the cheapest first."""
         age = trio.current_time() - self._listed_at
-        if age > (_LOOK_SECONDS / 10 if afresh else 10 * _LOOK_SECONDS):
+        soon = -1.0 if self._node.main.light else _LOOK_SECONDS / 10  # it has just fetched them
+        if age > (soon if afresh else 10 * _LOOK_SECONDS):
             directory, self._listings = self._node.logs.directory, {}
             for seller in directory.get_authors():
                 told = directory.get_data(seller, *MODELS)

@@ -59,14 +59,14 @@ def _write(books: Books, ordered: OrderedOperation, body: WriteCell) -> None:
         raise Refused("not_a_writer")
     former = cells.get(body.owner, body.name)
     if former is not None and former.is_over(books.time_ms):
-        _end(books, former, None)
+        end_cell(books, former, None)
         former = None
     if body.expected not in (None, former.revision if former else 0):
         raise Refused("wrong_revision")
     if body.value is None:
         if former is None:
             raise Refused("unknown_cell")
-        _end(books, former, signer)
+        end_cell(books, former, signer)
         return
     is_same = former is not None and (former.holder, former.value) == (signer, body.value)
     cell = Cell(
@@ -144,10 +144,10 @@ def compute_deposit(value: bytes) -> int:
 def end_due(books: Books) -> None:
     """End the cells whose time is over."""
     for cell in books.cells.list_over(books.time_ms, ENDED_MAX):
-        _end(books, cell, None)
+        end_cell(books, cell, None)
 
 
-def _end(books: Books, cell: Cell, account: bytes | None) -> None:
+def end_cell(books: Books, cell: Cell, account: bytes | None) -> None:
     books.cells.remove(cell.owner, cell.name)
     moves = compute_moves((cell.holder, "locked", cell.holder, "free", cell.deposit))
     books.emit(

@@ -28,6 +28,7 @@ from protocols.economy.operations.operation import (
 )
 from protocols.economy.operations.polls import CarryBallots
 from protocols.economy.operations.samples import OpenRechecks, OpenSamples
+from protocols.economy.operations.tabs import ClaimTab, CloseTab
 from protocols.economy.operations.tasks import AcceptWork, Heartbeat, RevealScores
 from protocols.economy.operations.upgrades import AnnounceSemantics, ConsentUpgrade
 from protocols.economy.operations.variables import CommitReport, RevealReport
@@ -36,11 +37,11 @@ from protocols.economy.operations.votes import AskVoters, OpenAnswers, SealAnswe
 ANSWERS = (
     *(CommitBids, RevealBids, CommitWork, RevealWork, RevealScores, Heartbeat, AcceptWork),
     *(Inventory, CommitReport, RevealReport, SealAnswers, AskVoters, OpenAnswers),
-    *(OpenSamples, OpenRechecks, CarryBallots),
+    *(OpenSamples, OpenRechecks, CarryBallots, CloseTab),
 )
 """Operations whose every item is taken once, and only where it is waited for."""
 FROM_BOND = (
-    *(*ANSWERS, LeaveCommittee, Unbond),
+    *(*ANSWERS, LeaveCommittee, Unbond, ClaimTab),
     *(AnnounceSemantics, ConsentUpgrade, VoteMember, ConsentAmendment),
 )
 """What nobody is kept from for want of a free credit: then the bond pays the fee."""

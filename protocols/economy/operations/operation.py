@@ -34,6 +34,7 @@ from protocols.economy.operations.payments import PayAll, Transfers
 from protocols.economy.operations.polls import CarryBallots, NameDelegate, NameVoters, OpenPoll
 from protocols.economy.operations.samples import OpenRechecks, OpenSamples
 from protocols.economy.operations.solutions import SubmitSolution
+from protocols.economy.operations.tabs import ClaimTab, CloseTab, FundTab
 from protocols.economy.operations.tasks import (
     AcceptWork,
     CancelTask,
@@ -369,6 +370,9 @@ AnyBody = (
     | NameDelegate
     | ConsentAmendment
     | SetAllowance
+    | FundTab
+    | ClaimTab
+    | CloseTab
 )
 
 

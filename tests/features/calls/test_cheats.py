@@ -21,9 +21,9 @@ from tests.features.calls.test_worlds import repeatable  # noqa: F401
 from tests.features.calls.world import PRICE, Simulation, pass_time
 
 
-def play(folder, story):
+def play(folder, story, semantics=6):
     """Run `story(sim, call)` with both nodes up; `call` makes one call."""
-    sim, clock = Simulation(0, folder), trio.testing.MockClock(autojump_threshold=0)
+    sim, clock = Simulation(0, folder, semantics), trio.testing.MockClock(autojump_threshold=0)
     sim.delay_s = 0.001
 
     async def main():
@@ -81,7 +81,7 @@ def test_a_seller_without_its_file_honours_no_more_than_can_be_unspent(tmp_path,
             await call()
         await sim.restart("alice", "m1", forgets=True)
         with monkeypatch.context() as patch:
-            patch.setattr("protocols.calls.buying.Cover", lambda tab, _: Cover(tab, 0))
+            patch.setattr("protocols.calls.buying.Cover", lambda tab, *_: Cover(tab, 0))
             with pytest.raises(Problem, match="no seller"):
                 await call()
         assert (await call()).paid.price == PRICE
@@ -112,7 +112,7 @@ def test_a_deleted_cell_ends_the_tab_and_the_next_begins_at_nothing(tmp_path):
         await pass_time(1)
         assert sim.read_tab("alice")[0] == sim.read_tab("m1")[0] == PRICE
 
-    play(tmp_path, story)
+    play(tmp_path, story, semantics=5)
 
 
 def test_the_owners_ceiling_bounds_unspent_cover(tmp_path):

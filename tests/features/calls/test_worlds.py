@@ -8,7 +8,7 @@ from node.features.calls.totals import TotalFile
 from node.services import orders
 from protocols.calls import selling
 from protocols.calls.metering import TokenMeter
-from protocols.calls.rates import MICRO, compute_most
+from protocols.calls.rates import MICRO, compute_most, round_up
 from protocols.calls.tabs import UNSPENT_MAX
 from tests.features.calls.world import PRICE, RATES, REQUEST, Simulation
 
@@ -23,17 +23,20 @@ def repeatable(monkeypatch):
     monkeypatch.setattr(trio._core._run, "_ALLOW_DETERMINISTIC_SCHEDULING", True)
 
 
-def check_world(seed, folder):
+def check_world(seed, folder, semantics=6):
     folder = folder / str(seed)
     folder.mkdir()
     trio._core._run._r.seed(seed)
-    sim, clock = Simulation(seed, folder), trio.testing.MockClock(autojump_threshold=0)
+    sim, clock = Simulation(seed, folder, semantics), trio.testing.MockClock(autojump_threshold=0)
     found = trio.run(sim.run, clock=clock)
     world, about = sim.world, f"seed {seed}, {sim.fault}"
-    paid, signed = sim.read_tab("m1")[0], sim.read_tab("alice")[0]
+    paid, signed = found.paid, found.signed
 
     assert world.state.stake.is_conserved(), about
-    assert 0 <= sim.read_cover() * MICRO - signed < (UNSPENT_MAX + 1) * MICRO, about
+    if semantics > 5:
+        held = [world.state.stake.get(world.keys["alice"], x) for x in ("escrow", "locked")]
+        assert (held, found.claimed) == ([0, 0], round_up(paid)), f"{about}: the tab's end"
+    assert 0 <= found.cover - signed < (UNSPENT_MAX + 1) * MICRO, about
     assert paid == signed or sim.fault == "unsigned", f"{about}: the sums differ"
     assert signed <= min(found.seen, found.made), f"{about}: the buyer paid for unsent tokens"
     windows = {"unsigned": SESSIONS_OF_A_CHEAT, "committee": 0}.get(sim.fault, 1)
@@ -51,6 +54,11 @@ def check_world(seed, folder):
 def test_worlds(first, tmp_path):
     for seed in range(first, first + 6):
         check_world(seed, tmp_path)
+
+
+def test_worlds_with_prepaid_tabs(tmp_path):
+    for seed in range(6):
+        check_world(seed, tmp_path, semantics=5)
 
 
 @pytest.mark.full

@@ -10,11 +10,13 @@ import trio.testing
 from msgspec.structs import replace
 
 from crdt.facts import Rejected
+from crdt.facts.tabs import TabClaimed
 from identity import schema
 from identity.errors import InvalidBytes
 from identity.keys import PrivateKey
 from node.consensus.account import Ordered
 from node.features.calls.buyer import Buyer, Order
+from node.features.calls.claims import Claims
 from node.features.calls.seller import Seller
 from node.features.calls.totals import Totals
 from node.features.calls.wares import Wares
@@ -27,6 +29,7 @@ from protocols.calls.metering import TokenMeter, compute_model_id, join_request
 from protocols.calls.rates import MICRO, Rates
 from protocols.calls.selling import choose_window
 from protocols.calls.tabs import read_cover
+from protocols.economy.tabs.rules import GRACE_MS, TERM_MS
 from tests.economy.world import START_MS, World, digest
 
 MODEL = compute_model_id("model")
@@ -118,25 +121,31 @@ class Outcome:
     window: int = 0
     unspent: int = 0
     """Before the committee is back."""
+    cover: int = 0
+    paid: int = 0
+    signed: int = 0
+    """The totals of the seller and of the buyer, before the term ends."""
+    claimed: int = 0
+    """Whole credits, once the tab is closed."""
     problems: list = field(default_factory=list)
 
 
 class Simulation:
     """Alice calls the model of m1 from several callers. One fault comes in mid-stream."""
 
-    def __init__(self, seed, folder):
+    def __init__(self, seed, folder, semantics=6):
         self.chance = chance = random.Random(seed)
-        self.world, self._folder = World(semantics=5), folder
+        self.world, self._folder = World(semantics=semantics), folder
         self.fault, self.is_faulty = FAULTS[seed % len(FAULTS)], False
         self.model = Model(chance.randint(1, 4), chance)
         self._models = {"m1": self.model}
         self.outcome = Outcome(window=choose_window(self.model.jobs))
         self.delay_s, self.link_epoch = chance.choice([0.001, 0.02, 0.3]), 0
         self.nodes, self.ends, self._scopes, self._pool = {}, {}, {}, []
-        self._is_ordering, self._is_calling = True, True
+        self._is_ordering, self._is_calling, self.skipped_ms = True, True, 0
 
     def read_ms(self):
-        return START_MS + round(1000 * (trio.current_time() - self._start))
+        return START_MS + self.skipped_ms + round(1000 * (trio.current_time() - self._start))
 
     # --- the committee --------------------------------------------------------------------------
 
@@ -151,6 +160,7 @@ class Simulation:
             pool, self._pool = self._pool, []
             signed = world.sign_all([(name, body) for name, body, _ in pool])
             facts = world.run(*signed, wait_ms=self.read_ms() - world.time_ms)
+            self.outcome.claimed += sum(x.amount for x in facts if isinstance(x, TabClaimed))
             rejected = {fact.operation: fact for fact in facts if isinstance(fact, Rejected)}
             for operation, (_, _, ordered) in zip(signed, pool, strict=True):
                 ordered.request = SimpleNamespace(operation=operation.operation)
@@ -184,6 +194,7 @@ class Simulation:
         )
         node.main = SimpleNamespace(
             node=node,
+            light=None,
             committee=world.committee,
             chain=SimpleNamespace(state=world.state),
             seat=SimpleNamespace(catch_up=catch_up, is_halted=False),
@@ -193,7 +204,7 @@ class Simulation:
         node.home.path.mkdir(exist_ok=True)
         wares = services.share(Wares.__new__(Wares))
         wares.find = lambda *_: self._models.get(name, "it sells nothing")
-        services.build((Wire, Totals, Seller, Buyer), node)
+        services.build((Wire, Totals, Seller, Claims, Buyer), node)
         return node
 
     async def _run_node(self, name, callers=None):
@@ -230,7 +241,7 @@ class Simulation:
 
     def read_cover(self, seller="m1"):
         keys = self.world.keys
-        return read_cover(self.world.state.books.cells, keys["alice"], keys[seller]).credits
+        return read_cover(self.world.state.books, keys["alice"], keys[seller]).credits
 
     async def add_rival(self, rates):
         """Have m2 sell the model, too."""
@@ -298,6 +309,17 @@ class Simulation:
         for name in ("m1", "alice"):
             nursery.start_soon(self._run_node, name, callers)
 
+    async def _let_lapse(self):
+        """The term ends; perhaps the committee was away for weeks, and the seller for days."""
+        if is_away := self.chance.random() < 0.5:
+            self.kill("m1")
+        self.skipped_ms += TERM_MS + self.chance.choice([0, 3 * GRACE_MS])
+        await pass_time(1)
+        if is_away:
+            self.skipped_ms += GRACE_MS - 60_000
+            self._nursery.start_soon(self._run_node, "m1")
+        await pass_time(3)
+
     async def run(self):
         async with trio.open_nursery() as nursery:
             self.start(nursery)
@@ -313,6 +335,10 @@ class Simulation:
             if self.fault not in ("overcount", "unsigned"):
                 await self.call()  # honest parties go on, and then agree
             await pass_time(1)
+            found = self.outcome
+            found.paid, found.signed = self.read_tab("m1")[0], self.read_tab("alice")[0]
+            found.cover = self.read_cover() * MICRO
+            await self._let_lapse()
             nursery.cancel_scope.cancel()
         self.outcome.made = self.model.made
         return self.outcome

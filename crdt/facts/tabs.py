@@ -1,0 +1,41 @@
+"""Log records of the escrow from which calls are paid."""
+
+from crdt.moves import Fact
+from identity.schema import U63, Amount, Key, TimeMs
+
+
+class TabFunded(Fact, frozen=True, tag="tab_funded"):
+    """Records that a buyer opened or extended a tab. `cover` is all that it has put in so far."""
+
+    buyer: Key
+    seller: Key
+    tab: U63
+    cover: Amount
+    ends_ms: TimeMs
+
+
+class TabClaimed(Fact, frozen=True, tag="tab_claimed"):
+    """Records that a seller got `amount` credits for a total that its buyer signed."""
+
+    buyer: Key
+    seller: Key
+    tab: U63
+    amount: Amount
+
+
+class TabLapsed(Fact, frozen=True, tag="tab_lapsed"):
+    """Records that a tab's term is over. The seller can still claim until `closes_ms`."""
+
+    buyer: Key
+    seller: Key
+    tab: U63
+    closes_ms: TimeMs
+
+
+class TabClosed(Fact, frozen=True, tag="tab_closed"):
+    """Records that a tab has ended, and the unspent cover that `returned` to its buyer."""
+
+    buyer: Key
+    seller: Key
+    tab: U63
+    returned: Amount

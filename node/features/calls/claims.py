@@ -1,0 +1,69 @@
+"""Collects what buyers have signed from the escrow of their tabs, and closes the lapsed ones."""
+
+from contextlib import suppress
+
+import trio
+
+from identity.errors import EconodeError
+from node.features.calls.seller import Seller
+from node.features.calls.totals import Totals
+from node.machine.beat import await_beat
+from node.place import NodeContext
+from node.services.orders import order
+from protocols.economy.operations.tabs import ClaimTab, CloseTab
+from protocols.economy.tabs.rules import compute_due
+from protocols.economy.tabs.store import HeldTab
+
+CLAIM_SECONDS, CLAIM_FEES = 60, 100
+"""A tab is claimed at most so often, and only for so many times the fee. Closing it is free."""
+LEAVE_SECONDS, LEAVE_FEES = 2.0, 10
+"""A node that stops claims smaller sums, too: it may stay away for longer than the grace."""
+_LOOK_SECONDS = 1.0
+
+
+class Claims:
+    """An operation that fails is sent again in the next round; the log has its reason."""
+
+    def __init__(self, node: NodeContext) -> None:
+        self._node, self._totals, self._seller = node, node.services[Totals], node.services[Seller]
+
+    async def run(self) -> None:
+        while True:
+            tried: set[HeldTab] = set()
+            for _ in range(CLAIM_SECONDS):
+                await await_beat(_LOOK_SECONDS)
+                over = {tab for tab in self._list_own() if tab.closes_ms} - tried
+                idle = [tab for tab in over if self._seller.end_if_idle(tab.buyer)]
+                tried.update(idle)
+                await self._order([CloseTab(x.buyer, x.number, self._read(x)[1]) for x in idle])
+            await self._claim(CLAIM_FEES)
+
+    async def leave(self) -> None:
+        with trio.move_on_after(LEAVE_SECONDS):
+            await self._claim(LEAVE_FEES)
+
+    def _list_own(self) -> list[HeldTab]:
+        main, me = self._node.main, self._node.key.public
+        tabs = [tab for tab in main.chain.state.books.tabs.list_of(me) if tab.seller == me]
+        is_ready = tabs and self._totals.is_read and not main.seat.catch_up.is_behind()
+        return tabs if is_ready else []
+
+    def _read(self, tab: HeldTab) -> tuple[int, bytes | None]:
+        """The credits that are due, and the signed total."""
+        terms = self._totals.make_terms(tab.buyer, tab.seller, tab.number)
+        statement = self._totals.get(terms)
+        return compute_due(tab, terms.read(statement).amount) if statement else 0, statement
+
+    async def _claim(self, fees: int) -> None:
+        least = fees * max(1, self._node.main.chain.state.parameters.operation_fee)
+        found = ((x.buyer, *self._read(x)) for x in self._list_own() if x.cover - x.paid >= least)
+        await self._order([ClaimTab(buyer, x) for buyer, due, x in found if x and due >= least])
+
+    async def _order(self, bodies: list[ClaimTab | CloseTab]) -> None:
+        async def send(body: ClaimTab | CloseTab) -> None:
+            with suppress(EconodeError):
+                await order(self._node.main, body)
+
+        async with trio.open_nursery() as nursery:
+            for body in bodies:
+                nursery.start_soon(send, body)

@@ -1,0 +1,1 @@
+"""The escrow from which calls are paid."""

@@ -1,0 +1,79 @@
+"""The open tabs of a committee."""
+
+from collections import OrderedDict
+from collections.abc import Iterable, Iterator
+from itertools import chain
+
+import msgspec
+
+from identity.schema import U63, Amount, Key, TimeMs
+
+_Pair = tuple[bytes, bytes]
+
+
+class HeldTab(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """Of `cover` credits the seller has got `paid`; the rest is in the buyer's escrow. `total` is
+    the highest that was claimed, in millionths. `closes_ms` is 0 until the tab has lapsed."""
+
+    buyer: Key
+    seller: Key
+    number: U63
+    cover: Amount
+    paid: Amount
+    total: U63
+    ends_ms: TimeMs
+    closes_ms: TimeMs
+
+    @property
+    def due_ms(self) -> int:
+        return self.closes_ms or self.ends_ms
+
+
+class HeldTabs:
+    """All terms are equally long, and so are all graces. So two queues keep the order in time."""
+
+    def __init__(self, tabs: Iterable[HeldTab] = ()) -> None:
+        self._running: OrderedDict[_Pair, HeldTab] = OrderedDict()
+        self._lapsed: OrderedDict[_Pair, HeldTab] = OrderedDict()
+        self._by_account: dict[bytes, dict[_Pair, HeldTab]] = {}
+        for tab in tabs:
+            self.put(tab)
+
+    def __len__(self) -> int:
+        return len(self._running) + len(self._lapsed)
+
+    def __iter__(self) -> Iterator[HeldTab]:
+        return chain(self._lapsed.values(), self._running.values())
+
+    def get(self, buyer: bytes, seller: bytes) -> HeldTab | None:
+        return self._by_account.get(buyer, {}).get((buyer, seller))
+
+    def count_of(self, account: bytes) -> int:
+        return len(self._by_account.get(account, ()))
+
+    def list_of(self, account: bytes) -> list[HeldTab]:
+        """Its tabs as buyer and as seller, ascending by those two."""
+        return [tab for _, tab in sorted(self._by_account.get(account, {}).items())]
+
+    def find_next(self) -> HeldTab | None:
+        """The tab that is due first."""
+        firsts = (next(iter(queue.values())) for queue in (self._lapsed, self._running) if queue)
+        return min(firsts, key=lambda tab: tab.due_ms, default=None)
+
+    def put(self, tab: HeldTab) -> None:
+        """A tab whose times have changed goes to the end of its queue."""
+        pair = (tab.buyer, tab.seller)
+        former = self.get(*pair)
+        if former and (former.ends_ms, former.closes_ms) != (tab.ends_ms, tab.closes_ms):
+            self.remove(former)
+        (self._lapsed if tab.closes_ms else self._running)[pair] = tab
+        for account in pair:
+            self._by_account.setdefault(account, {})[pair] = tab
+
+    def remove(self, tab: HeldTab) -> None:
+        pair = (tab.buyer, tab.seller)
+        del (self._lapsed if tab.closes_ms else self._running)[pair]
+        for account in set(pair):
+            del self._by_account[account][pair]
+            if not self._by_account[account]:
+                del self._by_account[account]
