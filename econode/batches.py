@@ -183,7 +183,7 @@ class Feeder(Generic[T]):
         count = len(self.undecided[1]["tasks"]) if self.undecided else room.tasks
         part, self.is_split = list(self._stored)[:count], False
         try:
-            done = self.opened = await self._open(part)
+            done = self.opened = await self._open(part, room.run_us)
         except Refused as refused:
             return self._note_refusal(refused, part)
         self._absence.end()
@@ -280,10 +280,11 @@ class Feeder(Generic[T]):
             raise Refused(413, "too-large", detail, "", "split the input into several tasks")
         return data
 
-    async def _open(self, part: list[Parcel[T]], attempts: int = ATTEMPTS) -> Any:
+    async def _open(self, part: list[Parcel[T]], run_us: int, attempts: int = ATTEMPTS) -> Any:
         tasks = [
             {"capability": self._capability, "input": parcel.digest}
             | ({"items": len(parcel.inputs)} if len(parcel.inputs) > 1 else {})
+            | ({"run_us": run_us} if run_us else {})
             for parcel in part
         ]
         body = {**self._request, "tasks": tasks, "paced": True}
@@ -304,4 +305,4 @@ class Feeder(Generic[T]):
             is_raced = error.type in ("insufficient-credits", "too-many-tasks")
             if not is_raced or key is not None or attempts == 1:
                 raise
-        return await self._open(part, attempts - 1)
+        return await self._open(part, run_us, attempts - 1)

@@ -6,7 +6,7 @@ tasks, so every batch begins with tasks of one input.
 
 import time
 from collections import deque
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from econode.caller import Caller
 from econode.errors import Refused
@@ -31,10 +31,12 @@ SIZE_PATH = "/v1/packs/size"
 
 @dataclass(frozen=True, slots=True)
 class Room:
-    """Says that a batch may now open up to `tasks` tasks, with up to `items` inputs each."""
+    """Says that a batch may now open up to `tasks` tasks, with up to `items` inputs each.
+    `run_us` is the run time of one input, 0 if it is not known."""
 
     tasks: int
     items: int = 1
+    run_us: int = 0
 
 
 class Packer:
@@ -56,7 +58,7 @@ class Packer:
         """The number of committees that have got tasks of the batch."""
         self._may_pack = may_pack and (total is None or total > AHEAD)
         self._like: deque[str] = deque(maxlen=LIKE_MAX)
-        self._ended = self._slots = 0
+        self._ended = self._slots = self._run_us = 0
         self._items = 1
         self._has_waited = self._is_measuring = False
 
@@ -81,7 +83,8 @@ class Packer:
             return Room(max(1, min(first, self._ahead or first)))
         if self._may_pack:
             await self._ask(None if self._total is None else max(0, self._total - read))
-        return self._fit(tasks, items) or (None if tasks else Room(1))
+        room = self._fit(tasks, items) or (None if tasks else Room(1))
+        return room and replace(room, run_us=self._run_us)
 
     def _fit(self, tasks: int, items: int) -> Room | None:
         most, packs = self._ahead, self._slots
@@ -113,6 +116,7 @@ class Packer:
                 self._may_pack = False  # a node of a release without packs
                 return
             self._items, self._slots = size["items"], size["slots"]
+            self._run_us = size.get("run_us", 0)  # older nodes name none
             self._is_measuring = size["measuring"] and self._items == 1
             if not size["measuring"] or time.monotonic() >= until_s:
                 return

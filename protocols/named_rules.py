@@ -101,6 +101,12 @@ class Rules(Generic[T]):
     """Accounts and the treasury make recurring payments."""
     escrowed_tabs: T = _V6
     """The cover for calls is in escrow, and returns if it is not spent."""
+    escrowed_key_fees: T = _V6
+    """The fees for a sealed task's keys are in escrow."""
+    delivered_files: T = _V6
+    """A result is delivered only once members hold the files that it names."""
+    prices_by_time: T = _V6
+    """A task may state its run time, and an offer the price of a second."""
 
 
 SINCE: Rules[int] = Rules()

@@ -17,7 +17,7 @@ from crdt.subjects import Round as Round
 from crdt.subjects import RoundFact
 from econode.file_list import FILES_MAX
 from econode.pack_format import PACK_ITEMS_MAX
-from identity.schema import Amount, Digest, Key, Name, TimeMs
+from identity.schema import Amount, Digest, Key, Name, Positive, TimeMs
 
 PANEL_MAX = 15
 SCORE_MAX = 100
@@ -90,6 +90,8 @@ class TaskTerms(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only
     - `files`: the files that the input may name, from version 5 on; left out if there are none.
     - `needs`: what a machine must have to run or check the task. `avoid`: accounts that do neither.
       Both are from version 5 on, and left out otherwise.
+    - `run_us`: the run time that the requester expects for one input, and pays agents for that have
+      a price by time. It limits no run. From version 6 on, and left out otherwise.
     """
 
     verification: Verification = "exact"
@@ -111,6 +113,7 @@ class TaskTerms(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only
     files: FileRefs | msgspec.UnsetType = msgspec.UNSET
     needs: Needs | msgspec.UnsetType = msgspec.UNSET
     avoid: Avoided | msgspec.UnsetType = msgspec.UNSET
+    run_us: Positive | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def has_tolerance(self) -> bool:
@@ -142,7 +145,9 @@ class OfferedCapability(msgspec.Struct, frozen=True, forbid_unknown_fields=True)
     If results are voted on, `answers` gives their form. `packs`: the agent runs packs, which are
     tasks with many inputs; from version 5 of the rules on. With a `tolerance` the offer is only for
     tasks that name one, and this is their default; from version 5 on, too.
-    `files`: it is a command that takes its input as a file; likewise.
+    `files`: it is a command that takes its input as a file; likewise. `second_price`: millionths of
+    a credit for each second that a task states, in the place of the quote's `base` and
+    `per_second`; from version 6 on.
     """
 
     id: Digest
@@ -153,6 +158,7 @@ class OfferedCapability(msgspec.Struct, frozen=True, forbid_unknown_fields=True)
     packs: Literal[True] | msgspec.UnsetType = msgspec.UNSET
     files: Literal[True] | msgspec.UnsetType = msgspec.UNSET
     tolerance: Tolerance | msgspec.UnsetType = msgspec.UNSET
+    second_price: Positive | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def way(self) -> Way:

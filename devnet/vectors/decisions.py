@@ -1,4 +1,4 @@
-"""Stories of version 6."""
+"""Stories of polls, rules by vote and allowances."""
 
 from collections.abc import Callable
 
@@ -8,11 +8,8 @@ from crdt.facts.amendments import AllowanceTerms, Amendment, NewValue
 from crdt.facts.polls import PollTerms
 from devnet.vectors.stories import RIGHT
 from devnet.vectors.village import Village
-from protocols.calls.tabs import PURPOSE, Terms, read_cover
 from protocols.economy.operations.amendments import ConsentAmendment, SetAllowance
-from protocols.economy.operations.cells import Prepay
 from protocols.economy.operations.polls import CarryBallots, NameDelegate, NameVoters, OpenPoll
-from protocols.economy.operations.tabs import ClaimTab, CloseTab, FundTab
 from protocols.economy.polls.model import sign_ballot
 
 _DAY_MS = 86_400_000
@@ -73,28 +70,8 @@ def allowances() -> Village:
     return village
 
 
-def tabs() -> Village:
-    """Version 6: a prepaid tab goes on in escrow. Its seller claims, repeats the claim, closes too
-    early, and closes after the term. Another seller shows that total, and never closes."""
-    village = Village(semantics=6)
-    alice, m1, m2 = (village.keys[name].public for name in ("alice", "m1", "m2"))
-    village.act(("alice", Prepay(m1, PURPOSE, 20)))
-    village.act(("alice", FundTab(m1, 100)))
-    village.act(("alice", FundTab(m2, 50)))
-    number = read_cover(village.chain.state.books, alice, m1).tab
-    terms = Terms(village.committee.network, village.committee.id, alice, m1, number)
-    first, last = (terms.sign(village.keys["alice"], n, n * 30_400_000) for n in (1, 2))
-    village.act(("m1", ClaimTab(alice, first)), ("m2", ClaimTab(alice, first)))
-    village.act(("m1", ClaimTab(alice, first)))
-    village.act(("m1", CloseTab(alice, number, last)))
-    village.act(("m1", CloseTab(alice, number, last)), wait_ms=30 * _DAY_MS)
-    village.act(wait_ms=7 * _DAY_MS)
-    return village
-
-
 DECISION_STORIES: dict[str, Callable[[], Village]] = {
     "polls": polls,
     "amendments": amendments,
     "allowances": allowances,
-    "tabs": tabs,
 }

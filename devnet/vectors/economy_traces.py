@@ -7,6 +7,7 @@ from devnet.vectors.cases import CASE_BYTES_MAX
 from devnet.vectors.check_cases import load_request
 from devnet.vectors.decisions import DECISION_STORIES
 from devnet.vectors.form import InvalidVectors
+from devnet.vectors.payments import PAYMENT_STORIES
 from devnet.vectors.sales import SALE_STORIES
 from devnet.vectors.stories import LATER_STORIES, STORIES
 from devnet.vectors.trace_form import TRACE_FORMAT, BatchStep, EconomyTrace
@@ -26,12 +27,13 @@ NAMES = (
     *("sealed-input", "long-work", "rejected-input", "strikes", "reserved-cells"),
     *("packs", "spot-checks", "tolerance", "drawn-bidders", "held-acceptance", "needs"),
     *DECISION_STORIES,
+    *PAYMENT_STORIES,
 )
 
 
 def make_traces() -> Iterator[EconomyTrace]:
     for name in NAMES:
-        story = (STORIES | SALE_STORIES | LATER_STORIES | DECISION_STORIES)[name]
+        story = (STORIES | SALE_STORIES | LATER_STORIES | DECISION_STORIES | PAYMENT_STORIES)[name]
         yield _make_trace(name, " ".join((story.__doc__ or "").split()), story())
 
 

@@ -34,7 +34,7 @@ from protocols.economy.operations.operation import (
     TaskSpec,
     Transfer,
 )
-from protocols.economy.operations.receipts import check_receipt
+from protocols.economy.operations.receipts import check_receipt, name_with_files
 from protocols.genesis import Allotment, Genesis, Member, Parameters
 from protocols.messages import compute_batch_digest
 from protocols.pbft.pool import Request
@@ -46,6 +46,7 @@ SERVICE = digest("econode/vectors service")
 SERVED = OfferedCapability(SERVICE, "drawings", "1", "accepted")
 """A capability whose tasks nobody runs again: the requester says what a result is worth."""
 OUTPUT_BYTES = 7
+SECOND_PRICE = 2_500_000
 BATCH_MS = 10
 FAIL, REJECT, RUNNING = "fail", "reject", "running"
 """What an agent may report instead of an output: a failure, a rejection, or nothing yet."""
@@ -56,6 +57,9 @@ BATCHES_MAX = 200
 
 class Village:
     """Members m1 to m4, the client alice, and bob, who is not a member."""
+
+    holds_files = True
+    """Whether members hold the files that outputs name."""
 
     def __init__(
         self, semantics: int | msgspec.UnsetType = msgspec.UNSET, **parameters: Any
@@ -82,7 +86,7 @@ class Village:
         """Whether verifiers call results with other digests close, in tasks with a tolerance."""
         self._outputs: dict[bytes, list[bytes]] = {}
         """The leaves of packs' outputs, by digest."""
-        costs = {CAPABILITY: Cost(base=100), SERVICE: Cost(base=100)}
+        costs = {CAPABILITY: Cost(base=100, second_price=SECOND_PRICE), SERVICE: Cost(base=100)}
         self._planners = {
             name: Planner(self.committee, self.keys[name].public, digest(name), cost_plus, costs)
             for name in self.members
@@ -165,7 +169,8 @@ class Village:
 
     def _sign_receipts(self, blob: bytes) -> tuple[bytes, ...]:
         """Receipts of two of the four members for the blob."""
-        payload = schema.encode(StorageReceipt((blob,)))
+        has_files = self.holds_files and self.chain.state.committee.rules.delivered_files
+        payload = schema.encode(StorageReceipt((blob, name_with_files(blob))[: 1 + has_files]))
         return tuple(self.seal(self.keys[name], RECEIPT_KIND, payload) for name in self.members[:2])
 
     def play(self, says: dict[str, str], until: str = "") -> None:

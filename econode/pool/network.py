@@ -244,11 +244,12 @@ class Network:
     async def _find_room(self, lane: _Lane, spare: int, way: Way) -> Room | None:
         if not lane.program.is_tried and time.monotonic() < lane.trial_ends_s:
             return None if lane.tasks else Room(1, 1)
-        items = 1
+        items, run_us = 1, 0
         if lane.like:
             params = {"like": ",".join(lane.like), "left": spare + len(lane.held)}
             size = await self._caller.ask_json("GET", SIZE_PATH, params)
             items, slots = size["items"], size["slots"] or _UNPACKED_SLOTS
+            run_us = size.get("run_us", 0)
             # A lone seller has no checks to run while the next task is being opened.
             self._slots = max(FIRST_TASKS, slots * 3 // 2 if way.capability == LONE else slots)
         free = self._slots - len(self._tasks)
@@ -256,7 +257,7 @@ class Network:
         if free < 1 or (paid < items and self._tasks):
             lane.paused_s = time.monotonic() + _LOOK_SECONDS
             return None
-        return Room(max(1, paid // items), max(1, min(items, paid)))
+        return Room(max(1, paid // items), max(1, min(items, paid)), run_us)
 
     def _note_opened(self, lane: _Lane, parcels: list[Parcel[Call]], done: Any) -> None:
         opened, cache = [each for each in parcels if each.fault is None], self._endings.cache

@@ -318,6 +318,8 @@ class Agent(Woken):
             unjudged = list_judging(place.chain.state, me, found)
             failed = {(duty.task, duty.round): STOPPED for duty in unjudged}
             found = replace(found, scores={**failed, **found.scores})
+            unsent = {x.id for x in books.list_waiting(me) if x.delivers_files}
+            found = replace(found, undelivered=frozenset(unsent - found.receipts.keys()))
         for body in self._planner.plan_operations(
             place.chain.state,
             self._outcomes,

@@ -3,6 +3,9 @@ it listens, until when."""
 
 from collections.abc import Callable, Iterable
 
+from msgspec import UNSET
+from msgspec.structs import replace
+
 from crdt.directory import Place
 from crdt.facts import Offered, OfferedCapability
 from crdt.items import Card, Data
@@ -114,4 +117,5 @@ class CardWriter:
         """What any committee has an offer of."""
         me, places = self._node.key.public, self._node.places.values()
         offered = {c.id: c for place in places for c in place.chain.state.get_offer(me) or ()}
-        return tuple(offered[id_] for id_ in sorted(offered))
+        # A price by time changes often, and buyers read it in the committee's state.
+        return tuple(replace(offered[id_], second_price=UNSET) for id_ in sorted(offered))

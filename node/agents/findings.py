@@ -19,7 +19,10 @@ from node.monitoring.spans import TellRun
 from node.place import Place
 from node.replication.blob_store import StoreFull
 from node.replication.blobs import BlobUnavailable
+from node.replication.file_transfers import FileUnavailable
 from node.replication.receipts import NotHeld
+from node.services.deliveries import Deliveries
+from node.services.files import Spreader
 from node.work.executor import Failed
 from node.work.judging import run_judge
 from protocols.agents.answering import list_answering
@@ -88,7 +91,8 @@ class Finder:
         self._receipts: dict[tuple[bytes, int], tuple[bytes, ...]] = {}
         """By task and epoch: who has left since does not count as a holder."""
         self._runs = Runs(place, tell_run, wake, JUDGING_MAX)
-        self._delivering: set[bytes] = set()
+        self._delivering: dict[bytes, trio.CancelScope] = {}
+        self._undelivered: set[bytes] = set()
         self._beats: dict[tuple[bytes, int], _Beat] = {}
 
     def start(self, nursery: trio.Nursery, outcomes: Outcomes) -> None:
@@ -111,6 +115,10 @@ class Finder:
             for (task, of), found in self._receipts.items()
             if of == epoch and state.get_task(task)
         }
+        due = {duty.task for duty in duties if duty.kind == "deliver"}
+        self._undelivered &= due
+        for task in self._delivering.keys() - due:
+            self._delivering[task].cancel()
         for duty in duties:
             outcome = outcomes.get(duty.task)
             if (
@@ -118,10 +126,12 @@ class Finder:
                 and isinstance(outcome, Output)
                 and (duty.task, epoch) not in self._receipts
                 and duty.task not in self._delivering
+                and duty.task not in self._undelivered
                 and len(self._delivering) < DELIVERIES_MAX
             ):
-                self._delivering.add(duty.task)
-                nursery.start_soon(self._gather, duty.task, outcome)
+                self._delivering[duty.task] = trio.CancelScope()
+                has_files = state.books.tasks[duty.task].delivers_files
+                nursery.start_soon(self._gather, duty.task, outcome, has_files)
         judging, answering = [], []
         if any(state.books.tasks[duty.task].verification != "exact" for duty in duties):
             judging = list_judging(state, me, Findings(scores=self._scores))
@@ -149,7 +159,13 @@ class Finder:
         }
         epoch = self._place.committee.epoch
         receipts = {task: found for (task, of), found in self._receipts.items() if of == epoch}
-        return Findings(scores=self._scores, receipts=receipts, beats=beats, answers=self._answers)
+        return Findings(
+            scores=self._scores,
+            receipts=receipts,
+            beats=beats,
+            answers=self._answers,
+            undelivered=frozenset(self._undelivered),
+        )
 
     def mark_submitted(self, body: AnyBody) -> None:
         if isinstance(body, Heartbeat):
@@ -169,15 +185,24 @@ class Finder:
         said = view.progress_ppm if view is not None else 0
         return max(said, self._place.node.executor.read_progress(task))
 
-    async def _gather(self, task: bytes, outcome: Output) -> None:
+    async def _gather(self, task: bytes, outcome: Output, has_files: bool) -> None:
         place = self._place
         committee = place.committee
         others = [key for key in committee.members if key != place.node.key.public]
         try:
-            found = await place.receipts.gather({outcome.digest: outcome.size_bytes}, others)
-            self._receipts[task, committee.epoch] = tuple(found)
+            with self._delivering[task]:
+                digest, size = outcome.digest, outcome.size_bytes
+                if has_files:
+                    found = await place.services[Deliveries].deliver(digest, size, others)
+                    place.services[Spreader].returned.pop(task, None)
+                else:
+                    found = await place.receipts.gather({digest: size}, others)
+                self._receipts[task, committee.epoch] = tuple(found)
             self._wake()
-        except NotHeld as error:  # it is tried again, as long as the duty stays
+        except (NotHeld, FileUnavailable) as error:
+            if isinstance(error, FileUnavailable):  # else it is tried again while the duty stays
+                self._undelivered.add(task)
+                self._wake()
             logger.warning(
                 "cannot deliver the result of task %s: %s",
                 task.hex()[:8],
@@ -185,7 +210,7 @@ class Finder:
                 extra=about("delivery_failed", task=task),
             )
         finally:
-            self._delivering.discard(task)
+            del self._delivering[task]
 
     def _keep_score(self, duty: Duty, score: int | Failure) -> None:
         self._scores[duty.task, duty.round] = score

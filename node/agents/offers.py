@@ -29,6 +29,7 @@ from protocols.agents.strategies import STRATEGIES, Cost, Strategy
 from protocols.economy.model import Task
 from protocols.economy.state import EconomyState
 from protocols.economy.tasks.packs import PACKED
+from protocols.genesis import PPM
 
 logger = logging.getLogger("econode.agent")
 
@@ -129,6 +130,7 @@ class Offers:
                 *(s.id, s.name, s.version, s.verification, s.form or msgspec.UNSET),
                 packs=s.verification in PACKED or s.tolerance is not None or msgspec.UNSET,
                 tolerance=encode_tolerance(s.tolerance),
+                second_price=self._costs[s.id].second_price or msgspec.UNSET,
                 files=s.stages_files or msgspec.UNSET,
             )
             for s in self._specs.values()
@@ -277,6 +279,11 @@ def make_cost(agent: config.Agent, item: config.Capability) -> Cost:
     def choose(own: int | None, general: int) -> int:
         return general if own is None else own
 
+    rate = item.price_per_run_second
+    if rate is None:
+        rate = agent.price_per_run_second if item.price_base is None else 0
+    if (item.strategy or agent.strategy) == "underbid":
+        rate = 0
     return Cost(
         choose(item.price_base, agent.price_base),
         choose(item.price_per_kib, agent.price_per_kib),
@@ -284,4 +291,5 @@ def make_cost(agent: config.Agent, item: config.Capability) -> Cost:
         item.price_per_second or 0,
         sells_fuel=item.target in FUELLED,
         per_mib=choose(item.price_per_mib, agent.price_per_mib),
+        second_price=max(1, round(rate * PPM)) if rate else 0,
     )

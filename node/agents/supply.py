@@ -1,5 +1,6 @@
 """Reads who sells a capability in a committee, and at what prices, for this node as a buyer."""
 
+from dataclasses import replace
 from functools import lru_cache
 
 import trio
@@ -98,6 +99,9 @@ def _read_seller(
 ) -> Seller:
     listed, card = directory.get_data(key, *PRICES), directory.get_card(key)
     cost = None if listed is None else _decode(listed.value).get(capability)
+    offered = (each for each in state.books.agents[key].capabilities if each.id == capability)
+    if cost and (rate := next((each.second_price for each in offered), None)):
+        cost = replace(cost, second_price=rate)
     is_on_card = card is not None and any(item.id == capability for item in card.capabilities)
     hint = max(card.price_hint, 1) if card is not None and is_on_card else 0
     return Seller(key, state.committee.is_member(key), cost, hint)

@@ -232,6 +232,15 @@ class Agent(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
     price_base: Annotated[
         Credits, Meta(description="This node's base cost per task, in credits.")
     ] = 10
+    price_per_run_second: Annotated[
+        float,
+        Meta(
+            ge=0,
+            le=1_000_000,
+            description="Credits for a second of one worker. It takes the place of price_base in"
+            " tasks that state their run time, from version 6 of the rules on. 0: flat prices.",
+        ),
+    ] = 0.0
     price_per_kib: Annotated[
         Credits, Meta(description="Cost of each additional KiB of input, in credits.")
     ] = 0

@@ -94,6 +94,13 @@ class Capability(Section, frozen=True, kw_only=True, forbid_unknown_fields=True)
     price_base: Annotated[Credits | None, Meta(description="Base cost per task, in credits.")] = (
         None
     )
+    price_per_run_second: Annotated[
+        Annotated[float, Meta(ge=0, le=1_000_000)] | None,
+        Meta(
+            description="Credits for a second of run time. An entry with its own price_base does"
+            " not take this from [agent]."
+        ),
+    ] = None
     price_per_kib: Annotated[
         Credits | None, Meta(description="Cost of each additional KiB of input.")
     ] = None

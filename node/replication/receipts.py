@@ -1,4 +1,4 @@
-"""Receipts: members sign that they hold the inputs of tasks, before the tasks are opened."""
+"""Receipts: members sign that they hold the inputs of tasks, or their outputs."""
 
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping
@@ -12,7 +12,7 @@ from identity.keys import PrivateKey
 from node.replication.blobs import Blobs
 from protocols.committee import Committee
 from protocols.economy.operations.operation import RECEIPT_KIND, STATEMENT_EPOCH, StorageReceipt
-from protocols.economy.operations.receipts import check_receipt
+from protocols.economy.operations.receipts import check_receipt, name_with_files
 from protocols.messages import GiveReceipt, Hop, WantReceipt
 
 BLOBS_MAX = 64
@@ -44,6 +44,8 @@ class Receipts:
         """By member that was asked, its checked receipts."""
         self._arrived = trio.Event()
         self._asking = trio.Lock()
+        self.on_delivery: Callable[[bytes, bytes], None] = lambda *_: None
+        """Told of a peer that wants a receipt for a held output with its files."""
 
     @property
     def _committee(self) -> Committee:
@@ -54,26 +56,35 @@ class Receipts:
         match message:
             case WantReceipt():
                 held = [digest for digest in message.blobs if self._blobs.store.store.has(digest)]
-                if held and self._committee.is_member(self._key.public):
-                    answer = self._sign(held).data
-                    self._send(peer, GiveReceipt(committee=self._committee.id, receipt=answer))
+                if not held or not self._committee.is_member(self._key.public):
+                    return
+                if message.blobs == (held[0], name_with_files(held[0])):
+                    self.on_delivery(peer, held[0])
+                else:
+                    self.give(peer, held)
             case GiveReceipt():
                 signer, receipt = check_receipt(self._committee, message.receipt)
                 if signer == peer and peer in self._answers:
                     self._answers[peer][message.receipt] = receipt
                     self._arrived.set()
 
-    async def gather(self, blobs: Mapping[bytes, int], members: Collection[bytes]) -> list[bytes]:
+    def give(self, peer: bytes, held: Iterable[bytes]) -> None:
+        self._send(peer, GiveReceipt(committee=self._committee.id, receipt=self._sign(held).data))
+
+    async def gather(
+        self, blobs: Mapping[bytes, int], members: Collection[bytes], *, with_files: bool = False
+    ) -> list[bytes]:
         """Push stored blobs (digest -> size) to `members`, and return receipts that show f+1
-        members holding each. At most BLOBS_MAX blobs. Raises NotHeld."""
+        members holding each: up to BLOBS_MAX, or one output `with_files`. Raises NotHeld."""
         needed = self._committee.f + 1
         own = self._committee.is_member(self._key.public)
-        receipts = [self._sign(sorted(blobs)).data] if own else []
+        more = tuple(map(name_with_files, blobs)) if with_files else ()
+        receipts = [self._sign([*sorted(blobs), *more]).data] if own else []
         if own and needed == 1:
             return receipts
         holders = await self._push(blobs, members, needed + 1 - own)
         async with self._asking:  # `_answers` belongs to one question at a time
-            return receipts + await self._ask(blobs, holders, members, receipts)
+            return receipts + await self._ask(blobs, holders, members, receipts, more)
 
     async def _ask(
         self,
@@ -81,22 +92,23 @@ class Receipts:
         holders: Mapping[bytes, set[bytes]],
         members: Collection[bytes],
         own: list[bytes],
+        more: tuple[bytes, ...],
     ) -> list[bytes]:
         needed = self._committee.f + 1
         self._answers = {peer: {} for peer in members}
         for peer in members:
             held = tuple(digest for digest in sorted(blobs) if peer in holders[digest])
             if held:
-                self._send(peer, WantReceipt(committee=self._committee.id, blobs=held))
+                self._send(peer, WantReceipt(committee=self._committee.id, blobs=held + more))
         possible = len(own) + min(map(len, holders.values()), default=0)
         spare = min(needed + 1, possible)
         for wanted, seconds in ((needed, ANSWER_SECONDS_MAX), (spare, SPARE_SECONDS_MAX)):
             with trio.move_on_after(seconds):
-                while not self._is_covered(blobs, own, wanted):
+                while not self._is_covered((*blobs, *more), own, wanted):
                     self._arrived = trio.Event()
                     await self._arrived.wait()
         found = [answer for answers in self._answers.values() for answer in answers]
-        is_covered, self._answers = self._is_covered(blobs, own, needed), {}
+        is_covered, self._answers = self._is_covered((*blobs, *more), own, needed), {}
         if not is_covered:
             raise NotHeld(f"fewer than {needed} members confirmed that they stored every input")
         return found

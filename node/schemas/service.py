@@ -213,12 +213,14 @@ class TaskRequest(Answer, frozen=True, forbid_unknown_fields=True):
 
     `capability` is an id, `NAME@VERSION`, or a `NAME`, which selects the capability that most
     agents offer under it. With `items` the input is a pack of so many inputs; the request's budget
-    and check fee then hold for each of them.
+    and check fee then hold for each of them. `run_us` is the expected run time of one input, for
+    sellers with a price by time.
     """
 
     capability: Annotated[str, msgspec.Meta(min_length=1, max_length=CAPABILITY_CHARS_MAX)]
     input: HexDigest
     items: Annotated[int, msgspec.Meta(ge=2, le=PACK_ITEMS_MAX)] | msgspec.UnsetType = msgspec.UNSET
+    run_us: Annotated[int, msgspec.Meta(ge=1, le=1 << 42)] | msgspec.UnsetType = msgspec.UNSET
 
 
 class TaskBatch(Answer, frozen=True, forbid_unknown_fields=True):

@@ -17,6 +17,8 @@ def select_offerable(
     state: EconomyState, capabilities: tuple[OfferedCapability, ...]
 ) -> tuple[OfferedCapability, ...]:
     """The capabilities as far as the committee's version of the rules knows them."""
+    if not state.committee.rules.prices_by_time:
+        capabilities = tuple(replace(each, second_price=UNSET) for each in capabilities)
     if not state.committee.rules.packs:
         capabilities = tuple(
             replace(each, packs=UNSET, files=UNSET)

@@ -4,11 +4,10 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from crdt.facts import TaskTerms
-from crdt.facts.votes import SEATS_MAX
+from protocols.economy import task_terms
 from protocols.economy.model import COMMIT_STAGES
 from protocols.economy.operations.operation import Operation
 from protocols.economy.operations.tasks import GiveKeys
-from protocols.economy.sampling import WORKERS_MAX
 from protocols.economy.state import EconomyState
 
 
@@ -44,20 +43,13 @@ def list_wanted_keys(
 
 
 def compute_key_fees(state: EconomyState, terms: TaskTerms) -> int:
-    """Fees for giving the key of a sealed input to the executor and all who check, each round."""
-    if not terms.sealed:
-        return 0
-    rules = state.parameters
-    checkers = 0 if terms.verification == "accepted" else max(state.committee.n, terms.panel)
-    if terms.has_tolerance:
-        checkers = WORKERS_MAX
-    if terms.votes:
-        checkers = SEATS_MAX
-    return rules.operation_fee * rules.rounds_max * (1 + checkers)
+    return task_terms.compute_key_fees(state.parameters, state.committee.n, terms)
 
 
 def sum_key_fees(state: EconomyState, requester: bytes) -> int:
-    """The free credits that the keys of the requester's open tasks may still need. They are not in
-    escrow, and a requester that cannot give a key pays for a failed task."""
+    """The free credits that the keys of the requester's open tasks may still need. Before version 6
+    they are not in escrow, and a requester that cannot give a key pays for a failed task."""
     own = (task for task in state.books.tasks.values() if task.requester == requester)
-    return sum(compute_key_fees(state, task.terms) for task in own)
+    return sum(
+        compute_key_fees(state, task.terms) for task in own if not task.rules.escrowed_key_fees
+    )

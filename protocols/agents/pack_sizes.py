@@ -6,6 +6,7 @@ every worker has one, that the buyer's credits cover several, and that a wrong g
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from statistics import median_low
 
 from msgspec.structs import replace
 
@@ -32,6 +33,8 @@ another, and only one run."""
 LONG_ITEMS, LONG_RUN_US = 8, 32_000_000
 """With spot checks, long items share a pack, too: up to so many, and so much work. The least bond
 covers one such task at a time, so its seller idles during each auction and each check."""
+SURE_TASKS, UNSURE_RUN_US = 3, 10_000_000
+"""Until so many tasks have run, at most this time is paid for: a first run may be mostly set-up."""
 
 
 @dataclass(slots=True)
@@ -42,6 +45,8 @@ class Measured:
     duration_ms: int
     run_us: int = 0
     output_bytes: int = 0
+    executor: bytes = b""
+    awarded_ms: int = 0
 
     @property
     def items(self) -> int:
@@ -128,6 +133,18 @@ def _list_bounds(
             share = max(-(-left // covered), PACK_ITEMS_MIN * is_packed)
         bounds["the inputs that are left"] = max(share, run_us_min // item_us)
     return bounds
+
+
+def choose_run_us(earlier: Sequence[Measured]) -> int:
+    """The run time to pay for each further input of a job; 0 if none is known. It is the lower
+    median over the executors, so that one of several cannot raise it by being slow."""
+    timed = [each for each in earlier if each.run_us]
+    packs = [each for each in timed if each.items > 1]
+    by_executor: dict[bytes, list[Measured]] = {}
+    for each in packs or timed:
+        by_executor.setdefault(each.executor, []).append(each)
+    run_us = max(1, median_low(map(_estimate_us, by_executor.values()))) if timed else 0
+    return run_us if len(timed) >= SURE_TASKS else min(run_us, UNSURE_RUN_US)
 
 
 def _estimate_us(timed: Sequence[Measured]) -> int:

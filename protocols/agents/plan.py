@@ -24,6 +24,7 @@ from protocols.agents.strategies import (
     Costs,
     SeededChance,
     Strategy,
+    count_lots,
     get_price,
     make_offered_quote,
     view_duty,
@@ -71,6 +72,7 @@ from protocols.economy.state import EconomyState
 from protocols.economy.tasks.spot import list_disputes
 from protocols.economy.tasks.strikes import drop_struck, is_struck
 from protocols.economy.tasks.tolerance import list_run
+from protocols.economy.tasks.verification import NO_FILE
 from protocols.votes.sealing import derive_salt
 
 T = TypeVar("T")
@@ -127,6 +129,7 @@ class Findings:
     be sent now, and how far the work is (ppm). `away`: capabilities that cannot run now, for which
     no bid is sealed. `loads`: what the workers of each capability hold; without an entry the agent
     bids on everything. `samples`: what it found in spot checks, by `spot.name_run`.
+    `undelivered`: tasks whose returned files the members did not take.
     """
 
     scores: Mapping[tuple[bytes, int], int | Failure] = field(default_factory=dict)
@@ -136,6 +139,7 @@ class Findings:
     answers: Mapping[tuple[bytes, int], bytes | Failure] = field(default_factory=dict)
     loads: Mapping[bytes, Load] = field(default_factory=dict)
     samples: Mapping[spot.RunName, spot.Sample | Failure] = field(default_factory=dict)
+    undelivered: frozenset[bytes] = frozenset()
 
 
 NOTHING_ELSE = Findings()
@@ -189,6 +193,12 @@ class Planner:
         )
         works += _drop_none(self._seal_score(duty, findings) for duty in open_)
         works += _drop_none(self._seal_sample(state, duty, findings) for duty in open_)
+        works += (
+            WorkCommitment(x.task, x.round, None, NO_FILE)
+            for x in open_
+            if x.kind == "deliver" and x.task in findings.undelivered
+            if ("work", x.task, x.round) not in said
+        )
         scores = _drop_none(self._open_score(duty, findings) for duty in open_)
         votes = self._plan_votes(open_, findings)
         commits = [CommitWork(part) for part in _split(works)]
@@ -237,7 +247,7 @@ class Planner:
         strategy = self.strategies.get(duty.capability, self.strategy)
         rng = SeededChance(self.derive_salt(duty.task, duty.round, "rng"))
         price = get_price(strategy.decide(view_duty(duty, cost), rng))
-        return None if price is None else min(price * duty.items, U63_MAX)
+        return None if price is None else min(price * count_lots(duty, cost), U63_MAX)
 
     def is_check_paid(self, duty: Duty) -> bool:
         """Whether the task's check fee covers what this agent asks for a run. The agent refuses to
@@ -319,7 +329,8 @@ class Planner:
         if (price := self._decide(duty)) is not None:
             yield price
         yield duty.budget
-        yield from range(duty.items, duty.budget, duty.items)[:PRICES_TRIED_MAX]
+        for step in {duty.items, 1} if duty.run_us else {duty.items}:
+            yield from range(step, duty.budget, step)[:PRICES_TRIED_MAX]
 
     def _compute_bid_seal(self, duty: Duty, price: int, salt: bytes) -> bytes:
         committee = self.committee
@@ -640,8 +651,8 @@ def _count_sealed(state: EconomyState, me: bytes) -> Counter[bytes]:
 def _plan_beat(duty: Duty, done: set[Said], findings: Findings) -> Beat | None:
     """A heartbeat, unless the result is submitted instead: one after it would be refused."""
     is_due = duty.kind == "beat" and duty.task in findings.beats
-    answer = "reveal_work" if duty.phase == "delivery" else "work"
-    if not is_due or (answer, duty.task, duty.round) in done:
+    is_delivery = duty.phase == "delivery" and duty.task not in findings.undelivered
+    if not is_due or ("reveal_work" if is_delivery else "work", duty.task, duty.round) in done:
         return None
     return Beat(duty.task, duty.round, findings.beats[duty.task])
 

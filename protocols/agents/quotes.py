@@ -18,7 +18,7 @@ from identity.errors import EconodeError
 from identity.schema import U63_MAX
 from protocols.agents import leases
 from protocols.agents.keys import compute_key_fees
-from protocols.agents.strategies import Cost, compute_ask
+from protocols.agents.strategies import Cost, compute_ask, fix_cost
 from protocols.economy.model import compute_share
 from protocols.economy.sampling import compute_spot_fine
 from protocols.economy.state import EconomyState
@@ -63,6 +63,25 @@ class Supply:
             for each in self.sellers
             if each.cost is not None and (each.is_member or not only_members)
         )
+
+    def has_time_prices(self) -> bool:
+        return any(each.cost and each.cost.second_price for each in self.sellers)
+
+    def fix(self, input_bytes: int, terms: TaskTerms) -> "Supply":
+        """The supply with flat prices for a whole task with these terms and inputs of this size."""
+        run_us, items = terms.run_us or 0, terms.items or 1
+
+        def fix(seller: Seller) -> Seller:
+            if (cost := seller.cost) and run_us and cost.second_price:
+                cost = fix_cost(cost, input_bytes, run_us, items)
+            elif cost:
+                cost = Cost(items * compute_ask(cost, input_bytes, terms.lease_ms))
+            return Seller(seller.key, seller.is_member, cost, items * seller.hint)
+
+        if not run_us and items == 1:
+            return self
+        recent = [items * price for price in self.recent]
+        return Supply(list(map(fix, self.sellers)), recent, self.is_fuelled)
 
     def is_priced(self) -> bool:
         """Whether all sellers' prices are known, a member's among them. Quotes then guess none."""
@@ -109,6 +128,7 @@ class TooDear(EconodeError):
 def make_quote(state: EconomyState, supply: Supply, wanted: Wanted) -> Quote:
     """Fill in what the buyer left open."""
     rules, semantics, terms = state.parameters, state.committee.semantics, wanted.terms
+    supply = supply.fix(wanted.input_bytes, terms)
     asks = supply.list_asks(wanted.input_bytes, terms.lease_ms)
     budget = wanted.budget or choose_budget(supply, wanted.input_bytes, terms)
     if terms.checks and not terms.has_tolerance:
@@ -133,7 +153,7 @@ def cut_budget(state: EconomyState, payer: bytes | None, supply: Supply, wanted:
     is_too_large = compute_most(state, quote.terms, quote.budget) > owned
     if not quote.asks or not (is_too_large or (has_deposits and deposits > means[0])):
         return quote
-    paid = count_paid(quote.terms)
+    paid, supply = count_paid(quote.terms), supply.fix(wanted.input_bytes, wanted.terms)
     enough = max(quote.asks[-1] * paid, choose_budget(supply, wanted.input_bytes, wanted.terms))
     budget = min(quote.budget, enough, fit_budget(state, quote.terms, owned))
     if budget < quote.asks[0] * paid:
@@ -148,6 +168,26 @@ def multiply_quote(quote: Quote, items: int) -> Quote:
     terms = replace(quote.terms, items=items, check_fee=fee)
     asks = tuple(ask * items for ask in quote.asks)
     return Quote(min(quote.budget * items, U63_MAX), quote.duration_ms, terms, asks)
+
+
+def quote_pack(
+    state: EconomyState, supply: Supply, wanted: Wanted, quote: Quote, items: int
+) -> Quote:
+    """`multiply_quote`, without the credits that rounding up each item's time would add."""
+    whole = multiply_quote(quote, items)
+    if not quote.terms.run_us:
+        return whole
+    size, terms = wanted.input_bytes, whole.terms
+    supply = supply.fix(size, terms)
+    if wanted.terms.check_fee is UNSET and terms.check_fee is not UNSET:
+        fine = add_check_fee(
+            state, supply, size, replace(terms, check_fee=UNSET), state.committee.f
+        )
+        terms = replace(terms, check_fee=min(terms.check_fee, fine.check_fee or 0))
+    budget = (
+        whole.budget if wanted.budget else min(whole.budget, choose_budget(supply, size, terms))
+    )
+    return Quote(budget, whole.duration_ms, terms, tuple(supply.list_asks(size)))
 
 
 def choose_mechanism(state: EconomyState, supply: Supply) -> Mechanism:

@@ -13,7 +13,7 @@ of the distance from the limit to the own value or cost it gives away (n-1)/n wi
 
 import hashlib
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Protocol
 
 from crdt.facts import OfferedQuote
@@ -22,6 +22,7 @@ from econode.fuel import INCLUDED_S
 from econode.pack_format import compute_item_bytes
 from identity.schema import U63_MAX
 from protocols.economy.model import Duty
+from protocols.economy.task_terms import compute_time_price
 from protocols.genesis import PPM
 
 KIB = 1024
@@ -44,6 +45,8 @@ class Cost:
     sells_fuel: bool = False
     """Any lease buys fuel here, so it is charged for whoever chose it."""
     per_mib: int = 0
+    second_price: int = 0
+    """See `OfferedCapability`; 0 without a price by time."""
 
 
 Costs = Mapping[bytes, Cost]
@@ -157,6 +160,21 @@ def compute_cost(cost: Cost, input_bytes: int, lease_ms: int = 0) -> int:
     return spent + cost.per_second * max(0, -(-lease_ms // 1_000) - INCLUDED_S)
 
 
+def fix_cost(cost: Cost, input_bytes: int, run_us: int, items: int = 1) -> Cost:
+    """For a task that states its run time: a flat cost of all its items together, if `cost` has a
+    price by time."""
+    if not (run_us and cost.second_price):
+        return cost
+    by_size = compute_cost(replace(cost, base=0), input_bytes)
+    by_time = compute_time_price(cost.second_price, run_us, items)
+    return Cost(items * by_size + by_time, margin_ppm=cost.margin_ppm)
+
+
+def count_lots(duty: Duty, cost: Cost) -> int:
+    """A bid for a pack is that for one item times this; by time it is priced as a whole."""
+    return 1 if duty.run_us and cost.second_price else duty.items
+
+
 def compute_ask(cost: Cost, input_bytes: int, lease_ms: int = 0) -> int:
     """The price that `cost_plus` bids for such a run. No other strategy asks for more."""
     spent = compute_cost(cost, input_bytes, lease_ms)
@@ -176,15 +194,17 @@ def make_offered_quote(capability: bytes, cost: Cost, strategy: Strategy) -> Off
 
 
 def view_duty(duty: Duty, cost: Cost) -> View:
-    """A task's round as an agent with this cost sees it. Of a pack it sees one mean item."""
+    """A task's round as an agent with this cost sees it. Of a pack it sees one of `count_lots`."""
     is_charged = cost.sells_fuel or not duty.is_lease_chosen
     size = compute_item_bytes(duty.input_bytes, duty.items)
-    spent = compute_cost(cost, size, duty.lease_ms if is_charged else 0)
+    spent = compute_cost(
+        fix_cost(cost, size, duty.run_us, duty.items), size, duty.lease_ms if is_charged else 0
+    )
     return View(
         kind="vickrey",
         direction="reverse",
         auction=duty.task,
-        worth=(Worth(ONE_LOT, spent, duty.budget // duty.items),),
+        worth=(Worth(ONE_LOT, spent, duty.budget // count_lots(duty, cost)),),
         margin_ppm=cost.margin_ppm,
         capability=duty.capability,
         input_bytes=size,

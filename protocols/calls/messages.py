@@ -8,7 +8,7 @@ from identity import cbor, schema
 from identity.errors import InvalidSchema
 from identity.schema import U63, Digest
 from protocols.calls.rates import Rates
-from protocols.calls.tabs import STATEMENT_BYTES_MAX
+from protocols.economy.operations.tabs import STATEMENT_BYTES_MAX
 
 FEATURE = "calls"
 """The last part of the stream's protocol id. A peer of an earlier release declines it."""

@@ -87,4 +87,5 @@ def make_duty(rules: Parameters, now_ms: int, task: Task, kind: DutyKind, me: by
         is_check=me in task.verifiers,
         rules=task.rules,
         items=task.items,
+        run_us=terms.run_us or 0,
     )

@@ -308,6 +308,8 @@ class Task:
     """The bidders that the auction waited for when it stalled, ascending; see `room.py`."""
     opening: bytes = b""
     """From version 5 on, the digest of the signed operation that opened it; see `room.py`."""
+    key_fees: int = 0
+    """Credits in escrow beside `escrow`, for the fees of giving keys."""
 
     @property
     def rules(self) -> Rules[bool]:
@@ -339,6 +341,13 @@ class Task:
     def has_tolerance(self) -> bool:
         """Whether results are compared within a tolerance; see `tolerance.py`."""
         return self.terms.has_tolerance
+
+    @property
+    def delivers_files(self) -> bool:
+        """Whether a delivery's receipts must also be for the files that the output names. Members
+        cannot read a sealed output, and other work returns no files."""
+        may_return = bool(self.terms.files) or self.has_tolerance or self.verification == "accepted"
+        return self.rules.delivered_files and may_return and not self.terms.sealed
 
     @property
     def has_open_lease(self) -> bool:
@@ -454,6 +463,8 @@ class Duty:
     rules: Rules[bool] = field(default=get_rules(FIRST), repr=False)
     items: int = 1
     """More than one: the input is a pack."""
+    run_us: int = 0
+    """The run time of one item, if the task states it."""
 
 
 def compute_share(amount: int, ppm: int) -> int:

@@ -85,7 +85,8 @@ VERSIONS = (
     Version(
         6,
         "accounts decide questions by polls, members change parameters by vote, and allowances "
-        "pay at intervals",
+        "pay at intervals; calls and the keys of sealed tasks are paid from escrow; returned files "
+        "must be delivered; work may be priced by time, and cost less than a credit an item",
     ),
 )
 ADDED: tuple[Added, ...] = (
@@ -146,6 +147,8 @@ _ADDED_TO_ITEMS: tuple[tuple[type[msgspec.Struct], str, int, str, Callable[[Any]
     (Offer, "capabilities", SINCE.files, "files", lambda x: x.files),
     (CommitWork, "works", SINCE.packs, "run_us", lambda x: x.run_us is not UNSET),
     (RevealWork, "works", SINCE.packs, "pack", lambda x: x.pack),
+    (OpenTasks, "tasks", SINCE.prices_by_time, "run_us", lambda x: x.terms.run_us),
+    (Offer, "capabilities", SINCE.prices_by_time, "second_price", lambda x: x.second_price),
 )
 """Like ADDED, for the items of an operation: its kind, their field, the version, a name for the
 message, and whether an item uses the addition."""

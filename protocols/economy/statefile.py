@@ -214,6 +214,7 @@ class StateRecord(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_
     amending: tuple[Consent, ...] = ()
     allowances: tuple[Allowance, ...] = ()
     tabs: tuple[HeldTab, ...] = ()
+    key_fees: tuple[tuple[bytes, int], ...] = ()
 
 
 def dump(books: Books) -> bytes:
@@ -258,6 +259,7 @@ def dump(books: Books) -> bytes:
             (task.id, _dump_answers(task)) for task in books.tasks.values() if task.answers
         ),
         tabs=tuple(books.tabs),
+        key_fees=tuple((x.id, x.key_fees) for x in books.tasks.values() if x.key_fees),
         **_dump_decisions(books),
     )
     return _encode(_add_pacing(record, books))
@@ -407,6 +409,8 @@ def _load_pacing(record: StateRecord, books: Books) -> None:
     """The inverse of `_add_pacing`. Raises KeyError."""
     for each in record.pacings:
         _pace_task(books.tasks[each.task], each)
+    for id_, credits in record.key_fees:
+        books.tasks[id_].key_fees = credits
     books.holders = dict(record.holders)
     for key, refused_ms in record.refusals:
         books.agents[key].refused_ms = refused_ms

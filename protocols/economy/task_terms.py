@@ -41,6 +41,16 @@ def compute_key_ms(rules: Parameters, terms: TaskTerms) -> int:
     return rules.delivery_phase_ms if terms.sealed else 0
 
 
+def compute_key_fees(rules: Parameters, members: int, terms: TaskTerms) -> int:
+    """Fees for giving the key of a sealed input to the executor and all who check, each round."""
+    if not terms.sealed:
+        return 0
+    checkers = 0 if terms.verification == "accepted" else max(members, terms.panel)
+    if terms.has_tolerance:
+        checkers = sampling.WORKERS_MAX
+    return rules.operation_fee * rules.rounds_max * (1 + checkers)
+
+
 def compute_check_ms(rules: Parameters, task: Task) -> int:
     """How long a verifier or a judge has."""
     if task.verification == "judged":
@@ -65,6 +75,11 @@ def compute_check_fee(rules: Parameters, terms: TaskTerms, budget: int) -> int:
     if terms.check_fee is msgspec.UNSET:
         return compute_share(budget, rules.verifier_fee_ppm)
     return terms.check_fee
+
+
+def compute_time_price(second_price: int, run_us: int, items: int) -> int:
+    """The credits for so many runs. Only their sum is rounded up."""
+    return -(-second_price * run_us * items // 10**12)
 
 
 def compute_runs_fee(terms: TaskTerms, check_fee: int, runs: int) -> int:

@@ -1,11 +1,13 @@
 """Drawn bidders: who is invited, and that a task's cost does not grow with the agents."""
 
+import dataclasses
 import random
 import sys
 from collections import Counter
 from statistics import fmean
 
 import pytest
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from crdt import facts
@@ -20,7 +22,15 @@ from devnet.sim.market.parties.party import CAPABILITIES, check_receipt
 from identity import cbor
 from identity.errors import InvalidSchema
 from protocols.agents.plan import plan_offer
-from protocols.agents.strategies import STRATEGIES, Cost, get_price, make_offered_quote, view_duty
+from protocols.agents.strategies import (
+    STRATEGIES,
+    Cost,
+    count_lots,
+    get_price,
+    make_offered_quote,
+    underbid,
+    view_duty,
+)
 from protocols.agents.task_plan import Demand, plan_tasks
 from protocols.economy import sellers
 from protocols.economy.operations.operation import (
@@ -35,6 +45,7 @@ from protocols.economy.operations.operation import (
     Unbond,
 )
 from protocols.economy.roll import PERIOD_MS
+from protocols.economy.sellers import make_seller
 from protocols.economy.semantics import check_operation
 from protocols.economy.state import EconomyState
 from protocols.economy.tasks import panel, room
@@ -395,12 +406,20 @@ def test_an_agents_quote_is_what_its_strategy_bids(strategy):
     for _ in range(200):
         cost = Cost(*(rng.randrange(n) for n in (50, 3, 400_000, 5)), per_mib=rng.randrange(9))
         task.input_bytes = rng.choice([0, 1, 1_024, 1_025, 2**20, rng.randrange(2**26)])
-        task.terms = TaskTerms(lease_ms=rng.choice([0, 15_000, 15_001, 90_000]))
+        task.terms = TaskTerms(
+            lease_ms=rng.choice([0, 15_000, 15_001, 90_000]),
+            run_us=rng.choice([UNSET, 7, rng.randrange(10**9)]),
+            items=rng.choice([UNSET, 2, 4_000]),
+        )
+        cost = dataclasses.replace(
+            cost, second_price=rng.choice([0, 1, 123_456]) * (strategy is not underbid)
+        )
+        offered = replace(CAPABILITY, second_price=cost.second_price or UNSET)
         (duty,) = market.state.duties(market.workers[0])
         quote = make_offered_quote(CAPABILITY.id, cost, strategy)
-        assert room.compute_quote(task, quote) == get_price(
-            strategy.decide(view_duty(duty, cost), rng)
-        )
+        assert room.compute_quote(task, make_seller(b"", 1, offered, quote)) == count_lots(
+            duty, cost
+        ) * get_price(strategy.decide(view_duty(duty, cost), rng))
 
 
 @pytest.mark.parametrize("semantics", [4, 5])

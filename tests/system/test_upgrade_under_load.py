@@ -1,5 +1,5 @@
-"""Homes that commit 6d703e8 made finish a real batch while they are still on version 4 of the
-rules, and then move to version 5 with tasks under way."""
+"""Homes of earlier releases finish a real batch under their own rules, and then move to the newest
+version with tasks under way."""
 
 import contextlib
 from concurrent.futures import ThreadPoolExecutor
@@ -9,21 +9,22 @@ import pytest
 from devnet.bench.jobs.batch import NAMES, Item, map_items, sell_naps
 from devnet.bench.jobs.lab import Lab
 from devnet.processes import stop_all
+from protocols.economy.semantics import SUPPORTED
 from tests.system.network import wait_until
 from tests.system.releases import unpack_release
 
 pytestmark = pytest.mark.timeout(600)
-OLD_COMMIT = "6d703e8"
+VERSIONS = {"a0f79c0": 1, "6d703e8": 4, "4485652": 5}
 OLD_ASK = 11
 """The config.toml of these homes asks 10 credits, and one for each KiB begun."""
 
 
 @pytest.fixture
-def lab(tmp_path):
-    program = unpack_release(OLD_COMMIT, tmp_path)
+def lab(tmp_path, commit):
+    program = unpack_release(commit, tmp_path)
     with contextlib.closing(Lab(tmp_path, NAMES, {"PYTHONPATH": str(program)})) as lab:
         lab.found()
-        assert lab.type("buyer", "upgrade", "status")["supported"] == 4
+        assert lab.type("buyer", "upgrade", "status")["supported"] == VERSIONS[commit]
         assert stop_all(list(lab.nodes.values())) == []
         del lab.environment["PYTHONPATH"]
         for name in NAMES:
@@ -34,11 +35,17 @@ def lab(tmp_path):
         yield lab
 
 
-def test_old_homes_finish_a_batch_and_switch_with_tasks_under_way(lab):
+@pytest.mark.parametrize(
+    "commit", [pytest.param("a0f79c0", marks=pytest.mark.full), "6d703e8", "4485652"]
+)
+def test_old_homes_finish_a_batch_and_switch_with_tasks_under_way(lab, commit):
     batch = [Item(5)] * 9
-    before = map_items(lab, "version 4", [Item(1)] * 6, None, OLD_ASK)
+    before = map_items(lab, "before", [Item(1)] * 6, None, OLD_ASK)
     print(before)
-    assert (before.faults, lab.type("buyer", "upgrade", "status")["semantics"]) == ((), 4)
+    assert (before.faults, lab.type("buyer", "upgrade", "status")["semantics"]) == (
+        (),
+        VERSIONS[commit],
+    )
 
     def count(*states):
         with lab.connect() as node:
@@ -48,11 +55,11 @@ def test_old_homes_finish_a_batch_and_switch_with_tasks_under_way(lab):
         during = pool.submit(map_items, lab, "the switch", batch, None, OLD_ASK)
         wait_until(lambda: count("working") and count("verifying"), "tasks under way", 60)
         for name in NAMES[:3]:
-            lab.type(name, "upgrade", "consent", "5")
-        assert lab.type("buyer", "upgrade", "status")["semantics"] == 5
+            lab.type(name, "upgrade", "consent", str(SUPPORTED))
+        assert lab.type("buyer", "upgrade", "status")["semantics"] == SUPPORTED
         assert count("working", "verifying")
         print(during.result())
         assert during.result().faults == ()
-    assert map_items(lab, "version 5", [Item(1), Item(None)], None, OLD_ASK).faults == ()
+    assert map_items(lab, "after", [Item(1), Item(None)], None, OLD_ASK).faults == ()
     assert stop_all([*lab.sellers.values()]) == stop_all([*lab.nodes.values()]) == []
     assert all(lab.type(name, "ledger", "verify")["valid"] for name in NAMES)

@@ -26,6 +26,7 @@ from identity.errors import InvalidSchema
 from protocols.agents.plan import Output
 from protocols.auction.commit_reveal import compute_draw
 from protocols.economy.operations.operation import AnyBody, Operation
+from protocols.economy.operations.receipts import name_with_files
 from protocols.economy.semantics import check_operation
 from protocols.economy.state import EconomyState, OrderedOperation
 from protocols.named_rules import get_rules
@@ -182,7 +183,7 @@ class MarketWorld:
         return make_output(blob)
 
     def make_receipts(self, holders: Sequence[bytes], blob: bytes) -> tuple[bytes, ...]:
-        return tuple(cbor.encode([key, [blob]]) for key in holders)
+        return tuple(cbor.encode([key, [blob, name_with_files(blob)]]) for key in holders)
 
     # --- running -----------------------------------------------------------------------------
 

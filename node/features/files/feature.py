@@ -3,12 +3,13 @@
 from node.feature import Feature, Metric
 from node.features.files.handlers import FileHandlers
 from node.features.files.service import FileService
+from node.services.deliveries import Deliveries
 from node.services.files import Files, Spreader
 
 FEATURE = Feature(
     handlers=FileHandlers,
     per_node=(Files, FileService),
-    per_committee=(Spreader,),
+    per_committee=(Spreader, Deliveries),
     metrics=(
         Metric("econode_file_store_bytes", "gauge", (), "Bytes of the files that tasks name."),
         Metric("econode_file_received_bytes_total", "counter", (), "Bytes of files from peers."),

@@ -108,8 +108,14 @@ class GrownCommittees:
         on_the_way = Counter[bytes]()
         for place, border in borders:
             assert border is not None
+            sent = main.chain.state.get_border(place.id)
             await main.flush()
             found = await list_exports(main, place, border.imported + 1)
+            if sent is None or [x.number for _, x in found] != list(
+                range(border.imported + 1, sent.exported + 1)
+            ):
+                # A missing one may be this node's, so nothing more goes until all arrive.
+                allowance = 0
             on_the_way[place.id] = sum(fact.amount for _, fact in found if fact.to == me)
         return Funds(max(0, allowance - on_the_way.total()), on_the_way)
 

@@ -45,6 +45,7 @@ class OfferRequest(Answer, frozen=True, forbid_unknown_fields=True, omit_default
     program also scores results, at /judge; `judged` needs that. `verification` None: `exact` if
     other agents already offer the capability as exact, else `accepted`. `answers`: for `votes`, as
     in config.toml. `price`: credits for each task; None: the price from [agent] in config.toml.
+    `per_second`: credits for a second of run time, where a task states that.
     `jobs`: the number of concurrent requests. The node cancels a run by closing its connection.
     `buyers`: the PeerIds of the only accounts whose tasks are run or checked; None: all.
     `tolerance`: as in config.toml; the capability is then `judged`, and needs no judge.
@@ -60,6 +61,7 @@ class OfferRequest(Answer, frozen=True, forbid_unknown_fields=True, omit_default
     answers: Annotated[str, msgspec.Meta(max_length=4_096)] = ""
     judges: bool = False
     price: Annotated[int, msgspec.Meta(ge=0, le=U63_MAX)] | None = None
+    per_second: Annotated[float, msgspec.Meta(ge=0, le=1_000_000)] | None = None
     jobs: Annotated[int, msgspec.Meta(ge=1, le=JOBS_MAX)] = 1
     limits: OfferLimits | None = None
     sample: OfferSample | None = None
@@ -92,6 +94,7 @@ class Offer(Answer, frozen=True):
     withdrawn: bool
     obstacle: str = ""
     price_per_mib: int = 0
+    per_second: float = 0
     limits: OfferLimits = OfferLimits()
     on_trial: bool = False
     warning: str = ""

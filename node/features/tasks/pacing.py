@@ -45,7 +45,7 @@ def take_affordable(
     own = [task for task in state.books.tasks.values() if task.requester == me]
     promised += sum_key_fees(state, me)
     free = state.stake.get(me, "free") - promised
-    coming = promised + sum(task.escrow for task in own)
+    coming = promised + sum(task.escrow + task.key_fees for task in own)
     first = compute_task_most(place, specs[0]) + fee
     if first > free + coming:
         raise Problem(

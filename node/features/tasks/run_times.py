@@ -23,7 +23,6 @@ class RunTimes(Woken):
         super().__init__()
         self._place, self._me = place, place.node.key.public
         self._tasks: dict[bytes, Measured] = {}
-        self._executors: dict[bytes, bytes] = {}
 
     def on_executed(self, executed: Executed) -> None:
         for fact in executed.find(TaskOpened, Awarded, WorkCommitted, Accepted):
@@ -32,10 +31,13 @@ class RunTimes(Woken):
                     measured = Measured(fact, fact.deadline_ms - executed.time_ms)
                     put_newest(self._tasks, fact.task, measured, KEPT_MAX)
                 case Awarded() if fact.task in self._tasks:
-                    put_newest(self._executors, fact.task, fact.winner, KEPT_MAX)
-                case WorkCommitted() if self._executors.get(fact.task) == fact.party:
-                    if measured_before := self._tasks.get(fact.task):
-                        measured_before.run_us = fact.run_us or 0
+                    measured = self._tasks[fact.task]
+                    measured.executor, measured.awarded_ms = fact.winner, executed.time_ms
+                case WorkCommitted() if fact.task in self._tasks:
+                    measured = self._tasks[fact.task]
+                    if measured.executor == fact.party:  # it cannot claim more time than passed
+                        passed_us = 1_000 * (executed.time_ms - measured.awarded_ms + 1)
+                        measured.run_us = min(fact.run_us or 0, passed_us)
                 case Accepted() if fact.task in self._tasks:
                     self._tasks[fact.task].output_bytes = fact.output_bytes
 
@@ -60,7 +62,11 @@ class RunTimes(Woken):
         if size is None:
             return PackSize(items=1, slots=0, why="this node remembers none of the job's tasks")
         return PackSize(
-            items=size.items, slots=size.slots, why=size.why, measuring=size.is_measuring
+            items=size.items,
+            slots=size.slots,
+            why=size.why,
+            measuring=size.is_measuring,
+            run_us=pack_sizes.choose_run_us(earlier),
         )
 
     def choose_size(self, like: Sequence[bytes], left: int | None) -> PackSize:

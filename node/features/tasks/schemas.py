@@ -32,13 +32,15 @@ class PackSize(Answer, frozen=True):
     """How many inputs of a job to put into its next task, and why. More than one make a pack.
 
     `slots`: how many tasks the sellers can hold at once; 0 if the job's tasks are not packed.
-    `measuring`: many of the job's tasks have no run time yet.
+    `measuring`: many of the job's tasks have no run time yet. `run_us`: the run time to state
+    for each further input; 0 if none is known.
     """
 
     items: int
     slots: int
     why: str
     measuring: bool = False
+    run_us: int = 0
 
 
 class Rejections(Answer, frozen=True):

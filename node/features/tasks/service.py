@@ -116,7 +116,11 @@ class TaskService:
             tasks=tuple(each.task.hex() for each in opened),
             reserved=tuple(sum(move.amount for move in each.moves) for each in opened),
             fees=state.parameters.operation_fee
-            + sum(compute_key_fees(state, x.terms) for x in opened),
+            + sum(
+                compute_key_fees(state, x.terms)
+                for x in opened
+                if not state.books.rules.escrowed_key_fees
+            ),
             position=ordered.position,
             notes=notes,
         )

@@ -21,7 +21,7 @@ from node.schemas.refusals import explain_reason
 from node.schemas.service import TaskBatch, TaskRequest
 from node.schemas.task_options import TaskOptions
 from node.services.orders import require_rules
-from protocols.agents.quotes import Supply, Wanted, multiply_quote
+from protocols.agents.quotes import Supply, Wanted, quote_pack
 from protocols.agents.task_plan import list_fitting
 from protocols.economy.operations.operation import TaskSpec
 from protocols.economy.task_terms import may_have_tolerance
@@ -74,11 +74,13 @@ async def _make_spec(
             raise explain_reason("terms_not_for_spot_checks")
         terms = msgspec.structs.replace(terms, sealed=True)
     item_bytes = compute_item_bytes(size, task.items or 1)
+    if task.run_us and supply.has_time_prices() and not terms.votes:
+        terms = msgspec.structs.replace(terms, run_us=task.run_us)
     named = Wanted(item_bytes, terms, wanted.budget, wanted.duration_ms, wanted.options.mechanism)
     quote = quote_task(place, supply, named, is_own=isinstance(wanted, TaskBatch))
     if task.items:
         await _check_pack(place, digest, task.items, terms)
-        quote = multiply_quote(quote, task.items)
+        quote = quote_pack(place.chain.state, supply, named, quote, task.items)
     terms = await name_files(place, digest, task.items or None, quote.terms)
     return TaskSpec(chosen.id, digest, size, quote.budget, quote.duration_ms, terms)
 

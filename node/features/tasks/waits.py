@@ -151,6 +151,8 @@ class Waits:
         state, way = self._chain.state, cast(Verification, row.verification)
         terms = task.terms if (task := state.books.tasks.get(row.task)) else None
         supply = read_supply(state, self._directory, row.requester, row.capability, way, terms)
+        if terms and terms.run_us:
+            return supply.fix(row.item_bytes, terms).list_asks(0)
         return [ask * row.items for ask in supply.list_asks(row.item_bytes)]
 
     def _read(self) -> None:

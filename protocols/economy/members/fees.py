@@ -13,7 +13,7 @@ from crdt.facts import COMMON, FeesShared, Move
 from protocols.committee import Committee
 from protocols.economy.books import Books, compute_moves
 from protocols.economy.members.allowances import compute_reserve
-from protocols.economy.model import OrderedOperation
+from protocols.economy.model import OrderedOperation, Task
 from protocols.economy.operations.amendments import ConsentAmendment
 from protocols.economy.operations.members import VoteMember
 from protocols.economy.operations.operation import (
@@ -29,7 +29,7 @@ from protocols.economy.operations.operation import (
 from protocols.economy.operations.polls import CarryBallots
 from protocols.economy.operations.samples import OpenRechecks, OpenSamples
 from protocols.economy.operations.tabs import ClaimTab, CloseTab
-from protocols.economy.operations.tasks import AcceptWork, Heartbeat, RevealScores
+from protocols.economy.operations.tasks import AcceptWork, GiveKeys, Heartbeat, RevealScores
 from protocols.economy.operations.upgrades import AnnounceSemantics, ConsentUpgrade
 from protocols.economy.operations.variables import CommitReport, RevealReport
 from protocols.economy.operations.votes import AskVoters, OpenAnswers, SealAnswers
@@ -52,11 +52,13 @@ BURNED_PART = 4
 """Of a committee's credits that are no bonds at most the 4th part lies burned: what is beyond is
 shared, too. Deposits that burn would else use up in years what can be spent."""
 
-Purse = Literal["free", "bonded"]
+Purse = Literal["free", "bonded", "escrow"]
 
 
 def find_purse(books: Books, signer: bytes, operation: Operation, amount: int) -> Purse | None:
     """Where the account has `amount` credits for the fee of an operation, or None."""
+    if _find_paying_task(books, signer, operation, amount):
+        return "escrow"
     if books.stake.get(signer, "free") >= amount:
         return "free"
     may_bond = books.rules.shared_fees and isinstance(operation.body, FROM_BOND)
@@ -66,6 +68,9 @@ def find_purse(books: Books, signer: bytes, operation: Operation, amount: int) -
 def begin_operation(books: Books, ordered: OrderedOperation) -> None:
     """Set the fee that the operation's first fact carries."""
     books.owe(None if _is_answer(books, ordered) else _make_fee(books, ordered, "treasury"))
+    fee = books.parameters.operation_fee
+    if task := _find_paying_task(books, ordered.signer, ordered.operation, fee):
+        task.key_fees -= fee
 
 
 def refuse_operation(books: Books, ordered: OrderedOperation) -> None:
@@ -105,6 +110,14 @@ def share(books: Books) -> None:
         *((COMMON, "treasury", member, "free", part) for member in entitled),
     )
     books.emit(FeesShared(members=tuple(entitled), share=part, returned=returned, moves=moves))
+
+
+def _find_paying_task(books: Books, signer: bytes, operation: Operation, fee: int) -> Task | None:
+    """For keys, the first of their tasks that holds the fee for the signer."""
+    if not isinstance(operation.body, GiveKeys) or not fee:
+        return None
+    tasks = (books.tasks.get(key.task) for key in operation.body.keys)
+    return next((x for x in tasks if x and x.requester == signer and x.key_fees >= fee), None)
 
 
 def _is_answer(books: Books, ordered: OrderedOperation) -> bool:

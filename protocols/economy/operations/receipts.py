@@ -1,5 +1,7 @@
 """Receipts: signed statements of members that they hold blobs."""
 
+import hashlib
+
 from identity import envelope, schema
 from identity.errors import InvalidSchema
 from protocols.committee import Committee
@@ -20,3 +22,9 @@ def check_receipt(committee: Committee, data: bytes) -> tuple[bytes, StorageRece
     receipt = schema.decode(statement.payload, StorageReceipt, size_max=RECEIPT_BYTES_MAX)
     statement.check(committee.network)
     return statement.signer, receipt
+
+
+def name_with_files(output: bytes) -> bytes:
+    """What a member names in a receipt if it holds this output, and every file that it names.
+    It is no SHA-256, or a blob could be made that has this digest."""
+    return hashlib.sha3_256(b"econode/with-files" + output).digest()

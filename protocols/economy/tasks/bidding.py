@@ -42,6 +42,7 @@ from protocols.economy.task_terms import (
     compute_bid_deposit,
     compute_bond_min,
     compute_escrow,
+    compute_key_fees,
     compute_key_ms,
     compute_lease_ms,
     count_draws,
@@ -79,7 +80,7 @@ def open_tasks(books: Books, ordered: OrderedOperation, body: OpenTasks) -> list
             if len(holders.get(spec.input, ())) <= books.committee.f:
                 raise Refused("input_not_held")
             mode = _check_spec(books, ordered.signer, spec)
-            escrow += compute_escrow(
+            escrow += _count_key_fees(books, spec) + compute_escrow(
                 books.parameters, books.committee.n, spec.budget, spec.terms, mode
             )
             books.require_free(ordered.signer, escrow)
@@ -98,6 +99,11 @@ def open_tasks(books: Books, ordered: OrderedOperation, body: OpenTasks) -> list
         if body.pool:
             open_pool(books, ordered.signer, body.pool, ids)
     return rejected
+
+
+def _count_key_fees(books: Books, spec: TaskSpec) -> int:
+    is_held = books.rules.escrowed_key_fees
+    return compute_key_fees(books.parameters, books.committee.n, spec.terms) if is_held else 0
 
 
 def count_holders(books: Books, receipts: Iterable[bytes]) -> dict[bytes, set[bytes]]:
@@ -172,6 +178,7 @@ def _open_task(
         terms=terms,
         bond_min=compute_bond_min(rules, terms, spec.budget) if is_sampled else rules.bond_min,
         semantics=books.semantics if books.rules.kept_by_tasks else FIRST,
+        key_fees=_count_key_fees(books, spec),
     )
     task.opening = ordered.digest if task.rules.drawn_bidders else b""
     task.deposit = compute_bid_deposit(rules, task)
@@ -187,7 +194,7 @@ def _open_task(
             deadline_ms=task.deadline_ms,
             verification=verification,
             terms=terms,
-            moves=compute_moves((requester, "free", requester, "escrow", escrow)),
+            moves=compute_moves((requester, "free", requester, "escrow", escrow + task.key_fees)),
         )
     )
     books.add_task(task)

@@ -37,6 +37,7 @@ def end_task(
     deserted: bool = False,
 ) -> None:
     """The task is over. `winner` is who did it excellently, for the pool."""
+    moves += compute_moves((task.requester, "escrow", task.requester, "free", task.key_fees))
     books.emit(
         TaskEnded(
             task=task.id, outcome=outcome, output=output, deserted=deserted or UNSET, moves=moves

@@ -19,7 +19,7 @@ from functools import partial
 from itertools import islice
 from typing import Literal, cast
 
-from crdt.facts import OfferedQuote, TaskTerms
+from crdt.facts import TaskTerms
 from crdt.facts.tasks import Way
 from crdt.reputation import compute_weight
 from econode.pack_format import compute_item_bytes
@@ -27,7 +27,7 @@ from protocols.auction.commit_reveal import compute_draw
 from protocols.economy.books import Books
 from protocols.economy.model import Task
 from protocols.economy.sellers import ELIGIBLE, PRESENT, Seller, Status
-from protocols.economy.task_terms import widen
+from protocols.economy.task_terms import compute_time_price, widen
 from protocols.economy.tasks.holders import list_holders, seat_holders
 from protocols.economy.tasks.in_use import has_free
 from protocols.economy.tasks.spot_bonds import can_cover
@@ -94,14 +94,20 @@ def fits(task: Task, seller: Seller, bond: int) -> bool:
         seller.offered.way == task.terms.way
         and bool(seller.offered.packs or not task.terms.items)
         and bond >= task.bond_min
-        and (seller.quote is None or compute_quote(task, seller.quote) <= task.budget)
+        and compute_quote(task, seller) <= task.budget
     )
 
 
-def compute_quote(task: Task, quote: OfferedQuote) -> int:
-    """The most that an agent with this quote may bid for the task. Each item of a pack counts as
+def compute_quote(task: Task, seller: Seller) -> int:
+    """The most that the seller may bid for the task. Each item of a pack counts as
     an input of their mean size."""
+    if (quote := seller.quote) is None:
+        return task.budget
     kib, mib = measure_item(task)
+    if (run_us := task.terms.run_us) and (rate := seller.offered.second_price):
+        cost = task.items * (quote.per_kib * kib + quote.per_mib * mib)
+        cost += compute_time_price(rate, run_us, task.items)
+        return cost + cost * quote.margin_ppm // PPM
     seconds = max(0, -(-task.terms.lease_ms // 1_000) - _QUOTE_INCLUDED_S)
     cost = quote.base + quote.per_kib * kib + quote.per_mib * mib + quote.per_second * seconds
     return task.items * max(1, cost + cost * quote.margin_ppm // PPM)
@@ -129,8 +135,7 @@ def choose_bidders(books: Books, task: Task) -> dict[bytes, int] | _Outcome:
     if not drawn:
         return _explain_wait(books, task, barred)
     return {
-        each.key: task.budget if each.quote is None else compute_quote(task, each.quote)
-        for each in sorted(drawn, key=lambda each: each.key)
+        each.key: compute_quote(task, each) for each in sorted(drawn, key=lambda each: each.key)
     }
 
 

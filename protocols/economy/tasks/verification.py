@@ -23,6 +23,7 @@ from protocols.economy.model import (
     Work,
 )
 from protocols.economy.operations.operation import RevealWork, WorkCommitment, WorkOpening
+from protocols.economy.operations.receipts import name_with_files
 from protocols.economy.sampling import WORKERS_DRAWN, WORKERS_MAX
 from protocols.economy.task_terms import compute_check_ms
 from protocols.economy.tasks.bidding import count_holders, find_round, retry_task
@@ -47,8 +48,8 @@ from protocols.economy.tasks.settlement import (
 from protocols.economy.tasks.slashing import pause
 from protocols.genesis import PPM
 
-_NO_FILE = "file"
-"""The failure of an agent that cannot get one of the task's files."""
+NO_FILE = "file"
+"""The failure of an agent that cannot get one of the task's files, or deliver its own."""
 
 
 def commit_work(books: Books, signer: bytes, item: WorkCommitment) -> None:
@@ -58,6 +59,12 @@ def commit_work(books: Books, signer: bytes, item: WorkCommitment) -> None:
         raise Refused("commitment_or_failure")
     if item.commitment is not None and task.verification == "votes":
         raise Refused("answers_missing")
+    is_delivering = task.stage == "delivery" and task.delivers_files and signer in task.waiting
+    if is_delivering and item.failure == NO_FILE:
+        # It is not fined: the requester's input may have made the files too large for the members.
+        books.emit(WorkFailed(task=task.id, round=task.round, party=signer, reason=NO_FILE))
+        end_undecided(books, task, is_unable=True)
+        return
     if signer not in task.waiting or task.stage not in COMMIT_STAGES:
         raise Refused("too_late" if signer in (task.executor, *task.verifiers) else "not_drawn")
     task.works[signer] = Work(item.commitment)
@@ -76,7 +83,7 @@ def commit_work(books: Books, signer: bytes, item: WorkCommitment) -> None:
         books.emit(WorkFailed(task=task.id, round=task.round, party=signer, reason=item.failure))
         note_failure(books, task, signer, item.failure)
         note_unreadable(task, signer, item.failure)
-        if task.stage == "lease" and task.terms.files and item.failure == _NO_FILE:
+        if task.stage == "lease" and task.terms.files and item.failure == NO_FILE:
             # No receipts show that members hold the files, so the requester may keep them back.
             end_undecided(books, task, is_unable=True)
             return
@@ -105,17 +112,20 @@ def reveal_works(
     rejected = []
     for index, item in enumerate(body.works):
         try:
-            _reveal_work(books, ordered.signer, item, holders.get(item.output, set()))
+            _reveal_work(books, ordered.signer, item, holders)
         except Refused as refused:
             rejected.append((index, refused.reason))
     return rejected
 
 
-def _reveal_work(books: Books, signer: bytes, item: WorkOpening, holders: set[bytes]) -> None:
+def _reveal_work(
+    books: Books, signer: bytes, item: WorkOpening, held: dict[bytes, set[bytes]]
+) -> None:
     """Open a sealed result; signing it also says that the signer holds the bytes. Where nobody
     runs it again, f+1 members must have said so. Raises Refused."""
     task = find_round(books, item.task, item.round)
     is_delivery = task.stage == "delivery"
+    holders = held.get(name_with_files(item.output) if task.delivers_files else item.output, set())
     is_opened_so = task.verification not in ("judged", "votes") and not task.is_spot
     if not is_delivery and (task.stage not in REVEAL_STAGES or not is_opened_so):
         raise Refused("too_early")

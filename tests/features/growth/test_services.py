@@ -180,6 +180,18 @@ async def test_no_sum_goes_where_credits_could_not_go_or_return(small, autojump_
     assert len(list(node.grower.list_warnings())) == (small == "main")
 
 
+@pytest.mark.parametrize(("known", "allowance"), [(2, 600), (1, 0), (0, 0)])
+async def test_nothing_goes_while_a_transfer_on_its_way_is_not_known(known, allowance, monkeypatch):
+    async def list_exports(*_):
+        return [(1, SimpleNamespace(number=n, to=to, amount=400)) for n, to in sent[2 - known :]]
+
+    node, sent = Node(credits_max=1_000, buy=True), [(1, ME), (2, PEERS[0])]
+    node.main.run([(to, Export(node.grown.id, to, 400)) for _, to in sent])
+    node.main.flush = node.flush
+    monkeypatch.setattr("node.features.growth.grown.list_exports", list_exports)
+    assert (await node.services[GrownCommittees].read_funds()).allowance == allowance
+
+
 def test_no_committee_is_proposed_that_no_credits_could_reach():
     state = Network().state
     assert Founder(consent_of(PEERS[0])).plan(state, {}, SHARE, 10**6)

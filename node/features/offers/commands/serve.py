@@ -74,6 +74,10 @@ PriceOption = Annotated[
     int | None,
     typer.Option(min=0, max=AMOUNT_MAX, help="Price per task, in credits. [from config.toml]"),
 ]
+PerSecondOption = Annotated[
+    float | None,
+    typer.Option(min=0, max=1e6, help="Price of a second of run time. [from config.toml]"),
+]
 CheckedOption = Annotated[
     str | None,
     typer.Option(metavar="HOW", help="How results are checked: exact, judged, accepted or votes."),
@@ -182,6 +186,7 @@ def serve(
     version: VersionOption = "1",
     specification: SpecificationOption = None,
     price: PriceOption = None,
+    per_second: PerSecondOption = None,
     verification: CheckedOption = None,
     answers: AnswersOption = "",
     judge: JudgeOption = None,
@@ -219,7 +224,7 @@ def serve(
       econode serve --openai http://127.0.0.1:8080/v1
     """
     others = (function, command, http, mcp, tool, specification, price, verification, judge, sample)
-    more = (limit, dask, tolerance, param, answers, "" if version == "1" else version)
+    more = (limit, dask, tolerance, param, answers, per_second, "" if version == "1" else version)
     _check_models(openai, model or token_price, (*others, *more))
     if openai is not None:
         return _sell_models(openai, model or [], name, token_price, jobs, buyers, home, json)
@@ -230,7 +235,7 @@ def serve(
     open_client(home).close()  # whether the node runs is said before anything starts
     terms: dict[str, Any] = {"name": name, "version": version, "answers": answers, "price": price}
     terms |= {"specification": specification, "jobs": jobs or (_JOBS_MAX if dask else 1)}
-    terms = _complete(terms, verification, tolerance, buyers)
+    terms = _complete(terms | {"per_second": per_second}, verification, tolerance, buyers)
 
     from node.features.offers.commands.program import read_file_command
 

@@ -1,0 +1,162 @@
+"""Delivers an output together with the files that it names: the executor hands them to f+1 members,
+and a member signs for the output only once it holds them all."""
+
+from collections import deque
+from collections.abc import Collection
+from contextlib import suppress
+
+import trio
+
+from crdt.facts.tasks import FileRef
+from econode.file_calls import find_files
+from econode.file_list import LABEL
+from econode.pack_format import OUTPUT, PACK_ITEMS_MAX, RESULT_LABEL, InvalidPack, decode_results
+from node.place import Place
+from node.replication.blob_store import BlobAbsent
+from node.replication.file_transfers import HOLDS_AT_ONCE, FileUnavailable
+from node.replication.receipts import NotHeld
+from node.services.files import Files
+from protocols.economy.operations.receipts import name_with_files
+from protocols.economy.tasks.outputs import DELIVERY_MS_MAX
+from protocols.files.tree import rank_holders
+
+HAND_OVER_SECONDS = 0.9 * DELIVERY_MS_MAX / 1_000
+"""The executor gives up before the rules would fine it."""
+SPARE_SECONDS, SPARE_BYTES_PER_SECOND = 10.0, 5 << 20
+"""Each time that a transfer at this rate would have ended, one more member gets the files."""
+TRIES, _AGAIN_SECONDS = 4, 5.0
+"""A member that does not answer may be restarting."""
+ASKED_MAX = 32
+"""Outputs of one peer that wait for their receipts."""
+
+
+def list_returned(output: bytes) -> set[FileRef]:
+    """The files that a task's output names, or the results of a pack's items."""
+    results = [output]
+    count = int.from_bytes(output[len(RESULT_LABEL) : len(RESULT_LABEL) + 4])
+    if output.startswith(RESULT_LABEL) and count <= PACK_ITEMS_MAX and LABEL in output:
+        with suppress(InvalidPack):  # the buyer finds no files in it either
+            results = [data for status, data in decode_results(output, count) if status == OUTPUT]
+    return {FileRef(file.root, file.size) for data in results for file in find_files(data)}
+
+
+class Deliveries:
+    """Both sides, in one committee."""
+
+    def __init__(self, place: Place) -> None:
+        self._place, self._files = place, place.services[Files]
+        self._asked: dict[bytes, deque[bytes]] = {}
+        self._nursery: trio.Nursery | None = None
+        place.receipts.on_delivery = self._note_asked
+
+    async def run(self) -> None:
+        async with trio.open_nursery() as self._nursery:
+            try:
+                await trio.sleep_forever()
+            finally:
+                self._nursery = None
+
+    async def _read(self, output: bytes) -> set[FileRef]:
+        data = await self._place.node.blobs.store.get(output)
+        return await trio.to_thread.run_sync(list_returned, data)
+
+    # --- as a member --------------------------------------------------------------------------
+
+    def _note_asked(self, peer: bytes, output: bytes) -> None:
+        if self._nursery is not None:
+            if peer not in self._asked:
+                self._nursery.start_soon(self._answer, peer)
+            self._asked.setdefault(peer, deque(maxlen=ASKED_MAX)).append(output)
+
+    async def _answer(self, peer: bytes) -> None:
+        try:
+            while self._asked[peer]:
+                output = self._asked[peer].popleft()
+                with suppress(BlobAbsent):
+                    if all(map(self._holds, await self._read(output))):
+                        self._place.receipts.give(peer, (output, name_with_files(output)))
+        finally:
+            del self._asked[peer]
+
+    def _holds(self, file: FileRef) -> bool:
+        store = self._files.store
+        return store.find(file) is not None and not store.entries[file].is_private
+
+    # --- as the executor ----------------------------------------------------------------------
+
+    async def deliver(self, output: bytes, size: int, others: Collection[bytes]) -> list[bytes]:
+        """The receipts for a stored output. Raises NotHeld if it is worth trying again, and else
+        FileUnavailable."""
+        place, blob = self._place, {output: size}
+        needed = place.committee.f + 1 - place.committee.is_member(place.node.key.public)
+        try:
+            files = await self._read(output) if needed else set()
+        except BlobAbsent as error:
+            raise FileUnavailable(str(error)) from None
+        if not files:
+            return await place.receipts.gather(blob, others, with_files=True)
+        if not all(map(self._holds, files)):
+            raise FileUnavailable("the result names a file that this node lacks")
+        ranked, holders = list(rank_holders(output, others)), list[bytes]()
+        with trio.move_on_after(HAND_OVER_SECONDS):
+            while await self._find_holders(files, ranked, holders, needed):
+                with suppress(NotHeld):
+                    return await place.receipts.gather(blob, holders, with_files=True)
+                needed = len(holders) + 1
+        raise FileUnavailable(
+            f"too few members took its files of {sum(x.size for x in files)} bytes: they are away,"
+            " or lack room ([storage] file_store_bytes_max)"
+        )
+
+    async def _find_holders(
+        self, files: set[FileRef], ranked: list[bytes], holders: list[bytes], needed: int
+    ) -> bool:
+        """Add members that hold all files to `holders`. False if they stay too few."""
+        waiting, working = deque(key for key in ranked if key not in holders), 0
+        pause_s = SPARE_SECONDS + needed * sum(x.size for x in files) / SPARE_BYTES_PER_SECOND
+
+        async def find_one() -> None:
+            nonlocal working
+            working += 1
+            while waiting:
+                if await self._hand(files, member := waiting.popleft()):
+                    holders.append(member)
+                    break
+            working -= 1
+            if len(holders) >= needed or not (working or waiting):
+                nursery.cancel_scope.cancel()
+
+        linked = {link.peer for link in self._place.node.transport.links() if link.connected}
+        waiting = deque(sorted(waiting, key=lambda key: key not in linked))
+        async with trio.open_nursery() as nursery:
+            for _ in range(needed - len(holders)):
+                nursery.start_soon(find_one)
+            while waiting:
+                await trio.sleep(pause_s)
+                nursery.start_soon(find_one)
+        return len(holders) >= needed
+
+    async def _hand(self, files: set[FileRef], member: bytes) -> bool:
+        waiting = iter(files)
+
+        async def work() -> None:
+            for file in waiting:
+                if not await self._offer(file, member):
+                    nursery.cancel_scope.cancel()
+                    return
+
+        async with trio.open_nursery() as nursery:
+            for _ in range(min(len(files), HOLDS_AT_ONCE)):
+                nursery.start_soon(work)
+        return not nursery.cancel_scope.cancel_called
+
+    async def _offer(self, file: FileRef, member: bytes) -> bool:
+        silent = 0
+        while silent < TRIES:
+            answer = await self._files.transfers.offer(file, member, SPARE_SECONDS)
+            if answer is None:
+                silent += 1
+                await trio.sleep(_AGAIN_SECONDS)
+            elif answer is not False:  # it holds the file, or tells its room
+                return answer is True
+        return False

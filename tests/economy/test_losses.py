@@ -1,0 +1,61 @@
+"""Version 6: the fees of keys, withheld files, and prices below a credit."""
+
+from hypothesis import given
+from hypothesis import strategies as st
+
+from crdt.facts import Awarded, BiddingOpened, KeyGiven, Outvoted, Rejected, Settled, TaskEnded
+from devnet.vectors import payments
+from econode.pack_format import PACK_ITEMS_MAX
+from identity.sealing import BOX_BYTES
+from protocols.economy.operations.operation import Operation, Transfer
+from protocols.economy.operations.tasks import GiveKeys, TaskKey
+from protocols.economy.sampling import ONE_IN, compute_spot_fine
+from protocols.economy.task_terms import compute_time_price
+from tests.economy.test_decisions import Town
+
+
+def find(village, kind):
+    return [fact for _, facts in village.steps for fact in facts if isinstance(fact, kind)]
+
+
+def test_keys_are_paid_from_escrow_and_the_rest_returns():
+    village = payments.key_fees()
+    assert [x.moves[0].source_bucket for x in find(village, KeyGiven)] == ["escrow"] * 2
+    assert [x.outcome for x in find(village, TaskEnded)] == ["settled"]
+    assert village.chain.state.stake.get_total("escrow") == 0
+
+
+def test_refused_keys_use_up_their_fees_and_nothing_else():
+    town = Town()
+    town.offer()
+    town.open_task(sealed=True)
+    (task,), alice = town.books.tasks.values(), town.key("alice")
+    keys, held = GiveKeys((TaskKey(task.id, 9, alice, bytes(BOX_BYTES)),)), task.key_fees
+    town.do("alice", Transfer(town.key("bob"), town.books.stake.get(alice, "free") - 1))
+    assert {town.do(name, keys) for name in ["bob", *["alice"] * held]} == {"wrong_round"}
+    state = town.chain.state
+    assert state.admit(alice, Operation(state.next_nonce(alice), keys)) == "not_funded"
+    assert state.stake.get(alice, "escrow") == task.escrow
+
+
+def test_only_the_executor_that_delivers_its_files_is_paid():
+    village = payments.withheld_files()
+    first, second = (x.winner for x in find(village, Awarded))
+    assert [x.reason for x in find(village, Rejected)] == ["output_not_held", "not_drawn"]
+    assert first != second
+    assert [(x.executor, x.price) for x in find(village, Settled)] == [(second, 100)]
+    assert village.chain.state.stake.get_total("burned") == 2  # the fees of the refused answers
+
+
+def test_a_pack_costs_less_than_a_credit_an_item():
+    village = payments.small_prices()
+    assert {x.price for x in find(village, Awarded)} == {3}
+    assert not any(village.keys["w1"].public in x.bidders for x in find(village, BiddingOpened))
+    assert [x.fine for x in find(village, Outvoted)] == [2]
+
+
+@given(st.integers(1, 10**7), st.integers(1, 10**7), st.integers(1, PACK_ITEMS_MAX), st.data())
+def test_no_lie_pays_however_small_the_price(rate, run_us, items, data):
+    price, lies = compute_time_price(rate, run_us, items), data.draw(st.integers(1, items))
+    caught = 1 - (1 - 1 / ONE_IN) ** lies
+    assert caught * (price + compute_spot_fine(price, items)) > lies * rate * run_us / 1e12
