@@ -17,12 +17,12 @@ from devnet.word_count import WORD_COUNT
 from identity import keys
 from node.home.built_in import FILE_STATS, PYTHON, WASM
 from node.home.config_file import load_config, render_config, render_table
-from node.home.draft_rules import SUPPORTED
 from node.home.folder import Home
 from node.machine.files import write_atomic
 from node.problem import Problem
 from node.scripts.prepare import can_run_scripts
 from protocols.committee import compute_faults
+from protocols.economy.semantics import SUPPORTED
 from protocols.genesis import MAIN_COMMITTEE, Genesis, Member, Parameters, compute_committee_id
 
 NODES_MIN = 3

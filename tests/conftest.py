@@ -17,7 +17,6 @@ if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
 # Each of the hundreds of processes would compile all its modules anew, a third of its start.
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 sys.dont_write_bytecode = False
-os.environ["TESTS_REACH_DRAFT_RULES"] = "1"
 os.environ.pop("COLUMNS", None)  # xdist sets it, and what no terminal shows has no width
 os.environ["OTEL_INSTRUMENTATION_A2A_SDK_ENABLED"] = "false"  # it warns of its own old tracing
 

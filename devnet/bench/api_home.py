@@ -21,7 +21,6 @@ from identity.keys import PrivateKey, compute_peer_id
 from identity.schema import encode
 from node.audit.verify import make_chain
 from node.home.config_file import render_config
-from node.home.draft_rules import SUPPORTED
 from node.home.folder import Home
 from node.ledger.ledger import Ledger
 from node.ledger.rows import ExecutedBatch, make_genesis_batch
@@ -45,6 +44,7 @@ from protocols.economy.operations.operation import (
     WorkCommitment,
     WorkOpening,
 )
+from protocols.economy.semantics import SUPPORTED
 from protocols.genesis import Allotment, Genesis, Member
 from protocols.messages import (
     CHECKPOINT_KIND,

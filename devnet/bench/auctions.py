@@ -26,11 +26,11 @@ from identity.keys import PrivateKey, compute_peer_id
 from node.client.client import NodeClient, connect
 from node.features.auctions.schemas import AuctionLot, AuctionOrder
 from node.home.config_file import render_config
-from node.home.draft_rules import SUPPORTED
 from node.home.folder import Home
 from node.machine.files import write_atomic
 from node.machine.installation import make_command
 from node.problem import Problem
+from protocols.economy.semantics import SUPPORTED
 from protocols.genesis import Allotment, Genesis, Member, Parameters
 
 CREDITS = 10**12

@@ -14,10 +14,10 @@ import trio
 from devnet.bench.member import make_client_key
 from devnet.bench.member_protocol import Command, Load, Meet, Read, Reading, Ready
 from identity.keys import PrivateKey, compute_peer_id
-from node.home.draft_rules import SUPPORTED
 from node.home.folder import Home
 from node.machine.installation import make_command
 from node.problem import Problem
+from protocols.economy.semantics import SUPPORTED
 from protocols.genesis import Allotment, Genesis, Member
 
 START_SECONDS_MAX = 60.0

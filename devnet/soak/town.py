@@ -20,11 +20,11 @@ from node.client.client import NodeClient
 from node.home.built_in import FILE_STATS
 from node.home.config import Capability, Sell, Want
 from node.home.config_file import render_config, render_table
-from node.home.draft_rules import SUPPORTED
 from node.home.folder import Home
 from node.machine.files import write_atomic
 from node.machine.installation import make_command
 from node.problem import Problem
+from protocols.economy.semantics import SUPPORTED
 from protocols.genesis import Allotment, Genesis, Member
 
 FOUNDERS = 5

@@ -27,7 +27,6 @@ from node.features.market.service import MarketService
 from node.features.market.variables import VariableService
 from node.features.offers.offered import list_offered
 from node.features.tasks.service import TaskService
-from node.home.draft_rules import SUPPORTED
 from node.light.following import Following
 from node.machine.clock import read_timer_ms
 from node.machine.memory import read_rss_bytes
@@ -53,6 +52,7 @@ from protocols.economy.operations.operation import (
     Unbond,
 )
 from protocols.economy.operations.payments import PayAll, Payment
+from protocols.economy.semantics import SUPPORTED
 from protocols.messages import Submit
 from protocols.named_rules import SINCE
 from protocols.requests import parse_request

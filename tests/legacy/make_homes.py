@@ -45,6 +45,7 @@ esac"""
 
 def configure(lab: Lab) -> None:
     lab.environment["ECONODE_AGENT_WORKERS"] = "8"
+    lab.environment["ECONODE_AGENT_PRICE_PER_RUN_SECOND"] = "20"
     parameters = Parameters(checkpoint_batches=10)  # a snapshot every 50 batches
     for number, name in enumerate(MEMBERS):
         home = Home(lab.folder / name)
@@ -64,7 +65,7 @@ def configure(lab: Lab) -> None:
 def open_pack(node: Node, inputs: list[str], terms: dict) -> str:
     """Unlike `map`, this packs whatever the machine's speed."""
     feeder = make_feeder(node._caller, "echo", inputs, terms, None)
-    (parcel,) = finish(feeder.advance(Room(1, len(inputs))))
+    (parcel,) = finish(feeder.advance(Room(1, len(inputs), 10_000)))
     return parcel.task
 
 
@@ -77,6 +78,19 @@ def buy_singles(node: Node, file: Path) -> None:
         node.run("echo", "far", tolerance=1e-6)
     with suppress(econode.InputRejected):
         node.run("echo", "bad")
+
+
+def decide(lab: Lab) -> None:
+    """Leave a poll, a proposal, an allowance and a tab open, and a parameter changed."""
+    ada, ben, cleo, _ = MEMBERS
+    for name in (ada, ben, cleo):
+        lab.type(name, "rules", "propose", "bonus_ppm=60000")
+    lab.type(ada, "rules", "propose", "operation_fee=2")
+    lab.type(ben, "allowance", "set", lab.peer_ids[ada], "20", "--every", "1d")
+    lab.type(cleo, "poll", "delegate", lab.peer_ids[ada])
+    lab.type(ada, "poll", "open", "Well?", "--options", "yes,no", "--for", "1d")
+    with lab.connect(LIGHT) as node:
+        node.call("again", "called")
 
 
 def find_snapshot(lab: Lab) -> int:
@@ -93,11 +107,14 @@ def work(lab: Lab) -> None:
         packs = [open_pack(node, [*inputs, f"wait{n}"], terms) for n, terms in enumerate(CHECKS)]
         try:
             wait_until(lambda: len([*lab.folder.glob("wait*")]) == len(packs), "packs run", 120)
+            sealed = node.submit("echo", "wait-sealed", sealed=True)
+            decide(lab)
             before = find_snapshot(lab)
             while find_snapshot(lab) == before:
                 node.run("copy", file, needs={"cores": 1})
         finally:
             (lab.folder / "go").touch()
+        node.wait(sealed)
         for pack in packs:
             node.wait(f"{pack}.0")
         for terms, items in ((CHECKS[2], 4), (CHECKS[1], 40)):  # the last member lies

@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from devnet.bench.jobs.batch import NAMES, Item, map_items, sell_naps
-from devnet.bench.jobs.lab import Lab
+from devnet.bench.jobs.lab import LOOPBACK, Lab
 from devnet.processes import stop_all
 from protocols.economy.semantics import SUPPORTED
 from tests.system.network import wait_until
@@ -23,10 +23,12 @@ OLD_ASK = 11
 def lab(tmp_path, commit):
     program = unpack_release(commit, tmp_path)
     with contextlib.closing(Lab(tmp_path, NAMES, {"PYTHONPATH": str(program)})) as lab:
+        if commit == "a0f79c0":  # it has no multicast
+            lab.environment = {"PYTHONPATH": str(program)}
         lab.found()
         assert lab.type("buyer", "upgrade", "status")["supported"] == VERSIONS[commit]
         assert stop_all(list(lab.nodes.values())) == []
-        del lab.environment["PYTHONPATH"]
+        lab.environment = dict(LOOPBACK)
         for name in NAMES:
             lab.start(name)
         for name in NAMES:
