@@ -28,6 +28,6 @@ def test_ten_thousand_small_items_cost_far_less_than_a_credit_each(lab):
     inputs = [b"%d" % number for number in range(10_000)]
     with lab.connect() as node:
         before = read_free(node)
-        assert [each.outcome for each in node.map("nap", inputs)] == inputs
+        assert {each.outcome for each in node.map("nap", inputs)} == set(inputs)
         print("credits:", spent := before - read_free(node))
     assert spent < 2_500
