@@ -45,7 +45,8 @@ AWAY_S_MAX, AWAY_RETRY_S = 120.0, 5.0
 """How long a batch that has begun waits for sellers that withdrew, and how often it tries again."""
 _CHARGED = ("not-offered", "too-few-verifiers", "too-few-judges", "too-few-to-compare")
 """The committee gives these refusals, for a fee."""
-_ABSENT = (*_CHARGED, "not-served", "needs-not-met", "too-few-fit")
+ABSENT = (*_CHARGED, "not-served", "needs-not-met", "too-few-fit")
+"""Refusals for sellers that have withdrawn."""
 T = TypeVar("T")
 
 
@@ -70,7 +71,7 @@ class Absence:
     def may_pass(self, refusal: str) -> bool:
         """Record that the node refused tasks with this error type. Returns whether the batch
         should wait and submit them again."""
-        if refusal not in _ABSENT:
+        if refusal not in ABSENT:
             return False
         now_s = time.monotonic()
         if self._since_s is None:

@@ -2,7 +2,6 @@
 other, and the results of a lone one are checked by the buyer."""
 
 from collections.abc import Sequence
-from contextlib import suppress
 from typing import NamedTuple
 
 from econode import environments
@@ -19,7 +18,10 @@ LONE = f"{ACCEPTED_CAPABILITY}@{environments.CAPABILITY_VERSION}"
 ACCEPT_MS = 30_000
 """A task that awaits the answer of a killed program takes up its seller's room for so long."""
 NEEDS_SECOND = "the only seller's results cannot all be checked by another"
+NO_SELLER = "no-seller"
+"""The type of the error for sellers that have an offer, but whose machines are off."""
 _NOBODY = ("unknown-capability", "not-offered")
+_START = "a partner starts its node by `econode up`; `econode peers` shows the connections"
 _AVOIDED_MAX, _NAMED = 16, 3
 
 
@@ -55,26 +57,29 @@ class Market:
         """The way to buy now. If it takes `shunned` sellers, all is checked. Raises Error."""
         terms = self._terms.copy()
         terms["avoid"] = list(dict.fromkeys([*terms.get("avoid", ()), *shunned]))
+        absence = None
         try:
             if not shunned or len(terms["avoid"]) <= _AVOIDED_MAX:
                 return await self._choose(terms)
         except Error as error:
             if not shunned or is_away(error):
                 raise
+            absence = error if error.type == NO_SELLER else None
         try:
             return await self._plan(NATIVE, {**self._terms, "checks": "all"})
         except Error as error:
             if is_away(error):
                 raise
             detail = f"no seller is left beside {_name_some([*shunned])}, which failed this job"
-            raise Error("cannot-run", detail, remedy="a new Executor tries again") from None
+            remedy = "a new Executor tries again"
+            raise absence or Error("cannot-run", detail, remedy=remedy) from None
 
     async def _choose(self, terms: Terms) -> Way:
         alone: Terms = {**terms, "verification": "accepted", "accept_ms": ACCEPT_MS}
         alone.pop("checks", None)
         alone.pop("tolerance", None)
         try:
-            way = await self._plan(NATIVE, terms)
+            return await self._plan(NATIVE, terms)
         except Error as error:
             if not (error.detail == NEEDS_SECOND or error.type.startswith("too-few-")):
                 raise
@@ -85,22 +90,29 @@ class Market:
                 return await self._plan(LONE, alone)
             except Refused as refused:
                 raise error if refused.type in _NOBODY else refused from None
-        if way.sellers < 2 and self._may_sample:  # the others are paused
-            with suppress(Error):
-                return await self._plan(LONE, alone)
-        return way
 
     async def _plan(self, capability: str, terms: Terms) -> Way:
         options = {key: value for key, value in terms.items() if key not in ("sealed", "seconds")}
         body = {"capability": capability, "count": 1, "options": options}
         try:
-            plan = await self._caller.ask_json("POST", "/v1/tasks/plan", body=body)
+            plan = await self._caller.ask_json(
+                "POST", "/v1/tasks/plan", {"presence": True}, body=body
+            )
         except Refused as refused:
             if refused.type not in _NOBODY:
                 raise
             raise _explain_nobody(refused.status, refused.type) from None
-        if not plan["obstacles"]:
-            return Way(capability, terms, len(plan["asks"]), plan["fees"])
+        absent = plan.get("absent", ())  # older nodes name none
+        sellers = len(plan["bidders"]) - len(absent)
+        if not sellers and (absent or plan["asks"]):  # a paused seller is no bidder
+            raise Error(NO_SELLER, "no seller's machine is connected", remedy=_START)
+        if not plan["obstacles"] and sellers:
+            if capability == NATIVE and sellers < 2:
+                raise Error(NO_SELLER, NEEDS_SECOND, remedy=_START)
+            # Each auction would wait for an absent seller's bid.
+            avoid = [*terms.get("avoid", ())]
+            avoid += absent[: max(0, _AVOIDED_MAX - len(avoid))]
+            return Way(capability, {**terms, "avoid": avoid}, sellers, plan["fees"])
         if not plan["bidders"]:
             raise _explain_nobody(409, "not-offered")
         if "too_few_to_compare" in plan["obstacles"]:

@@ -4,6 +4,7 @@ the own machine never waits for that thread."""
 import time
 from collections import deque
 from collections.abc import Iterator
+from functools import partial
 from math import inf
 from typing import Any, cast
 
@@ -22,6 +23,7 @@ from econode.pool.open_tasks import OpenTasks
 from econode.pool.progress import Warner
 from econode.pool.purse import Purse
 from econode.pool.queue import Queue
+from econode.pool.sellers import LOOK_SECONDS, Sellers, is_absence
 
 TRIAL_SECONDS = 20.0
 """A new function has one task at most, until some machine has run it or so long has passed."""
@@ -32,8 +34,6 @@ _UNPACKED_SLOTS = 32
 _LOOK_SECONDS = 0.25
 _REFUSED_SECONDS = 30.0
 """After a refusal the own machine works alone for so long."""
-_MARKET_SECONDS = 10.0
-"""How often a job looks for sellers that have come or gone."""
 
 
 class _Lane:
@@ -48,6 +48,7 @@ class _Lane:
         self.allowed, self.paused_s = 0, 0.0
         self.trial_ends_s, self.tasks = inf, 0
         self.feeder: Feeder[Any] | None = None
+        self.way: Way | None = None
         self.order: tuple[str, work.Terms] = "", {}
         """The capability and the terms of the feeder."""
 
@@ -72,9 +73,9 @@ class _Lane:
         for call in reversed(held):
             self._queue.put(call, is_first=True)
 
-    def note_ended(self, opened: OpenTask, unfinished: list[Any]) -> None:
+    def note_ended(self, capability: str, opened: OpenTask, unfinished: list[Any]) -> None:
         self.tasks -= 1
-        if opened.task not in self.like:
+        if capability == self.order[0] and opened.task not in self.like:
             self.like.append(opened.task)
         if opened.state == "failed" and self.program.runs_here and not self.program.has_worked:
             self.paused_s = time.monotonic() + _REFUSED_SECONDS
@@ -94,12 +95,10 @@ class Network:
         self, caller: Caller, market: Market, endings: Endings, purse: Purse, tasks: OpenTasks
     ) -> None:
         self._caller, self._endings, self._purse, self._tasks = caller, endings, purse, tasks
-        self._market, self._queue, self._warn = market, endings.placement.queue, Warner()
+        self._sellers, self._queue, self._warn = Sellers(market), endings.placement.queue, Warner()
         self._lanes: dict[Program, _Lane] = {}
         self._adopted: list[tuple[Call, Placed]] = []
         self._slots, self._away_s = FIRST_TASKS, inf
-        self._way: Way | None = None
-        self._chosen_s, self._shunned = 0.0, 0
         self._has_ended = self._leaves_tasks = False
 
     def tell_alone(self, error: Error) -> None:
@@ -160,6 +159,8 @@ class Network:
             with queue.changed:
                 while self._adopted:
                     tasks.adopt(*self._adopted.pop(), position)
+        if tasks and not had_ended:
+            await self._watch_sellers()
         if not self._leaves_tasks:
             tasks.cancel_needless()
         await tasks.collect()
@@ -174,9 +175,16 @@ class Network:
             if not (tasks.watcher.has_news or self._adopted or has_opened or is_ending):
                 queue.changed.wait(_LOOK_SECONDS if queue.puts == puts else _LOOK_SECONDS / 10)
 
+    async def _watch_sellers(self) -> None:
+        await self._sellers.look(self._tasks.shunned)
+        if self._tasks.give_up_unchecked(self._sellers.lone_seconds):
+            self._warn(
+                "only one seller is left; until another comes, no partner checks its results"
+            )
+
     def _has_room(self) -> bool:
         """Tasks are opened several at a time, since each request costs the committee a batch."""
-        return self._slots - len(self._tasks) >= max(1, self._slots // 4)
+        return self._slots - self._tasks.count_awaited() >= max(1, self._slots // 4)
 
     async def _feed(self, lane: _Lane) -> bool:
         """Open further tasks for the lane's calls. Returns whether that got on."""
@@ -195,7 +203,7 @@ class Network:
         except Error as error:
             if is_away(error):
                 raise
-            self._note_refusal(lane, error)
+            await self._note_refusal(lane, error)
             return False
         if is_repeated:
             self._tasks.look_again()
@@ -213,7 +221,10 @@ class Network:
         is_due = self._has_room() and time.monotonic() >= lane.paused_s
         if not (is_due and (lane.held or self._queue.count_spare(program))):
             return None
-        way = await self._choose_way()
+        if isinstance(way := await self._sellers.look(self._tasks.shunned), Error):
+            self._note_no_way(lane, way)
+            return None
+        self._purse.fee, lane.way = way.fee, way
         terms = way.terms.copy()
         terms["avoid"] = list(dict.fromkeys([*terms.get("avoid", ()), *sorted(program.avoid)]))
         if lane.feeder is None or lane.order != (way.capability, terms):
@@ -227,19 +238,13 @@ class Network:
         lane.allowed = -(-spare // 2) if program.runs_here else spare
         return await self._find_room(lane, spare, way)
 
-    async def _choose_way(self) -> Way:
-        shunned, now_s = self._tasks.shunned, time.monotonic()
-        if len(shunned) > self._shunned:
-            self._way, self._shunned = None, len(shunned)
-        if self._way is None or now_s > self._chosen_s + _MARKET_SECONDS:
-            self._chosen_s = now_s
-            try:
-                self._way = await self._market.choose(shunned)
-            except Error:
-                if self._way is None:  # else the feeder waits for sellers that restart
-                    raise
-        self._purse.fee = self._way.fee
-        return self._way
+    def _note_no_way(self, lane: _Lane, error: Error) -> None:
+        lane.reset()
+        lane.paused_s = time.monotonic() + LOOK_SECONDS
+        if lane.program.runs_here:
+            self.tell_alone(error)
+        else:
+            self._fail_waiting(lane.program, error)
 
     async def _find_room(self, lane: _Lane, spare: int, way: Way) -> Room | None:
         if not lane.program.is_tried and time.monotonic() < lane.trial_ends_s:
@@ -251,7 +256,7 @@ class Network:
             items, slots = size["items"], size["slots"] or _UNPACKED_SLOTS
             # A lone seller has no checks to run while the next task is being opened.
             self._slots = max(FIRST_TASKS, slots * 3 // 2 if way.capability == LONE else slots)
-        free = self._slots - len(self._tasks)
+        free = self._slots - self._tasks.count_awaited()
         paid = self._purse.count_items(free * items)
         if free < 1 or (paid < items and self._tasks):
             lane.paused_s = time.monotonic() + _LOOK_SECONDS
@@ -271,23 +276,26 @@ class Network:
                     self._endings.rescue(call, parcel.fault)
                 elif cache is not None and not call.is_taken_back:
                     cache.note_placed(call, Placed(parcel.task, number, len(parcel.inputs)))
+        ended, needs_checker = partial(lane.note_ended, lane.order[0]), lane.order[0] != LONE
         for parcel in opened:
-            self._tasks.add(parcel.task, parcel.inputs, done["position"], lane.note_ended)
+            self._tasks.add(parcel.task, parcel.inputs, done["position"], ended, needs_checker)
             lane.tasks += 1
             if len(lane.like) < LIKE_MAX:
                 lane.like.append(parcel.task)
 
-    def _note_refusal(self, lane: _Lane, error: Error) -> None:
+    async def _note_refusal(self, lane: _Lane, error: Error) -> None:
         """The own machine takes over if it can. Else the program's calls fail."""
         if error.type == "limit-reached" and self._purse.budget is not None and self._tasks:
             lane.paused_s = time.monotonic() + work.WAIT_S
             return
         lane.reset()
+        self._sellers.forget()
+        if is_absence(error) and await self._sellers.look(self._tasks.shunned) != lane.way:
+            return
         self._fail_waiting(lane.program, error)
         if lane.program.runs_here:
-            lane.paused_s = time.monotonic() + (_REFUSED_SECONDS if self._way else _MARKET_SECONDS)
+            lane.paused_s = time.monotonic() + _REFUSED_SECONDS
             self.tell_alone(error)
-        self._way = None
 
     def _fail_waiting(self, program: Program, error: Error) -> None:
         while not program.runs_here and (call := self._queue.take_out(program)):

@@ -24,6 +24,10 @@ from econode.transport import finish
 from econode.work import FINAL_STATES
 
 _CANCELS_AT_ONCE = 16
+_PATIENCE_PARTS = 10
+"""A task waits this part of its age for a checker to come back: a long run outlasts a restart."""
+_CANCELLABLE, _CANCELS = ("opened", "bidding", "working"), 4
+_POLL_SECONDS = 2.0
 
 Ended = Callable[[OpenTask, list[Any]], None]
 """Gets a task that has ended, and its items that have no outcome and were not paid for."""
@@ -35,8 +39,11 @@ class _Open:
 
     task: OpenTask
     ended: Ended | None
+    needs_checker: bool
     opened_s: float = field(default_factory=time.monotonic)
     is_cancelled: bool = False
+    cancels: int = 0
+    is_given_up: bool = False
 
     @property
     def is_needless(self) -> bool:
@@ -63,6 +70,7 @@ class OpenTasks:
         self.watcher = Watcher(caller, self._queue.changed)
         self._open: dict[str, _Open] = {}
         self._due: set[str] = set()
+        self._poll_s = 0.0
 
     def __len__(self) -> int:
         return len(self._open)
@@ -72,10 +80,34 @@ class OpenTasks:
         """The workers that were wrong, or kept their files."""
         return [*self._disputes.wrong, *self._downloads.withholding]
 
-    def add(self, task: str, inputs: Sequence[Any], position: int, ended: Ended | None) -> None:
+    def add(
+        self,
+        task: str,
+        inputs: Sequence[Any],
+        position: int,
+        ended: Ended | None,
+        needs_checker: bool = False,
+    ) -> None:
         """Follow a task that ends after this position of the log."""
-        self._open[task] = _Open(OpenTask(task, inputs), ended)
+        self._open[task] = _Open(OpenTask(task, inputs), ended, needs_checker)
         self.watcher.add(task, position)
+
+    def count_awaited(self) -> int:
+        return sum(not each.is_given_up for each in self._open.values())
+
+    def give_up_unchecked(self, lone_seconds: float) -> bool:
+        """Take the calls out of the tasks that need a second seller, which has been absent for so
+        long. Returns whether there were any."""
+        oldest_s, has_found = time.monotonic() - lone_seconds * _PATIENCE_PARTS, False
+        for each in self._open.values():
+            if each.ended and each.needs_checker and each.opened_s > oldest_s:
+                items: Sequence[Any] = each.task.inputs
+                each.task.inputs = [Item(item.number, b"", b"") for item in items]
+                each.needs_checker, each.is_given_up, has_found = False, True, True
+                each.ended(each.task, [])
+                for item in reversed(items):
+                    self._queue.put(item.given, is_first=True)
+        return has_found
 
     def look_again(self) -> None:
         """Look at every task: the node was away, and their events may have been missed."""
@@ -124,11 +156,12 @@ class OpenTasks:
     def _cancel(self, each: _Open) -> None:
         task = each.task.task
         try:
-            finish(self._caller.send("POST", f"/v1/tasks/{task}/cancel", key=f"cancel-{task}"))
+            key = f"cancel-{task}-{each.cancels}"
+            finish(self._caller.send("POST", f"/v1/tasks/{task}/cancel", key=key))
             self._purse.note_fees()
         except Refused as refused:
             self._note_refused(refused)
-        each.is_cancelled = True
+        each.is_cancelled, each.cancels = True, each.cancels + 1
         self._due.add(task)
 
     def _note_refused(self, refused: Refused) -> None:
@@ -140,6 +173,9 @@ class OpenTasks:
     async def collect(self) -> None:
         """End the calls of the tasks that have ended."""
         self._due |= self.watcher.take_news()
+        if time.monotonic() >= self._poll_s:
+            self._poll_s = time.monotonic() + _POLL_SECONDS
+            self._due.update(task for task, each in self._open.items() if each.is_cancelled)
         for task in list(self._due):
             await self._collect(self._open[task])
             self._due.discard(task)
@@ -149,6 +185,9 @@ class OpenTasks:
         outcomes: list[tuple[Any, Result | Error]]
         try:
             if (found := await self._look(opened))["state"] not in FINAL_STATES:
+                # A result that awaits its check cannot be cancelled, but the next round can.
+                if opened.state in _CANCELLABLE and each.cancels <= min(found["round"], _CANCELS):
+                    each.is_cancelled = False
                 return
             paid = found["paid"]
             dones, unfinished = ([], []) if each.is_needless else await opened.end_all(self._caller)
@@ -164,7 +203,7 @@ class OpenTasks:
             outcomes = [pair for pair in outcomes if not isinstance(pair[1], Error)]
             for call in filter(None, [*again, *(item.given for item in unfinished)]):
                 self._queue.put(call)
-        else:
+        elif not each.is_given_up:
             each.ended(opened, unfinished)
         for agent in opened.outvoted:
             self._disputes.note_wrong(agent)

@@ -8,7 +8,7 @@ from typing import Any, Literal
 from econode import environments
 from econode.errors import Error
 from econode.machine_size import count_cores, read_memory_bytes
-from econode.pool.market import Market
+from econode.pool.market import NO_SELLER, Market
 from econode.work import Terms
 
 _UNITS = {"k": 1, "m": 2, "g": 3, "t": 4}
@@ -43,7 +43,10 @@ async def count_workers(
     try:
         sellers = (await market.open()).sellers
     except Error as error:
-        is_of_market = error.type == "cannot-run" or getattr(error, "status", 0) in (404, 409)
+        is_of_market = error.type in ("cannot-run", NO_SELLER) or getattr(error, "status", 0) in (
+            404,
+            409,
+        )
         if not is_of_market or (needs or {}).get("gpus"):
             raise
         absence = error

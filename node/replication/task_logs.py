@@ -2,7 +2,7 @@
 that have no link (`protocols/task_logs.py`)."""
 
 import secrets
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass, field
 
 import trio
@@ -34,6 +34,9 @@ QUESTIONS_PER_SECOND_MAX = 100
 REQUESTERS_MAX = 1_024
 PASSED_ON_MAX = 1_024
 """Questions whose answers this node would pass back."""
+SOUGHT_MAX = 16
+"""Agents whose connections are asked about at a time."""
+_PRESENCE_SECONDS = 1.0
 
 _WHY: dict[Obstacle | None, str] = {
     "unlinked": "it is not connected to this node or to a member",
@@ -96,9 +99,7 @@ class TaskLogs:
 
     async def ask(self, committee: bytes, task: bytes, agent: bytes, offset: int) -> RunReport:
         """The agent's report on a task of this node. Raises ReportUnavailable."""
-        me, members = self._key.public, self._list_members(committee)
-        linked = {link.peer for link in self._transport.links() if link.connected}
-        routes = [agent] if agent in linked else sorted(linked.intersection(members))[:ROUTES_MAX]
+        me, routes = self._key.public, self._list_routes(committee, agent)
         obstacle: Obstacle | None = "unlinked"
         for peer in routes:
             nonce = secrets.token_bytes(16)
@@ -110,6 +111,30 @@ class TaskLogs:
                 obstacle = found
             obstacle = None if timer.cancelled_caught else obstacle
         raise ReportUnavailable(_WHY[obstacle])
+
+    async def list_absent(self, committee: bytes, agents: Sequence[bytes]) -> list[bytes]:
+        """The agents that are connected neither to this node nor to the members that it asks. A
+        slow answer does not count as absence."""
+        absent = []
+
+        async def look(agent: bytes) -> None:
+            for peer in self._list_routes(committee, agent):
+                nonce, me = secrets.token_bytes(16), self._key.public
+                asked = WantTaskLog(bytes(32), me, agent, nonce, 0, committee=committee)
+                if peer == agent or await self._ask_through(peer, asked) != "unlinked":
+                    return
+            absent.append(agent)
+
+        with trio.move_on_after(_PRESENCE_SECONDS):
+            async with trio.open_nursery() as nursery:
+                for agent in agents[:SOUGHT_MAX]:
+                    nursery.start_soon(look, agent)
+        return sorted(absent)
+
+    def _list_routes(self, committee: bytes, agent: bytes) -> list[bytes]:
+        linked = {link.peer for link in self._transport.links() if link.connected}
+        members = linked.intersection(self._list_members(committee))
+        return [agent] if agent in linked else sorted(members)[:ROUTES_MAX]
 
     async def _ask_through(self, peer: bytes, asked: WantTaskLog) -> RunReport | Obstacle | None:
         if obstacle := await self._find_obstacle(peer):

@@ -13,6 +13,7 @@ import econode
 from devnet.bench.jobs.lab import Lab
 from econode.caller import Caller
 from tests.native.seller import needs_landlock
+from tests.system.page_steps import make_address
 from tests.waiting import wait_until
 
 pytestmark = needs_landlock
@@ -195,3 +196,23 @@ def test_paid_results_survive_a_restart_of_the_buyers_node(lab, node, monkeypatc
 def test_the_second_offer_has_no_gpus_either(node):
     with pytest.raises(econode.Refused, match="has no GPUs"):
         node.submit("native-accepted", b"", needs={"gpus": 1})
+
+
+def test_a_job_goes_on_while_the_second_seller_is_dead(lab, node, recwarn):
+    def run():
+        (future := pool.submit(abs, -1)).result(60)
+        return future.checks
+
+    line = lab.type("seller", "invite")["line"]
+    lab.type("third", "join", line, "--share", "--no-start", "--listen", make_address())
+    lab.start("third", "up")
+    wait_until(lambda: len(node.plan("native")["asks"]) == 2, "the second seller", 60)
+    with econode.Executor(node=lab.connect("buyer"), local=0) as pool:
+        assert run() == "spot_within_tolerance"
+        future = pool.submit(time.sleep, 3)
+        wait_state(node, "working")
+        lab.nodes["third"].kill()
+        assert (future.result(45), future.checks) == (None, "spot_by_buyer")
+        lab.start("third", "up")
+        wait_until(lambda: run() == "spot_within_tolerance", "its checks", 60)
+    assert "only one seller is left" in str(recwarn[0].message)

@@ -99,8 +99,8 @@ class Lab:
             said = " ".join((out.read() + error.read()).decode(errors="replace").split())[-400:]
         raise Problem("bench-jobs", f"econode {' '.join(words)} failed: {said}", where=name)
 
-    def start(self, name: str) -> None:
-        self.nodes[name] = self._start(name, f"{name}.log", "start")
+    def start(self, name: str, verb: str = "start") -> None:
+        self.nodes[name] = self._start(name, f"{name}.log", verb)
 
     def sell(self, names: Sequence[str], *words: str) -> None:
         """Run `econode serve` in these homes, and wait until the buyer sees all offers."""

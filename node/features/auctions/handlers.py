@@ -119,9 +119,14 @@ class AuctionHandlers(Handlers):
 
     @handles(routes.PLAN_TASKS)
     async def _plan_tasks(
-        self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
+        self,
+        request: Request,
+        committee: CommitteeName = MAIN_COMMITTEE,
+        presence: Annotated[bool, Query(description="Whether to name absent bidders.")] = False,
     ) -> Response:
         """Estimate what tasks would cost and how they would be auctioned (body: TaskPlanOrder).
         Nothing is submitted."""
         wanted = parse(await request.body(), schemas.TaskPlanOrder)
-        return answer(await self._node.at(committee).auctions.plan_tasks(wanted))
+        auctions = self._node.at(committee).auctions
+        plan = await auctions.plan_tasks(wanted)
+        return answer(await auctions.add_absent(plan) if presence else plan)

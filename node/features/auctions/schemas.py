@@ -297,3 +297,6 @@ class TaskPlan(Answer, frozen=True):
     """The `checks` of the choice that was planned."""
     choices: tuple[ChecksChoice, ...] = ()
     """The ways to check such tasks, if results are verified as exact."""
+    absent: tuple[str, ...] = ()
+    """With `presence`: those of the first 16 bidders that are connected neither to this node nor
+    to a member."""

@@ -8,6 +8,7 @@ import dataclasses
 from collections.abc import Sequence
 
 import trio
+from msgspec.structs import replace
 
 from crdt.auctions import AuctionRow
 from crdt.facts import AuctionBegan, AuctionEnded, Fact, decode_fact
@@ -22,6 +23,7 @@ from node.features.auctions.bidder import Bidder
 from node.features.auctions.certificates import make_result_file
 from node.features.auctions.collector import fetch_delivery, read_deliveries
 from node.features.auctions.descriptions import Known, describe, describe_summary, parse_bundles
+from node.features.tasks.run_reports import RunReports
 from node.features.tasks.specs import choose_for, read_terms
 from node.ledger.ledger import FactRow
 from node.place import Place
@@ -269,6 +271,13 @@ class AuctionService:
                 ),
             }
         )
+
+    async def add_absent(self, plan: schemas.TaskPlan) -> schemas.TaskPlan:
+        """The plan with the bidders that are not connected. The log shows that only once they have
+        missed a deadline."""
+        links, bidders = self._place.services[RunReports].links, map(parse_peer_id, plan.bidders)
+        absent = await links.list_absent(self._place.id, list(bidders))
+        return replace(plan, absent=tuple(map(compute_peer_id, absent)))
 
     # --- checks -------------------------------------------------------------------------------
 

@@ -1,0 +1,55 @@
+"""Follows the sellers that come and go during an Executor's job."""
+
+import time
+from collections.abc import Sequence
+
+from econode.batches import ABSENT, is_away
+from econode.errors import Error
+from econode.pool.market import LONE, NEEDS_SECOND, NO_SELLER, Market, Way
+
+LOOK_SECONDS = 1.0
+"""The least time between two looks at the market."""
+_REST = 4
+"""A slow node rests so many times as long as a look took it, up to so many seconds."""
+
+
+def is_absence(error: Error) -> bool:
+    """Whether the error ends when a seller comes back."""
+    return error.type in (NO_SELLER, "unknown-capability", *ABSENT) or error.detail == NEEDS_SECOND
+
+
+class Sellers:
+    """Remembers the way to buy, or why there is none."""
+
+    def __init__(self, market: Market) -> None:
+        self._market, self._due_s, self._shunned = market, 0.0, 0
+        self._found: Way | Error | None = None
+        self._lone_s: float | None = None
+
+    @property
+    def lone_seconds(self) -> float:
+        """For how long there has been just one seller."""
+        return 0.0 if self._lone_s is None else time.monotonic() - self._lone_s
+
+    def forget(self) -> None:
+        self._found = None
+
+    async def look(self, shunned: Sequence[str]) -> Way | Error:
+        """Ask the market, unless the last answer is fresh. Raises Error while the node is away."""
+        if len(shunned) > self._shunned:
+            self._found, self._shunned = None, len(shunned)
+        began_s = time.monotonic()
+        if self._found is None or began_s >= self._due_s:
+            try:
+                self._found = await self._market.choose(shunned)
+            except Error as error:
+                if is_away(error):
+                    raise
+                # For credits that open tasks hold, the feeder waits by itself.
+                if is_absence(error) or not isinstance(self._found, Way):
+                    self._found = error
+            now_s = time.monotonic()
+            self._due_s = now_s + LOOK_SECONDS + _REST * min(1.0, now_s - began_s)
+            is_lone = isinstance(self._found, Way) and self._found.capability == LONE
+            self._lone_s = (self._lone_s or now_s) if is_lone else None
+        return self._found
