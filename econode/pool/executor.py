@@ -128,6 +128,7 @@ class Executor(concurrent.futures.Executor):
             self._scratch = scratch = Path(tempfile.mkdtemp(prefix="econode-pool-"))
             self._cleanup = stack.pop_all()
         self._is_checked, self._repeats, warn = checks != "none", Counter[bytes](), Warner()
+        self._warn = warn
         options = Options(requirements, sorted(env), count > 0, bool(trust), self._is_checked)
         self._programs = Programs(options, partial(client.files.put, sealed=sealed), scratch, warn)
         self._queue, self._purse, self._own = Queue(count), Purse(budget), count
@@ -156,11 +157,14 @@ class Executor(concurrent.futures.Executor):
     @property
     def spent(self) -> int:
         """The credits that the ended tasks have cost, including checks and fees. After the
-        shutdown it waits up to 10 seconds for the last tasks, and counts all that they hold."""
+        shutdown it waits up to 10 seconds for the last tasks, and warns if some stay open."""
         if not self._has_ended.is_set():
             return self._purse.spent
         self._buying.join(self._ended_s + _SETTLING_SECONDS - time.monotonic())
-        return self._purse.spent + self._purse.reserved
+        if held := self._purse.reserved:
+            told = f"open tasks still hold {held} credits, which `spent` does not count"
+            self._warn(f"{told}; what is not paid comes back: see `econode task list`", "held")
+        return self._purse.spent
 
     @property
     def checks(self) -> dict[str, int]:

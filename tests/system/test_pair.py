@@ -152,7 +152,7 @@ def test_ctrl_c_costs_what_spent_says(node, open_pool):
 
 
 @pytest.mark.filterwarnings("ignore:.*this machine alone")
-def test_a_job_ends_while_the_founder_is_frozen(lab, node, open_pool):
+def test_a_job_ends_while_the_founder_is_frozen(lab, node, open_pool, monkeypatch):
     try:
         with open_pool(local=1) as pool:
             found = pool.map(make_work(lab, lambda _: threading.Event().wait()), range(3))
@@ -160,6 +160,10 @@ def test_a_job_ends_while_the_founder_is_frozen(lab, node, open_pool):
             lab.nodes["seller"].send(signal.SIGSTOP)
             Path("go").touch()
         assert (list(found), pool.checks) == ([0, 1, 2], {"own": 3})
+        with monkeypatch.context() as patch:
+            patch.setattr("econode.pool.executor._SETTLING_SECONDS", 0)
+            with pytest.warns(UserWarning, match="still hold"):
+                assert pool.spent < 10
     finally:
         lab.nodes["seller"].send(signal.SIGCONT)
 
