@@ -95,6 +95,8 @@ class Call:
     future: CallFuture = field(default_factory=CallFuture)
     doubts: int = 0
     """How often its task was not reproducible, or its files did not come."""
+    losses: int = 0
+    """How often its seller left before the result had come."""
     is_taken_back: bool = False
     """The own machine runs it although the network has it, and ends it unless a result comes."""
     lock: "threading.RLock" = field(default_factory=threading.RLock)

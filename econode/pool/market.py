@@ -40,6 +40,11 @@ class Market:
     def __init__(self, caller: Caller, terms: Terms, *, may_sample: bool = True) -> None:
         self._caller, self._terms, self._may_sample = caller, terms, may_sample
 
+    @property
+    def task_seconds(self) -> float:
+        """The time that the user gives each task."""
+        return self._terms.get("seconds") or float("inf")
+
     async def open(self) -> Way:
         """`choose`, with a word on the workers that another release makes useless."""
         passed_over = await _explain_releases(self._caller)

@@ -176,7 +176,11 @@ class Network:
                 queue.changed.wait(_LOOK_SECONDS if queue.puts == puts else _LOOK_SECONDS / 10)
 
     async def _watch_sellers(self) -> None:
-        await self._sellers.look(self._tasks.shunned)
+        found = await self._sellers.look(self._tasks.shunned)
+        if isinstance(found, Error) and is_absence(found):
+            self._tasks.note_deserted()
+            for program in (each for each, lane in self._lanes.items() if lane.tasks):
+                self._tell_absence(program, found)
         if self._tasks.give_up_unchecked(self._sellers.lone_seconds):
             self._warn(
                 "only one seller is left; until another comes, no partner checks its results"
@@ -241,10 +245,16 @@ class Network:
     def _note_no_way(self, lane: _Lane, error: Error) -> None:
         lane.reset()
         lane.paused_s = time.monotonic() + LOOK_SECONDS
-        if lane.program.runs_here:
-            self.tell_alone(error)
+        if lane.program.runs_here or self._sellers.may_return:
+            self._tell_absence(lane.program, error)
         else:
             self._fail_waiting(lane.program, error)
+
+    def _tell_absence(self, program: Program, error: Error) -> None:
+        if program.runs_here:
+            self.tell_alone(error)
+        else:
+            self._warn(f"calls wait for a seller: {error}", "waiting")
 
     async def _find_room(self, lane: _Lane, spare: int, way: Way) -> Room | None:
         if not lane.program.is_tried and time.monotonic() < lane.trial_ends_s:

@@ -10,7 +10,7 @@ from typing import Any
 
 from econode.batches import Item, is_away
 from econode.caller import Caller
-from econode.errors import Error, NotReproducible, Refused
+from econode.errors import Error, NotReproducible, Refused, TaskFailed
 from econode.outcomes import OpenTask, Result
 from econode.pool.cache import Placed
 from econode.pool.calls import UNCHECKED, Call, Outcome
@@ -28,6 +28,13 @@ _PATIENCE_PARTS = 10
 """A task waits this part of its age for a checker to come back: a long run outlasts a restart."""
 _CANCELLABLE, _CANCELS = ("opened", "bidding", "working"), 4
 _POLL_SECONDS = 2.0
+LOSSES_MAX = 3
+"""A call runs again so often after its seller has left: it may be what ends their machines."""
+_LOST = (
+    "the executor gave no result in time",
+    "the executor's capability failed: withdrawn",
+    "the agents that could do it, or check it, have stopped",
+)
 
 Ended = Callable[[OpenTask, list[Any]], None]
 """Gets a task that has ended, and its items that have no outcome and were not paid for."""
@@ -44,6 +51,7 @@ class _Open:
     is_cancelled: bool = False
     cancels: int = 0
     is_given_up: bool = False
+    was_deserted: bool = False
 
     @property
     def is_needless(self) -> bool:
@@ -108,6 +116,11 @@ class OpenTasks:
                 for item in reversed(items):
                     self._queue.put(item.given, is_first=True)
         return has_found
+
+    def note_deserted(self) -> None:
+        """The sellers have left, so a failure of these tasks says nothing about their calls."""
+        for each in self._open.values():
+            each.was_deserted = True
 
     def look_again(self) -> None:
         """Look at every task: the node was away, and their events may have been missed."""
@@ -208,7 +221,18 @@ class OpenTasks:
         for agent in opened.outvoted:
             self._disputes.note_wrong(agent)
         seconds = (time.monotonic() - each.opened_s) / len(opened.inputs)
-        self._end_calls([pair for pair in outcomes if not pair[0].future.done()], seconds)
+        outcomes = [pair for pair in outcomes if not pair[0].future.done()]
+        self._end_calls([pair for pair in outcomes if not self._repeat(each, *pair)], seconds)
+
+    def _repeat(self, each: _Open, call: Call, outcome: Result | Error) -> bool:
+        """Have a call wait again if it failed because its seller left. Returns whether it does."""
+        if type(outcome) is not TaskFailed or each.task.state == "cancelled":
+            return False
+        if call.losses >= LOSSES_MAX or not (each.was_deserted or outcome.detail.startswith(_LOST)):
+            return False
+        call.losses += 1
+        self._queue.put(call, is_first=True)
+        return True
 
     async def _look(self, opened: OpenTask) -> Any:
         """The task's state. A lone seller is paid at once: withheld pay would only be burned."""

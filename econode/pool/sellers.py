@@ -5,6 +5,7 @@ from collections.abc import Sequence
 
 from econode.batches import ABSENT, is_away
 from econode.errors import Error
+from econode.pool.downloads import AWAY_SECONDS_MAX
 from econode.pool.market import LONE, NEEDS_SECOND, NO_SELLER, Market, Way
 
 LOOK_SECONDS = 1.0
@@ -25,11 +26,18 @@ class Sellers:
         self._market, self._due_s, self._shunned = market, 0.0, 0
         self._found: Way | Error | None = None
         self._lone_s: float | None = None
+        self._absent_s: float | None = None
 
     @property
     def lone_seconds(self) -> float:
         """For how long there has been just one seller."""
         return 0.0 if self._lone_s is None else time.monotonic() - self._lone_s
+
+    @property
+    def may_return(self) -> bool:
+        """Whether the sellers are absent, and calls should still wait for them."""
+        patience_s = min(AWAY_SECONDS_MAX, self._market.task_seconds)
+        return self._absent_s is not None and time.monotonic() < self._absent_s + patience_s
 
     def forget(self) -> None:
         self._found = None
@@ -52,4 +60,6 @@ class Sellers:
             self._due_s = now_s + LOOK_SECONDS + _REST * min(1.0, now_s - began_s)
             is_lone = isinstance(self._found, Way) and self._found.capability == LONE
             self._lone_s = (self._lone_s or now_s) if is_lone else None
+            is_absent = isinstance(self._found, Error) and is_absence(self._found)
+            self._absent_s = (self._absent_s or now_s) if is_absent else None
         return self._found

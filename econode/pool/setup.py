@@ -38,7 +38,7 @@ async def count_workers(
     market: Market, needs: Mapping[str, Any] | None, local: int | None
 ) -> tuple[int, int, Error | None]:
     """The numbers of sellers and of own processes, and why there is no seller. Raises that Error
-    if this machine cannot do the work either."""
+    if this machine cannot do the work either, unless the sellers are only off."""
     sellers, absence = 0, None
     try:
         sellers = (await market.open()).sellers
@@ -51,9 +51,9 @@ async def count_workers(
             raise
         absence = error
     own = count_own_workers(needs) if local is None else local
-    if absence is not None and not own:
+    if absence is not None and not own and absence.type != NO_SELLER:
         raise absence
-    return sellers, own, absence
+    return sellers, own, absence if own else None
 
 
 def read_packages(packages: Sequence[str] | str | os.PathLike[str]) -> list[str]:

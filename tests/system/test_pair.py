@@ -202,6 +202,24 @@ def test_the_second_offer_has_no_gpus_either(node):
         node.submit("native-accepted", b"", needs={"gpus": 1})
 
 
+def test_calls_wait_for_a_seller_that_was_killed(lab, recwarn):
+    def count_failed():
+        return len(node.ask("GET", "/v1/tasks", params={"state": "failed"})["tasks"])
+
+    options = {"node": lab.connect("seller"), "local": 0, "checks": "none"}
+    with lab.connect("seller") as node, econode.Executor(**options) as pool:
+        failed, future = count_failed(), pool.submit(time.sleep, 2)
+        wait_state(node, "working")
+        lab.nodes["buyer"].kill()
+        wait_until(lambda: count_failed() > failed, "the task's failure", 90)
+        with econode.Executor(**options) as later:
+            other = later.submit(abs, -1)
+            wait_until(lambda: len(recwarn) == 2, "the warnings", 30)
+            lab.start("buyer")
+            assert (future.result(90), other.result(90)) == (None, 1)
+    assert [str(each.message)[:23] for each in recwarn] == ["calls wait for a seller"] * 2
+
+
 def test_a_job_goes_on_while_the_second_seller_is_dead(lab, node, recwarn):
     def run():
         (future := pool.submit(abs, -1)).result(60)
