@@ -20,7 +20,7 @@ from typing import Any, Literal, ParamSpec, TypeVar
 from econode.cache_folder import find_cache
 from econode.connection import Connection
 from econode.function_call import TOLERANCE
-from econode.pool import setup, travelling
+from econode.pool import setup, termination, travelling
 from econode.pool.cache import Cache, Placed
 from econode.pool.calls import OWN, Call, Outcome, Program
 from econode.pool.disputes import Disputes
@@ -150,6 +150,7 @@ class Executor(concurrent.futures.Executor):
         self._has_ended, self._ended_s = threading.Event(), 0.0
         self._buying = threading.Thread(target=self._buy, name="econode-buyer", daemon=True)
         self._closing = threading.Thread(target=self._work, name="econode-pool", daemon=True)
+        termination.register(self._stop)
         self._buying.start()
         self._closing.start()
         atexit.register(self.shutdown)
@@ -269,6 +270,7 @@ class Executor(concurrent.futures.Executor):
                 self._endings.fail(call, concurrent.futures.CancelledError())
         if wait:
             self._closing.join()
+            termination.unregister(self._stop)
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> Literal[False]:
         try:
@@ -276,15 +278,18 @@ class Executor(concurrent.futures.Executor):
                 self.shutdown()
         finally:
             if self._closing.is_alive():  # nobody will read the results, and they cost credits
-                self._is_stopped = True
-                if self._endings.cache is not None:
-                    self._network.leave_tasks()
-                self.shutdown(wait=False, cancel_futures=True)
-                self._endings.fail_all(concurrent.futures.CancelledError())
-                for worker in self._workers:
-                    worker.stop()
-                self._closing.join()
+                self._stop()
+                self.shutdown()
         return False
+
+    def _stop(self) -> None:
+        self._is_stopped = True
+        if self._endings.cache is not None:
+            self._network.leave_tasks()
+        self.shutdown(wait=False, cancel_futures=True)
+        self._endings.fail_all(concurrent.futures.CancelledError())
+        for worker in self._workers:
+            worker.stop()
 
     def _check_open(self) -> None:
         if self._queue.is_closed:
@@ -366,6 +371,7 @@ class Executor(concurrent.futures.Executor):
         shutil.rmtree(self._scratch, ignore_errors=True)
         self._buying.join(_SETTLING_SECONDS if self._is_stopped else _CLOSING_SECONDS)
         atexit.unregister(self.shutdown)
+        termination.unregister(self._stop)
 
     def _work_along(self, worker: OwnWorker) -> None:
         while call := self._queue.await_own():

@@ -2,6 +2,8 @@
 
 import os
 import signal
+import subprocess
+import sys
 import threading
 import time
 from contextlib import closing
@@ -141,6 +143,28 @@ def test_a_map_that_is_left_waits_for_no_call_that_is_out(node, open_pool):
             wait_state(node, "working")
             break
     assert pool.checks == {"none": 1}
+
+
+@pytest.mark.parametrize(
+    ("handler", "code"), [("signal.SIG_DFL", -signal.SIGTERM), ("lambda *_: sys.exit(7)", 7)]
+)
+def test_sigterm_leaves_no_task_and_no_folder(lab, node, tmp_path, handler, code):
+    program = (
+        f"import econode, signal, sys, time; signal.signal(signal.SIGTERM, {handler})\n"
+        "with econode.Executor(local=0) as pool: pool.submit(time.sleep, 3_600)"
+    )
+    env = {**os.environ, "ECONODE_HOME": str(lab.folder / "buyer"), "TMPDIR": str(tmp_path)}
+    with subprocess.Popen([sys.executable, "-c", program], env=env) as process:
+        try:
+            wait_state(node, "working")
+        finally:
+            process.terminate()
+    assert (process.returncode, list(tmp_path.glob("econode-pool-*"))) == (code, [])
+    wait_until(
+        lambda: not node.ask("GET", "/v1/tasks", params={"state": "working"})["tasks"],
+        "the cancellation",
+        30,
+    )
 
 
 def test_ctrl_c_costs_what_spent_says(node, open_pool):

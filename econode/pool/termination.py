@@ -1,0 +1,68 @@
+"""Cancels the tasks of open Executors when SIGTERM or SIGHUP ends their program.
+
+The program still ends by that signal, without unwinding. A handler of its own is left alone.
+"""
+
+import os
+import signal
+import threading
+import time
+from collections.abc import Callable
+from contextlib import suppress
+
+_SIGNALS = [each for each in signal.Signals if each.name in ("SIGTERM", "SIGHUP")]
+_STOP_SECONDS, _CLOSE_SECONDS, _AGAIN_SECONDS, _ATTEMPTS = 0.5, 5.0, 0.005, 8
+
+_open: set[Callable[[], None]] = set()
+_stopping: list[threading.Thread] = []
+
+
+def register(stop: Callable[[], None]) -> None:
+    """Have a signal call `stop`, and wait for `unregister`."""
+    _open.add(stop)
+    _replace(signal.SIG_DFL, _handle)
+
+
+def unregister(stop: Callable[[], None]) -> None:
+    _open.discard(stop)
+    if not (_open or _stopping):
+        _replace(_handle, signal.SIG_DFL)
+
+
+def _replace(old: object, new: Callable[[int, object], None] | signal.Handlers) -> None:
+    with suppress(ValueError):  # only the main thread may
+        for number in _SIGNALS:
+            if signal.getsignal(number) is old:
+                signal.signal(number, new)
+
+
+def _stop_all() -> None:
+    for stop in list(_open):
+        stop()
+
+
+def _handle(number: int, _: object) -> None:
+    if signal.getsignal(number) is not _handle:  # the program's handler calls its predecessor
+        return
+    with suppress(RuntimeError):  # no thread can start once Python is exiting
+        _stopping.append(thread := threading.Thread(target=_stop_all, daemon=True))
+        thread.start()
+        thread.join(_STOP_SECONDS)
+        if thread.is_alive() and len(_stopping) < _ATTEMPTS:  # the interrupted code holds a lock
+            threading.Timer(_AGAIN_SECONDS, os.kill, (os.getpid(), number)).start()
+            return
+        until_s = time.monotonic() + _CLOSE_SECONDS
+        while _open and time.monotonic() < until_s:
+            time.sleep(_AGAIN_SECONDS)
+    signal.signal(number, signal.SIG_DFL)
+    signal.raise_signal(number)
+    os._exit(128 + number)  # the first process of a container survives that
+
+
+def _forget_in_child() -> None:
+    _open.clear()
+    _replace(_handle, signal.SIG_DFL)
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_forget_in_child)
