@@ -26,7 +26,8 @@ from econode.pool.queue import Queue
 from econode.pool.sellers import LOOK_SECONDS, Sellers, is_absence
 
 TRIAL_SECONDS = 20.0
-"""A new function has one task at most, until some machine has run it or so long has passed."""
+"""A new function has one task, or one for each own process that runs it, until some machine has
+given a result or so long has passed."""
 FIRST_TASKS = 4
 """The tasks that are opened before the node has said how many the sellers hold."""
 _UNPACKED_SLOTS = 32
@@ -258,7 +259,9 @@ class Network:
 
     async def _find_room(self, lane: _Lane, spare: int, way: Way) -> Room | None:
         if not lane.program.is_tried and time.monotonic() < lane.trial_ends_s:
-            return None if lane.tasks else Room(1, 1)
+            # The own machine has been at its first calls for seconds, so they are long.
+            most = self._queue.workers if lane.program.runs_here else 1
+            return Room(most - lane.tasks, 1) if lane.tasks < most else None
         items = 1
         if lane.like:
             params = {"like": ",".join(lane.like), "left": spare + len(lane.held)}

@@ -30,7 +30,7 @@ class Queue:
         self.changed = threading.Condition()
         self.is_closed = False
         self.puts = 0
-        self._workers, self._idle = workers, 0
+        self.workers, self._idle = workers, 0
         self._first_s: dict[Program, float] = {}
         self._run_s: dict[Program, float] = {}
         self._waiting: dict[Program, deque[Call]] = {}
@@ -72,7 +72,7 @@ class Queue:
             is_new = time.monotonic() < self._first_s[program] + alone_s
             # The first runs include imports and copies, so they say little.
             run_s = 0.0 if is_new else self._run_s.get(program, inf)
-            if count * run_s < self._workers * alone_s:
+            if count * run_s < self.workers * alone_s:
                 return 0
             return max(0, count - self._idle)
 

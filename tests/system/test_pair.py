@@ -137,6 +137,21 @@ def test_a_call_that_crashes_the_sandbox_runs_at_home(lab, open_pool, recwarn):
     assert "failed on the network" in str(recwarn[0].message)
 
 
+def test_long_calls_go_out_before_the_first_has_ended(node, open_pool, monkeypatch):
+    def count_open():
+        return sum(
+            each["ended_ms"] is None
+            for each in node.ask("GET", "/v1/tasks", params={"limit": 500})["tasks"]
+        )
+
+    monkeypatch.setattr("econode.pool.network.TRIAL_SECONDS", 3_600)
+    with pytest.raises(KeyboardInterrupt), open_pool(local=2) as pool:  # noqa: PT012
+        for _ in range(4):
+            pool.submit(time.sleep, 3_600)
+        wait_until(lambda: count_open() == 2, "two tasks", 30)
+        raise KeyboardInterrupt
+
+
 def test_a_map_that_is_left_waits_for_no_call_that_is_out(node, open_pool):
     with open_pool(checks="none") as pool:
         for _ in pool.map(time.sleep, [0, 3_600]):
