@@ -12,7 +12,7 @@ from functools import partial
 
 from econode.errors import NotReproducible
 from econode.outcomes import Result
-from econode.pool.calls import BY_BUYER, UNCHECKED, Call, Outcome, Program
+from econode.pool.calls import BY_BUYER, OWN, UNCHECKED, Call, Outcome, Program
 from econode.pool.disputes import have_equal_files
 from econode.pool.downloads import Downloads
 from econode.pool.endings import Endings
@@ -89,6 +89,11 @@ class Sampler:
         def begin(outcome: Outcome | None) -> None:
             if outcome is not None:
                 self._queue.add_check(partial(check, outcome))
+            elif sample[0][0].future.checks == OWN:  # another call is checked in its place
+                needed = [pair for pair in rest if pair[0].needs_run]
+                drawn = [secrets.choice(needed)] if needed else []
+                others = [pair for pair in needed if pair not in drawn]
+                self._go_on([*sample[1:], *drawn], others, checks, insists=insists)
             else:  # a seller must not evade a check by keeping its file
                 for call, _ in (*sample[1:], *rest):
                     self._queue.put(call, is_first=True)

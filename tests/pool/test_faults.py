@@ -379,7 +379,7 @@ def test_nothing_more_is_bought_until_a_failed_call_is_tried_at_home(tmp_path):
     assert queue.count_spare(program) == 1
 
 
-def sample(folder, monkeypatch, *replies):
+def sample(folder, monkeypatch, *replies, downloads=Downloads):
     """The futures of one task's calls, which give 0 here. Chance draws none; the first check takes
     the first call."""
     monkeypatch.setattr("secrets.randbelow", lambda _: 1)
@@ -392,7 +392,8 @@ def sample(folder, monkeypatch, *replies):
         queue.put(call)
         pairs.append((queue.take_out(program), result))
     queue.close()
-    Sampler(endings, Downloads(None, endings), "spot", 0.0, True).take(pairs, 0.0)
+    Sampler(endings, downloads(None, endings), "spot", 0.0, True).take(pairs, 0.0)
+    assert queue.list_programs() == []
     with closing(OwnWorker(folder)) as worker:
         for check in iter(queue.await_own, None):
             check(worker)
@@ -408,3 +409,15 @@ def sample(folder, monkeypatch, *replies):
 )
 def test_no_excuse_spares_a_lone_seller_its_first_check(tmp_path, monkeypatch, replies):
     assert isinstance(sample(tmp_path, monkeypatch, *replies)[-1].exception(0), NotReproducible)
+
+
+@pytest.mark.parametrize("value", [0, 7])
+def test_another_call_is_checked_if_the_sampled_one_ends_at_home(tmp_path, monkeypatch, value):
+    class Overtaken(Downloads):
+        def fetch(self, call, result, then):
+            self.fetch = super().fetch
+            self._endings.end(call, lambda: Outcome(SEVEN))
+            then(None)
+
+    last = sample(tmp_path, monkeypatch, *[(RETURNED, value)] * 3, downloads=Overtaken)[-1]
+    assert isinstance(last.exception(0), NotReproducible) if value else last.result(0) == 0
