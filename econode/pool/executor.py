@@ -237,7 +237,7 @@ class Executor(concurrent.futures.Executor):
         seen: Seen = {}
         make_call = self._programs.bind(fn, seen)
         coming = (self._begin(make_call(args, {})) for args in _zip(iterables, seen))
-        futures = _take_or_cancel(islice(coming, buffersize))
+        futures = _take_or_cancel(islice(coming, buffersize), self._abandon)
         return _yield_in_order(futures, coming, until_s, self._abandon)
 
     def joblib(self) -> AbstractContextManager[Any]:
@@ -298,7 +298,12 @@ class Executor(concurrent.futures.Executor):
     def _abandon(self, futures: Iterable[Future[Any]]) -> None:
         """Nobody will read these results, unless the cache keeps them."""
         begun = {future for future in futures if not future.cancel()}
-        for call in self._queue.list_out() if self._endings.cache is None else ():
+        if not begun:
+            return
+        with self._queue.changed:
+            calls = self._queue.list_waiting()
+            calls += self._queue.list_out() if self._endings.cache is None else ()
+        for call in calls:
             if call.future in begun:
                 self._endings.fail(call, concurrent.futures.CancelledError())
 
@@ -399,15 +404,16 @@ def _zip(iterables: Sequence[Iterable[Any]], seen: Seen) -> Iterator[tuple[Any, 
                 del seen[key]
 
 
-def _take_or_cancel(coming: Iterable[Future[T]]) -> deque[Future[T]]:
+def _take_or_cancel(
+    coming: Iterable[Future[T]], abandon: Callable[[Iterable[Future[T]]], None]
+) -> deque[Future[T]]:
     """Submit calls. If one cannot be submitted, nobody gets the others' results."""
     futures: deque[Future[T]] = deque()
     try:
         for future in coming:
             futures.append(future)
     except BaseException:  # Ctrl-C, too
-        for future in futures:
-            future.cancel()
+        abandon(futures)
         raise
     return futures
 

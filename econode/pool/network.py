@@ -245,6 +245,7 @@ class Network:
 
     def _note_no_way(self, lane: _Lane, error: Error) -> None:
         lane.reset()
+        self._queue.drop_ended(lane.program)
         lane.paused_s = time.monotonic() + LOOK_SECONDS
         if lane.program.runs_here or self._sellers.may_return:
             self._tell_absence(lane.program, error)

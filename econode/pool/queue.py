@@ -165,10 +165,23 @@ class Queue:
         with self.changed:
             return list(self._out)
 
+    def list_waiting(self) -> list[Call]:
+        with self.changed:
+            return [call for each in self._waiting.values() for call in each]
+
+    def drop_ended(self, program: Program) -> None:
+        """Remove cancelled calls from the front, so that a job can end while nobody takes any."""
+        with self.changed:
+            while (calls := self._waiting.get(program)) and calls[0].future.done():
+                calls.popleft().begin()
+                if not calls:
+                    del self._waiting[program]
+                    self.changed.notify_all()
+
     def take_all(self) -> list[Call]:
         """Empty the queue, and begin none of its calls."""
         with self.changed:
-            calls = [call for each in self._waiting.values() for call in each]
+            calls = self.list_waiting()
             self._waiting.clear()
             self.changed.notify_all()
             return calls

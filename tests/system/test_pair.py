@@ -152,6 +152,17 @@ def test_long_calls_go_out_before_the_first_has_ended(node, open_pool, monkeypat
         raise KeyboardInterrupt
 
 
+def test_a_map_whose_arguments_fail_cancels_the_calls_that_are_out(node, open_pool):
+    def arguments():
+        yield 30
+        wait_state(node, "working")
+        raise OSError("unreadable")
+
+    with open_pool(checks="none") as pool, pytest.raises(OSError, match="unreadable"):
+        pool.map(time.sleep, arguments())
+    assert pool.checks == {}
+
+
 def test_a_map_that_is_left_waits_for_no_call_that_is_out(node, open_pool):
     with open_pool(checks="none") as pool:
         for _ in pool.map(time.sleep, [0, 3_600]):
@@ -254,9 +265,11 @@ def test_calls_wait_for_a_seller_that_was_killed(lab, recwarn):
         with econode.Executor(**options) as later:
             other = later.submit(abs, -1)
             wait_until(lambda: len(recwarn) == 2, "the warnings", 30)
+            with econode.Executor(**options) as left, pytest.raises(TimeoutError):
+                next(left.map(abs, range(3), timeout=0))
             lab.start("buyer")
             assert (future.result(90), other.result(90)) == (None, 1)
-    assert [str(each.message)[:23] for each in recwarn] == ["calls wait for a seller"] * 2
+    assert [str(each.message)[:23] for each in recwarn] == ["calls wait for a seller"] * 3
 
 
 def test_a_job_goes_on_while_the_second_seller_is_dead(lab, node, recwarn):
