@@ -173,6 +173,7 @@ class OpenTask:
             outcome = failed
         except (InvalidPack, Refused) as error:
             outcome = TaskFailed(self.task, str(error))
+            outcome.__cause__ = error
         return [Done(number, given, outcome) for number, given, _ in self.inputs], []
 
     async def _unpack(self, caller: Caller) -> tuple[list[Done], list[Item[Input]]]:

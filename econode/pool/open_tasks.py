@@ -17,6 +17,7 @@ from econode.pool.calls import UNCHECKED, Call, Outcome
 from econode.pool.disputes import Disputes
 from econode.pool.downloads import Downloads
 from econode.pool.endings import Endings
+from econode.pool.progress import Warner
 from econode.pool.purse import Purse
 from econode.pool.sampling import Sampler
 from econode.pool.watcher import Watcher
@@ -78,7 +79,7 @@ class OpenTasks:
         self.watcher = Watcher(caller, self._queue.changed)
         self._open: dict[str, _Open] = {}
         self._due: set[str] = set()
-        self._poll_s = 0.0
+        self._poll_s, self._warn = 0.0, Warner()
 
     def __len__(self) -> int:
         return len(self._open)
@@ -228,8 +229,12 @@ class OpenTasks:
         """Have a call wait again if it failed because its seller left. Returns whether it does."""
         if type(outcome) is not TaskFailed or each.task.state == "cancelled":
             return False
-        if call.losses >= LOSSES_MAX or not (each.was_deserted or outcome.detail.startswith(_LOST)):
+        is_unfetched = isinstance(cause := outcome.__cause__, Error) and is_away(cause)
+        is_lost = is_unfetched or each.was_deserted or outcome.detail.startswith(_LOST)
+        if call.losses >= LOSSES_MAX or not is_lost:
             return False
+        if is_unfetched:
+            self._warn(f"calls run again although they were paid: {outcome}", "unfetched")
         call.losses += 1
         self._queue.put(call, is_first=True)
         return True

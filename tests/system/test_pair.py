@@ -235,6 +235,19 @@ def test_a_lost_response_opens_and_pays_one_task(node, open_pool, monkeypatch, l
     assert Caller.send is send
 
 
+def test_a_call_whose_paid_result_cannot_be_fetched_runs_again(open_pool, monkeypatch):
+    async def refuse_once(self, method, path, *given, **named):
+        if path.endswith("/result"):
+            monkeypatch.setattr(Caller, "send", send)
+            raise econode.Refused(503, "result-unavailable", "none delivered it", "", "")
+        return await send(self, method, path, *given, **named)
+
+    send = Caller.send
+    monkeypatch.setattr(Caller, "send", refuse_once)
+    with pytest.warns(UserWarning, match="although they were paid"), open_pool() as pool:
+        assert pool.submit(abs, -3).result(30) == 3
+
+
 def test_paid_results_survive_a_restart_of_the_buyers_node(lab, node, monkeypatch, recwarn):
     monkeypatch.setattr("econode.caller.PATIENCE_S", 0.5)
     with econode.Executor(node=lab.connect("buyer"), local=0, checks="none") as pool:
