@@ -9,6 +9,7 @@ from contextlib import suppress
 from itertools import islice
 from typing import Any, NamedTuple
 
+from econode.pool.progress import erase_bars
 from econode.runtime.output import FIELD_CHARS, OUTPUT_BYTES_MAX, OWN_FIELDS, Event
 from econode.runtime.replies import LEFT_FILES_MAX
 from econode.runtime.surroundings import NOTES_MAX
@@ -102,6 +103,7 @@ class Speaker:
         kind, text, *more = event
         text = text.decode(errors="replace") if isinstance(text, bytes) else text
         text = clean(_COLOURS.sub("", text).replace("\r\n", "\n").replace("\r", "\n"))
+        erase_bars()
         try:
             if kind == "log":
                 _log(text, *more)

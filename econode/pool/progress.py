@@ -6,16 +6,30 @@ import threading
 import time
 import warnings
 from collections.abc import Callable
-from concurrent.futures import Future
+from concurrent.futures import CancelledError, Future
 from contextlib import suppress
 from typing import Any
 
 _DRAW_SECONDS = 0.5
 _BAR_CHARS = 20
+_drawn: set["Progress"] = set()
+
+
+def erase_bars() -> None:
+    """Free the line for other text. A bar is drawn again below that."""
+    for each in _drawn.copy():
+        each.erase()
+
+
+def _show(text: str) -> None:
+    with suppress(OSError, ValueError):  # a closed terminal must not end the job
+        sys.stderr.write(text)
+        sys.stderr.flush()
 
 
 def warn(text: str) -> None:
     """Warn the user. Where warnings are errors, the job must still go on."""
+    erase_bars()
     with suppress(Warning):
         warnings.warn_explicit(text, UserWarning, "<econode.Executor>", 0, __name__)
 
@@ -43,25 +57,33 @@ class Progress:
     def __init__(self, describe: Callable[[], str] | None) -> None:
         self._describe = describe
         self._changed = threading.Condition()
-        self._submitted = self._ended = self._failed = 0
+        self._submitted = self._ended = self._failed = self._cancelled = 0
         self._began_s, self._ended_before, self._width = 0.0, 0, 0
 
     def note_submitted(self) -> None:
         with self._changed:
             if self._ended == self._submitted:
                 self._began_s, self._ended_before = time.monotonic(), self._ended
+                self._failed = self._cancelled = 0
                 if self._describe is not None:
                     threading.Thread(target=self._draw, args=(self._began_s,), daemon=True).start()
             self._submitted += 1
 
     def note_ended(self, future: Future[Any]) -> None:
-        has_failed = not future.cancelled() and future.exception() is not None
+        is_cancelled = future.cancelled() or isinstance(future.exception(), CancelledError)
+        has_failed = not is_cancelled and future.exception() is not None
         with self._changed:
+            self._cancelled += is_cancelled
             self._ended, self._failed = self._ended + 1, self._failed + has_failed
             if self._ended == self._submitted:
                 if self._width:
                     self._write("\n")
                 self._changed.notify_all()
+
+    def erase(self) -> None:
+        with self._changed:
+            _drawn.discard(self)
+            _show(f"\r{'':<{self._width}}\r")
 
     def _draw(self, began_s: float) -> None:
         with self._changed:
@@ -73,16 +95,18 @@ class Progress:
     def _write(self, end: str) -> None:
         assert self._describe is not None
         done, total = self._ended - self._ended_before, self._submitted - self._ended_before
+        done, left = done - self._cancelled, total - done
         seconds, filled = time.monotonic() - self._began_s, _BAR_CHARS * done // total
         parts = [f"[{'#' * filled:<{_BAR_CHARS}}] {done}/{total}", f"{seconds:.0f} s"]
-        if 0 < done < total:
-            parts.append(f"about {seconds * (total - done) / done:.0f} s left")
+        if done and left:
+            parts.append(f"about {seconds * left / done:.0f} s left")
         if self._failed:
             parts.append(f"{self._failed} failed")
+        if self._cancelled:
+            parts.append(f"{self._cancelled} cancelled")
         line = ", ".join([*parts, self._describe()])[
             : shutil.get_terminal_size((120, 1)).columns - 1
         ]
-        with suppress(OSError, ValueError):  # a closed terminal must not end the job
-            sys.stderr.write(f"\r{line:<{self._width}}{end}")
-            sys.stderr.flush()
+        (_drawn.discard if end else _drawn.add)(self)
+        _show(f"\r{line:<{self._width}}{end}")
         self._width = 0 if end else len(line)
