@@ -37,6 +37,7 @@ from econode.pool.purse import Purse
 from econode.pool.queue import Queue
 from econode.pool.results import read_result
 from econode.pool.sampling import Sampler
+from econode.pool.traffic import Traffic
 from econode.runtime.output import Event
 from econode.transport import finish
 
@@ -135,12 +136,15 @@ class Executor(concurrent.futures.Executor):
         placement = Placement(self._queue, warn, env, frozenset(trust))
         self._endings = endings = Endings(Path(folder).absolute(), kept, placement)
         is_shown = is_watched() if progress is None else progress
+        self._traffic = Traffic(caller)
         self._progress = Progress(self._describe if is_shown else None)
         self._disputes = Disputes(self._queue, endings, scratch, tolerance, sealed)
         count = count or min(self._checks_here, setup.count_own_workers(needs))
         sampler = partial(Sampler, endings, checks=checks, tolerance=tolerance, may_run=count > 0)
         tasks = OpenTasks(caller, endings, self._purse, self._disputes, sampler, self._is_checked)
-        self._network = Network(caller, market, endings, self._purse, tasks)
+        self._network = Network(
+            caller, market, endings, self._purse, tasks, self._traffic if is_shown else None
+        )
         if absence is not None:
             self._network.tell_alone(absence)
         self._start([OwnWorker(scratch, endings.speaker.repeat) for _ in range(count)])
@@ -177,7 +181,7 @@ class Executor(concurrent.futures.Executor):
 
     def _describe(self) -> str:
         away = sum(count for kind, count in self._endings.checks.copy().items() if kind != OWN)
-        return f"{away} by partners, {self._purse.spent} credits"
+        return ", ".join([*self._traffic.parts, f"{away} by partners, {self._purse.spent} credits"])
 
     def share(self, data: Any) -> Shared:
         """Have a file or a value travel to each worker once, however many calls use it.

@@ -24,6 +24,7 @@ from econode.pool.progress import Warner
 from econode.pool.purse import Purse
 from econode.pool.queue import Queue
 from econode.pool.sellers import LOOK_SECONDS, Sellers, is_absence
+from econode.pool.traffic import Traffic
 
 TRIAL_SECONDS = 20.0
 """A new function has one task, or one for each own process that runs it, until some machine has
@@ -93,10 +94,17 @@ class Network:
     """Buys runs for the calls that `endings` ends."""
 
     def __init__(
-        self, caller: Caller, market: Market, endings: Endings, purse: Purse, tasks: OpenTasks
+        self,
+        caller: Caller,
+        market: Market,
+        endings: Endings,
+        purse: Purse,
+        tasks: OpenTasks,
+        traffic: Traffic | None = None,
     ) -> None:
         self._caller, self._endings, self._purse, self._tasks = caller, endings, purse, tasks
         self._sellers, self._queue, self._warn = Sellers(market), endings.placement.queue, Warner()
+        self._traffic = traffic
         self._lanes: dict[Program, _Lane] = {}
         self._adopted: list[tuple[Call, Placed]] = []
         self._slots, self._away_s = FIRST_TASKS, inf
@@ -160,6 +168,8 @@ class Network:
             with queue.changed:
                 while self._adopted:
                     tasks.adopt(*self._adopted.pop(), position)
+        if self._traffic and not had_ended and (queue.has_out or queue.list_programs()):
+            await self._traffic.look()
         if tasks and not had_ended:
             await self._watch_sellers()
         if not self._leaves_tasks:

@@ -44,6 +44,10 @@ class Queue:
         """Whether all calls that will ever come have ended, or run on the own machine."""
         return self.is_closed and not (self._waiting or self._out)
 
+    @property
+    def has_out(self) -> bool:
+        return bool(self._out)
+
     def put(self, call: Call, *, is_first: bool = False) -> None:
         """Have a call wait, unless it needs no further run. `is_first`: for the network."""
         with self.changed:

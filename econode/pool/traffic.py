@@ -1,0 +1,33 @@
+"""Tells an Executor's progress bar of the files that its node sends and receives."""
+
+import time
+
+from econode.caller import Caller
+
+_LOOK_SECONDS, _MEGABYTE = 1.0, 1_000_000
+
+
+class Traffic:
+    """Counts from the first look on, and all of the node's transfers. No total is known, since
+    workers also fetch from each other."""
+
+    def __init__(self, caller: Caller) -> None:
+        self._caller, self._looked_s = caller, -_LOOK_SECONDS
+        self._last: dict[str, int] = {}
+        self._sums = {"sent": 0, "received": 0}
+        self.parts: list[str] = []
+
+    async def look(self) -> None:
+        """Bring `parts` up to date. Raises Error."""
+        if (seconds := time.monotonic() - self._looked_s) < _LOOK_SECONDS:
+            return
+        self._looked_s, parts = time.monotonic(), []
+        found = await self._caller.ask_json("GET", "/v1/files", {"limit": 1})
+        for way in self._sums:
+            count = found.get(f"{way}_bytes", 0)  # older nodes lack one; a restart resets both
+            new, self._last[way] = max(0, count - self._last.get(way, count)), count
+            self._sums[way] += new
+            if self._sums[way] >= _MEGABYTE:
+                rate = f" at {new / seconds / _MEGABYTE:.1f} MB/s" * bool(new)
+                parts.append(f"{self._sums[way] // _MEGABYTE} MB {way}{rate}")
+        self.parts = parts
