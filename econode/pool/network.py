@@ -314,7 +314,8 @@ class Network:
             return
         lane.reset()
         self._sellers.forget()
-        if is_absence(error) and await self._sellers.look(self._tasks.shunned) != lane.way:
+        may_be_absent = is_absence(error) or error.type == "files-not-held"
+        if may_be_absent and await self._sellers.look(self._tasks.shunned) != lane.way:
             return
         self._fail_waiting(lane.program, error)
         if lane.program.runs_here:

@@ -10,7 +10,7 @@ from trio.testing import MockClock
 from crdt.facts.tasks import FileRef
 from identity import schema
 from identity.keys import PrivateKey
-from node.features.files.service import FileService
+from node.features.files.service import FileService, spread_files
 from node.problem import Problem
 from node.replication.file_store import Draft
 from node.replication.seals import Seals
@@ -141,3 +141,17 @@ async def test_the_file_of_an_open_task_is_not_removed(parts):
     assert service.list_files(1, None).files[0].expires_ms
     assert [service.remove(file).freed_bytes for _ in range(2)] == [3, 0]
     assert not parts.files.store.locate(file).exists()
+
+
+async def test_without_a_connected_member_the_remedy_is_to_start_one(parts):
+    place = make_place([bytes(32)])
+    place.id, place.committee.f, place.node, place.services = (
+        b"",
+        0,
+        parts.node,
+        {Files: parts.files},
+    )
+    parts.node.transport.links, parts.streams.send = list, lambda *_: False
+    with pytest.raises(Problem) as caught:
+        await spread_files(place, [Fake(terms=Fake(files=[FILE]))])
+    assert "econode up" in caught.value.remedy

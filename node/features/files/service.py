@@ -164,6 +164,13 @@ async def spread_files(place: Place, specs: Iterable[TaskSpec]) -> None:
     """Raises Problem if no member takes a file of these tasks."""
     named = [file for spec in specs for file in spec.terms.files or ()]
     if named and (faults := await place.services[Files].spread(place, named)):
+        linked = (link.peer for link in place.node.transport.links() if link.connected)
+        if not any(map(place.committee.is_member, linked)):
+            detail = "no member of the committee is connected"
+            remedy = (
+                "nothing was submitted; its owner starts it by `econode up`; see `econode peers`"
+            )
+            raise Problem("files-not-held", detail, remedy=remedy, status=409)
         remedy = (
             "nothing was submitted; see `econode peers`, or ask the members to upgrade or to raise"
             " [storage] file_store_bytes_max"

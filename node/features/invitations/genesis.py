@@ -134,6 +134,7 @@ def explain_silence(links: list[LinkInfo]) -> Problem:
         "unreachable",
         f"no node responds at the invitation's addresses: {tried}",
         where=", ".join(link.multiaddr for link in links),
-        remedy="see whether this machine reaches these addresses, or ask for another invitation",
+        remedy="ask the inviter to start the node (`econode up`), and run this again; if it runs,"
+        " see whether this machine reaches these addresses, or ask for another invitation",
         status=504,
     )

@@ -32,6 +32,7 @@ async def test_nobody_answers():
         address = f"/ip4/127.0.0.1/tcp/{closed.getsockname()[1]}"
         problem = await ask(address, make(1).public_key)
     assert (problem.type, problem.where) == ("unreachable", address)
+    assert "econode up" in problem.remedy
 
 
 async def test_a_member_that_does_not_know_the_account():
