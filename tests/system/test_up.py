@@ -82,6 +82,7 @@ def test_two_owners_share_after_one_command_each(owners, tmp_path):
     with on_terminal(partner, b"y\n", "join", line, "--listen", make_address()) as read:
         for each in (founder, partner):
             wait_offers(each, "native", "native-accepted")
+        assert "econode.Executor" in read()
         assert "everybody who has credits" in read()
         assert "operation_ordered" not in read()
         assert "warning" not in read()

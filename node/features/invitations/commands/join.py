@@ -171,7 +171,10 @@ def _greet(home: "Home", as_json: bool) -> None:
 
 
 def _hint_next(home: "Home", is_selling: bool, as_json: bool) -> None:
-    hint("next, in another terminal, submit a task: econode task submit", as_json)
+    hint(
+        "next, in another terminal, run your functions with econode.Executor (docs/pool.md)",
+        as_json,
+    )
     if len(home.load_genesis().members) == 1:
         hint(
             "one founder began this network: until others are members, you trust that node with"
