@@ -95,7 +95,8 @@ class Entry:
             if self.module in NOT_IMPORTED:
                 return next(found) if self.title == NOT_IMPORTED[self.module] else None
             kind = getattr(importlib.import_module(self.module), self.definition.name)
-            return next(found, None) if issubclass(kind, Exception) else None
+            is_made = issubclass(kind, Exception) or "Args" in split_docstring(self.docstring)[1]
+            return next(found, None) if is_made else None
         return None
 
     @property

@@ -88,6 +88,7 @@ class Executor(concurrent.futures.Executor):
             run any code on this machine.** Default: none.
 
     Raises:
+        NotRunning: Your own node is off.
         Error: Neither this machine nor another can run such calls, or the requirements cannot be
             read.
     """

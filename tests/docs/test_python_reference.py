@@ -59,3 +59,7 @@ def test_the_examples_import_only_documented_names():
         for alias in node.names
     }
     assert imported <= {entry.path for entry in ENTRIES}
+
+
+def test_the_executors_options_are_listed():
+    assert "| `local` |" in page["render"]().partition("### Executor\n")[2].partition("####")[0]
