@@ -268,6 +268,11 @@ def test_paid_results_survive_a_restart_of_the_buyers_node(lab, node, monkeypatc
     assert pool.spent < 20
 
 
+def test_ask_refuses_the_second_offer_too(node):
+    with pytest.raises(econode.Refused, match="only their buyer can check"):
+        node.ask("POST", "/v1/ask/plan", body={"capability": "native-accepted", "input_bytes": 1})
+
+
 def test_the_second_offer_has_no_gpus_either(node):
     with pytest.raises(econode.Refused, match="has no GPUs"):
         node.submit("native-accepted", b"", needs={"gpus": 1})

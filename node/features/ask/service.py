@@ -10,6 +10,7 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from crdt.facts import OfferedCapability, TaskTerms
+from econode.function_call import ACCEPTED_CAPABILITY
 from identity.schema import U63_MAX
 from node.agents.supply import gather_supply, quote_task
 from node.features.ask.schemas import Asked, AskOrder, AskPlan, AskPlanOrder
@@ -110,6 +111,10 @@ class AskService:
         ways = [way for place in places for way in await self._list_ways(place, named, size)]
         if not ways:
             raise _explain_absence(places, wanted.capability)
+        if not (ways := [way for way in ways if way.offered.name != ACCEPTED_CAPABILITY]):
+            detail = f"{named!r} runs Python functions, whose results only their buyer can check"
+            remedy = "use `econode.Executor` or `econode run`; nothing was paid"
+            raise Problem("no-rule-fits", detail, remedy=remedy, status=409)
         if not (ways := [way for way in ways if way.offered.way != "tolerance"]):
             raise Problem(
                 "no-rule-fits",
