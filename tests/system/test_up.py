@@ -118,6 +118,13 @@ def test_two_owners_share_after_one_command_each(owners, tmp_path):
     wait_until(lambda: "a committee of 2 " in founder.econode("doctor").out, "today's members")
 
 
+def test_up_accepts_a_lone_member_only_in_a_network_that_it_founded(owners):
+    founder = owners[0]
+    do(founder, "init", "--listen", make_address())
+    do(founder, "genesis", "new", "unfinished")
+    assert "--allow-single" in founder.econode("up").err
+
+
 @pytest.mark.full
 def test_a_devnet_runs_an_executors_program(tmp_path):
     program = tmp_path / "power.py"

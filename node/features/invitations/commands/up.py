@@ -76,7 +76,7 @@ def _up(
         settle_sharing(node_home, share, buyers, may_ask=not json)
         node_home.remove_info()  # that of a killed node may name another port
     hint(describe_sharing(node_home), json)
-    config = load_for_start(node_home, ["consensus.allow_single=true"])
+    config = load_for_start(node_home, [])
     sells = config.agent.enabled and bool(config.capability)
     threading.Thread(target=_greet, args=(node_home, sells, json), daemon=True).start()
     raise typer.Exit(run_home(node_home, config))
