@@ -125,6 +125,18 @@ def test_up_accepts_a_lone_member_only_in_a_network_that_it_founded(owners):
     assert "--allow-single" in founder.econode("up").err
 
 
+def test_up_prints_no_invitation_that_was_made_for_somebody_else(owners):
+    founder = owners[0]
+    founder.run("up", "--listen", make_address())
+    find_line(founder.read_log)
+    do(founder, "invite", "remove", founder.client.invitations.list().invitations[0].id)
+    line = do(founder, "invite")["line"]
+    founder.stop()
+    founder.run("up")
+    wait_until(lambda: re.search(f"to invite somebody|{line}", founder.read_log()), "the greeting")
+    assert line not in founder.read_log()
+
+
 @pytest.mark.full
 def test_a_devnet_runs_an_executors_program(tmp_path):
     program = tmp_path / "power.py"

@@ -8,5 +8,5 @@ from node.features.invitations.handlers import InvitationHandlers
 FEATURE = Feature(
     handlers=InvitationHandlers,
     per_node=(InvitationBook,),
-    files={"invitations.json": 1 << 20, "share.asked": 1 << 10},
+    files={"invitations.json": 1 << 20, "share.asked": 1 << 10, "up.invitation": 1 << 10},
 )

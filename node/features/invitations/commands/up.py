@@ -125,18 +125,24 @@ def _greet(home: "Home", sells: bool, as_json: bool) -> None:
 
 
 def _invite(home: "Home", client: "NodeClient") -> "InvitationLine | None":
-    """A lone founder's open invitation, or a new one; None once somebody has joined."""
+    """The open invitation that this command made for a lone founder, or a new one; None once
+    somebody has joined, or while the owner has invited somebody in another way."""
+    from node.machine.files import write_atomic
+
     me = home.load_peer_id()
     if [each.peer for each in home.load_genesis().members] != [me] or client.status().n > 1:
         return None
     issued = client.invitations.list().invitations
     if any(each.state == "used" for each in issued):
         return None
-    for each in issued:
-        if each.state == "open":
-            return client.invitations.show(each.id)
+    path = home.path / "up.invitation"
+    if waiting := [each.id for each in issued if each.state == "open"]:
+        own = path.read_text(errors="replace") if path.exists() else ""
+        return client.invitations.show(own) if own in waiting else None
     free = client.stake(me).accounts[0].free
-    return client.invitations.make(max(1, free // _PARTNER_PART), _VALID_MS)
+    made = client.invitations.make(max(1, free // _PARTNER_PART), _VALID_MS)
+    write_atomic(path, made.invitation.id.encode())
+    return made
 
 
 def _tell_invitation(made: "InvitationLine", address: str) -> None:
