@@ -36,6 +36,10 @@ class Pace:
         earliest = trio.current_time() - self._burst_seconds
         self._free_at = max(self._free_at, earliest) + count / self._per_second
 
+    def forgive(self, count: float) -> None:
+        """So much of what has passed does not count."""
+        self._free_at -= count / self._per_second
+
     async def wait(self, count: float) -> None:
         """Until `count` more may pass."""
         self.owe(count)

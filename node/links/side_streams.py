@@ -20,6 +20,8 @@ from node.links.faults import Faults
 from node.links.features import ASK_AGAIN_SECONDS
 from node.links.framing import FrameSplitter, FrameViolation
 from node.links.host import Host, read_public_key
+from node.links.wire import READ_BYTES
+from node.links.yamux import BYTE_SECONDS, READ_SECONDS
 from node.logger.lines import about
 from protocols.bounded import put_newest
 
@@ -85,6 +87,13 @@ class SideStreams:
         """Whether the peer is connected, and has not declined the protocol lately."""
         has_declined = peer in self._declined and trio.current_time() < self._declined[peer]
         return not has_declined and self._host.get_connection(peer) is not None
+
+    def note_wanted(self, peer: bytes, size: int) -> None:
+        """This node needed so many of a peer's bytes for its own work. Of the time that those who
+        are no members share, they take only what was measured, and not the estimates on top."""
+        connection = self._host.get_connection(peer)
+        if connection is not None and (pace := connection.muxed_conn.find_pace()) is not None:
+            pace.forgive(size * (BYTE_SECONDS + READ_SECONDS / READ_BYTES))
 
     def count_waiting(self, peer: bytes) -> int:
         """The short frames that wait for a peer."""

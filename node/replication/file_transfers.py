@@ -269,6 +269,8 @@ class FileTransfers:
             case FileChunk():
                 self.received_bytes += len(message.data)
                 for chunk in self._do(self._fetches.on_chunk(peer, message, read_timer_ms())):
+                    if self._jobs[chunk.file].is_patient:  # not merely held for another
+                        self._streams.note_wanted(peer, len(chunk.data))
                     await self._write(chunk)
         return fetching.WINDOW_CHUNKS_MAX * MESSAGE_BYTES_MAX * self._fetches.is_owing(peer)
 

@@ -12,7 +12,7 @@ from identity import schema
 from identity.keys import PrivateKey
 from node.features.files.service import FileService, spread_files
 from node.problem import Problem
-from node.replication.file_store import Draft
+from node.replication.file_store import Draft, read_chunk
 from node.replication.seals import Seals
 from node.services.files import EXPIRE_SECONDS, Files
 from protocols.files.fetching import HOLDERS_MAX
@@ -27,7 +27,10 @@ class Streams:
     """Notes who is asked for a file. Nobody answers."""
 
     def __init__(self):
-        self.asked = {}
+        self.asked, self.wanted = {}, 0
+
+    def note_wanted(self, peer, size):
+        self.wanted += size
 
     async def run(self, *, task_status):
         task_status.started()
@@ -155,3 +158,23 @@ async def test_without_a_connected_member_the_remedy_is_to_start_one(parts):
     with pytest.raises(Problem) as caught:
         await spread_files(place, [Fake(terms=Fake(files=[FILE]))])
     assert "econode up" in caught.value.remedy
+
+
+@pytest.mark.parametrize("is_needed", [True, False])
+async def test_only_new_chunks_that_the_node_itself_needs_are_read_faster(
+    parts, nursery, is_needed
+):
+    async def fetch():
+        await transfers.fetch(file, [peer], peer, is_patient=is_needed)
+
+    store, transfers, peer = parts.files.store, parts.files.transfers, bytes(32)
+    async with aclosing(upload(b"abc")) as pieces:
+        file = await parts.files.put(pieces, 3, False)
+    frame = schema.encode(read_chunk(store.locate(file), file, 0))
+    store.remove(file)
+    nursery.start_soon(fetch)
+    await until(lambda: parts.streams.asked)
+    for _ in range(2):
+        await transfers._take(peer, frame)
+    await until(lambda: store.find(file))
+    assert parts.streams.wanted == 3 * is_needed
