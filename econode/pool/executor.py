@@ -154,10 +154,10 @@ class Executor(concurrent.futures.Executor):
         self._workers, self._max_workers, self._is_stopped = workers, _DASK_TASKS, False
         self._has_ended, self._ended_s = threading.Event(), 0.0
         self._buying = threading.Thread(target=self._buy, name="econode-buyer", daemon=True)
-        self._closing = threading.Thread(target=self._work, name="econode-pool", daemon=True)
+        self._has_closed = threading.Event()  # an interrupted `join` takes its thread for ended
         termination.register(self._stop)
         self._buying.start()
-        self._closing.start()
+        threading.Thread(target=self._run, name="econode-pool", daemon=True).start()
         atexit.register(self.shutdown)
 
     @property
@@ -274,7 +274,7 @@ class Executor(concurrent.futures.Executor):
             else:
                 self._endings.fail(call, concurrent.futures.CancelledError())
         if wait:
-            self._closing.join()
+            self._has_closed.wait()
             termination.unregister(self._stop)
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> Literal[False]:
@@ -282,7 +282,7 @@ class Executor(concurrent.futures.Executor):
             if kind is None:
                 self.shutdown()
         finally:
-            if self._closing.is_alive():  # nobody will read the results, and they cost credits
+            if not self._has_closed.is_set():  # nobody will read the results, and they cost credits
                 self._stop()
                 self.shutdown()
         return False
@@ -360,6 +360,14 @@ class Executor(concurrent.futures.Executor):
             finish(self._network.run())
             self._has_ended.wait()
 
+    def _run(self) -> None:
+        try:
+            self._work()
+        finally:
+            atexit.unregister(self.shutdown)
+            termination.unregister(self._stop)
+            self._has_closed.set()
+
     def _work(self) -> None:
         queue, workers = self._queue, self._workers
         threads = [
@@ -380,8 +388,6 @@ class Executor(concurrent.futures.Executor):
         self._has_ended.set()
         shutil.rmtree(self._scratch, ignore_errors=True)
         self._buying.join(_SETTLING_SECONDS if self._is_stopped else _CLOSING_SECONDS)
-        atexit.unregister(self.shutdown)
-        termination.unregister(self._stop)
 
     def _work_along(self, worker: OwnWorker) -> None:
         while call := self._queue.await_own():
