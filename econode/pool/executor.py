@@ -19,6 +19,7 @@ from typing import Any, Literal, ParamSpec, TypeVar
 
 from econode.cache_folder import find_cache
 from econode.connection import Connection
+from econode.errors import FunctionFailed
 from econode.function_call import TOLERANCE
 from econode.pool import setup, termination, travelling
 from econode.pool.cache import Cache, Placed
@@ -389,6 +390,16 @@ class Executor(concurrent.futures.Executor):
         shutil.rmtree(self._scratch, ignore_errors=True)
         self._buying.join(_SETTLING_SECONDS if self._is_stopped else _CLOSING_SECONDS)
 
+    def _run_here(
+        self, worker: OwnWorker, call: Call, listen: Callable[[Event], None] | None
+    ) -> Outcome:
+        try:
+            return worker.run(call, self._endings.make_path, listen)
+        except FunctionFailed:
+            if self._is_stopped:
+                raise concurrent.futures.CancelledError from None
+            raise
+
     def _work_along(self, worker: OwnWorker) -> None:
         while call := self._queue.await_own():
             if not isinstance(call, Call):
@@ -396,7 +407,7 @@ class Executor(concurrent.futures.Executor):
                 continue
             began_s, held = time.monotonic(), list[Event]()
             listen = held.append if call.is_taken_back else None  # only the first result prints
-            run = partial(worker.run, call, self._endings.make_path, listen)
+            run = partial(self._run_here, worker, call, listen)
             self._endings.end(call, run, output=held)
             self._queue.note_run(call.program, time.monotonic() - began_s)
         worker.close()

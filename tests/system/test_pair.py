@@ -6,6 +6,7 @@ import subprocess
 import sys
 import threading
 import time
+from concurrent.futures import CancelledError
 from contextlib import closing
 from pathlib import Path
 
@@ -146,10 +147,10 @@ def test_long_calls_go_out_before_the_first_has_ended(node, open_pool, monkeypat
 
     monkeypatch.setattr("econode.pool.network.TRIAL_SECONDS", 3_600)
     with pytest.raises(KeyboardInterrupt), open_pool(local=2) as pool:  # noqa: PT012
-        for _ in range(4):
-            pool.submit(time.sleep, 3_600)
+        futures = [pool.submit(time.sleep, 3_600) for _ in range(4)]
         wait_until(lambda: count_open() == 2, "two tasks", 30)
         raise KeyboardInterrupt
+    assert {type(each.exception(0)) for each in futures} == {CancelledError}
 
 
 def test_a_map_whose_arguments_fail_cancels_the_calls_that_are_out(node, open_pool):
