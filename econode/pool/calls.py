@@ -3,7 +3,7 @@
 import os
 import sys
 import threading
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -73,6 +73,12 @@ class CallFuture(Future[Any]):
     """The future of a call. Once it has an outcome, `checks` says which checks that had."""
 
     checks = ""
+    before_result: Callable[[], None] | None = None
+
+    def set_result(self, result: Any) -> None:
+        if self.before_result is not None:
+            self.before_result()
+        super().set_result(result)
 
 
 @dataclass(slots=True, eq=False)

@@ -346,8 +346,7 @@ class Executor(concurrent.futures.Executor):
         found = cache and self._find_cached(cache, call)
         with self._queue.changed:
             self._check_open()
-            self._progress.note_submitted()
-            call.future.add_done_callback(self._progress.note_ended)
+            self._progress.follow(call.future)
             if isinstance(found, Placed):
                 self._network.adopt(call, found)
             elif found is None:

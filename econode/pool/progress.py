@@ -10,6 +10,8 @@ from concurrent.futures import CancelledError, Future
 from contextlib import suppress
 from typing import Any
 
+from econode.pool.calls import CallFuture
+
 _DRAW_SECONDS = 0.5
 _BAR_CHARS = 20
 _drawn: set["Progress"] = set()
@@ -60,7 +62,10 @@ class Progress:
         self._submitted = self._ended = self._failed = self._cancelled = 0
         self._began_s, self._ended_before, self._width = 0.0, 0, 0
 
-    def note_submitted(self) -> None:
+    def follow(self, future: CallFuture) -> None:
+        """Count a call. The bar ends its line before the program can print the last result."""
+        future.before_result = self._count
+        future.add_done_callback(self._note_ended)
         with self._changed:
             if self._ended == self._submitted:
                 self._began_s, self._ended_before = time.monotonic(), self._ended
@@ -69,9 +74,13 @@ class Progress:
                     threading.Thread(target=self._draw, args=(self._began_s,), daemon=True).start()
             self._submitted += 1
 
-    def note_ended(self, future: Future[Any]) -> None:
-        is_cancelled = future.cancelled() or isinstance(future.exception(), CancelledError)
-        has_failed = not is_cancelled and future.exception() is not None
+    def _note_ended(self, future: Future[Any]) -> None:
+        if future.cancelled() or isinstance(future.exception(), CancelledError):
+            self._count(is_cancelled=True)
+        elif future.exception() is not None:
+            self._count(has_failed=True)
+
+    def _count(self, *, is_cancelled: bool = False, has_failed: bool = False) -> None:
         with self._changed:
             self._cancelled += is_cancelled
             self._ended, self._failed = self._ended + 1, self._failed + has_failed
