@@ -19,8 +19,9 @@ from typing import Any, Literal, ParamSpec, TypeVar
 
 from econode.cache_folder import find_cache
 from econode.connection import Connection
+from econode.errors import FunctionFailed
 from econode.function_call import TOLERANCE
-from econode.pool import setup, travelling
+from econode.pool import setup, termination, travelling
 from econode.pool.cache import Cache, Placed
 from econode.pool.calls import OWN, Call, Outcome, Program
 from econode.pool.disputes import Disputes
@@ -37,6 +38,7 @@ from econode.pool.purse import Purse
 from econode.pool.queue import Queue
 from econode.pool.results import read_result
 from econode.pool.sampling import Sampler
+from econode.pool.traffic import Traffic
 from econode.runtime.output import Event
 from econode.transport import finish
 
@@ -87,6 +89,7 @@ class Executor(concurrent.futures.Executor):
             run any code on this machine.** Default: none.
 
     Raises:
+        NotRunning: Your own node is off.
         Error: Neither this machine nor another can run such calls, or the requirements cannot be
             read.
     """
@@ -128,18 +131,22 @@ class Executor(concurrent.futures.Executor):
             self._scratch = scratch = Path(tempfile.mkdtemp(prefix="econode-pool-"))
             self._cleanup = stack.pop_all()
         self._is_checked, self._repeats, warn = checks != "none", Counter[bytes](), Warner()
+        self._warn = warn
         options = Options(requirements, sorted(env), count > 0, bool(trust), self._is_checked)
         self._programs = Programs(options, partial(client.files.put, sealed=sealed), scratch, warn)
         self._queue, self._purse, self._own = Queue(count), Purse(budget), count
         placement = Placement(self._queue, warn, env, frozenset(trust))
         self._endings = endings = Endings(Path(folder).absolute(), kept, placement)
         is_shown = is_watched() if progress is None else progress
+        self._traffic = Traffic(caller)
         self._progress = Progress(self._describe if is_shown else None)
         self._disputes = Disputes(self._queue, endings, scratch, tolerance, sealed)
         count = count or min(self._checks_here, setup.count_own_workers(needs))
         sampler = partial(Sampler, endings, checks=checks, tolerance=tolerance, may_run=count > 0)
         tasks = OpenTasks(caller, endings, self._purse, self._disputes, sampler, self._is_checked)
-        self._network = Network(caller, market, endings, self._purse, tasks)
+        self._network = Network(
+            caller, market, endings, self._purse, tasks, self._traffic if is_shown else None
+        )
         if absence is not None:
             self._network.tell_alone(absence)
         self._start([OwnWorker(scratch, endings.speaker.repeat) for _ in range(count)])
@@ -148,19 +155,23 @@ class Executor(concurrent.futures.Executor):
         self._workers, self._max_workers, self._is_stopped = workers, _DASK_TASKS, False
         self._has_ended, self._ended_s = threading.Event(), 0.0
         self._buying = threading.Thread(target=self._buy, name="econode-buyer", daemon=True)
-        self._closing = threading.Thread(target=self._work, name="econode-pool", daemon=True)
+        self._has_closed = threading.Event()  # an interrupted `join` takes its thread for ended
+        termination.register(self._stop)
         self._buying.start()
-        self._closing.start()
+        threading.Thread(target=self._run, name="econode-pool", daemon=True).start()
         atexit.register(self.shutdown)
 
     @property
     def spent(self) -> int:
         """The credits that the ended tasks have cost, including checks and fees. After the
-        shutdown it waits up to 10 seconds for the last tasks, and counts all that they hold."""
+        shutdown it waits up to 10 seconds for the last tasks, and warns if some stay open."""
         if not self._has_ended.is_set():
             return self._purse.spent
         self._buying.join(self._ended_s + _SETTLING_SECONDS - time.monotonic())
-        return self._purse.spent + self._purse.reserved
+        if held := self._purse.reserved:
+            told = f"open tasks still hold {held} credits, which `spent` does not count"
+            self._warn(f"{told}; what is not paid comes back: see `econode task list`", "held")
+        return self._purse.spent
 
     @property
     def checks(self) -> dict[str, int]:
@@ -172,7 +183,7 @@ class Executor(concurrent.futures.Executor):
 
     def _describe(self) -> str:
         away = sum(count for kind, count in self._endings.checks.copy().items() if kind != OWN)
-        return f"{away} by partners, {self._purse.spent} credits"
+        return ", ".join([*self._traffic.parts, f"{away} by partners, {self._purse.spent} credits"])
 
     def share(self, data: Any) -> Shared:
         """Have a file or a value travel to each worker once, however many calls use it.
@@ -232,7 +243,7 @@ class Executor(concurrent.futures.Executor):
         seen: Seen = {}
         make_call = self._programs.bind(fn, seen)
         coming = (self._begin(make_call(args, {})) for args in _zip(iterables, seen))
-        futures = _take_or_cancel(islice(coming, buffersize))
+        futures = _take_or_cancel(islice(coming, buffersize), self._abandon)
         return _yield_in_order(futures, coming, until_s, self._abandon)
 
     def joblib(self) -> AbstractContextManager[Any]:
@@ -264,23 +275,27 @@ class Executor(concurrent.futures.Executor):
             else:
                 self._endings.fail(call, concurrent.futures.CancelledError())
         if wait:
-            self._closing.join()
+            self._has_closed.wait()
+            termination.unregister(self._stop)
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> Literal[False]:
         try:
             if kind is None:
                 self.shutdown()
         finally:
-            if self._closing.is_alive():  # nobody will read the results, and they cost credits
-                self._is_stopped = True
-                if self._endings.cache is not None:
-                    self._network.leave_tasks()
-                self.shutdown(wait=False, cancel_futures=True)
-                self._endings.fail_all(concurrent.futures.CancelledError())
-                for worker in self._workers:
-                    worker.stop()
-                self._closing.join()
+            if not self._has_closed.is_set():  # nobody will read the results, and they cost credits
+                self._stop()
+                self.shutdown()
         return False
+
+    def _stop(self) -> None:
+        self._is_stopped = True
+        if self._endings.cache is not None:
+            self._network.leave_tasks()
+        self.shutdown(wait=False, cancel_futures=True)
+        self._endings.fail_all(concurrent.futures.CancelledError())
+        for worker in self._workers:
+            worker.stop()
 
     def _check_open(self) -> None:
         if self._queue.is_closed:
@@ -289,7 +304,12 @@ class Executor(concurrent.futures.Executor):
     def _abandon(self, futures: Iterable[Future[Any]]) -> None:
         """Nobody will read these results, unless the cache keeps them."""
         begun = {future for future in futures if not future.cancel()}
-        for call in self._queue.list_out() if self._endings.cache is None else ():
+        if not begun:
+            return
+        with self._queue.changed:
+            calls = self._queue.list_waiting()
+            calls += self._queue.list_out() if self._endings.cache is None else ()
+        for call in calls:
             if call.future in begun:
                 self._endings.fail(call, concurrent.futures.CancelledError())
 
@@ -326,8 +346,7 @@ class Executor(concurrent.futures.Executor):
         found = cache and self._find_cached(cache, call)
         with self._queue.changed:
             self._check_open()
-            self._progress.note_submitted()
-            call.future.add_done_callback(self._progress.note_ended)
+            self._progress.follow(call.future)
             if isinstance(found, Placed):
                 self._network.adopt(call, found)
             elif found is None:
@@ -340,6 +359,14 @@ class Executor(concurrent.futures.Executor):
         with self._cleanup:
             finish(self._network.run())
             self._has_ended.wait()
+
+    def _run(self) -> None:
+        try:
+            self._work()
+        finally:
+            atexit.unregister(self.shutdown)
+            termination.unregister(self._stop)
+            self._has_closed.set()
 
     def _work(self) -> None:
         queue, workers = self._queue, self._workers
@@ -361,7 +388,16 @@ class Executor(concurrent.futures.Executor):
         self._has_ended.set()
         shutil.rmtree(self._scratch, ignore_errors=True)
         self._buying.join(_SETTLING_SECONDS if self._is_stopped else _CLOSING_SECONDS)
-        atexit.unregister(self.shutdown)
+
+    def _run_here(
+        self, worker: OwnWorker, call: Call, listen: Callable[[Event], None] | None
+    ) -> Outcome:
+        try:
+            return worker.run(call, self._endings.make_path, listen)
+        except FunctionFailed:
+            if self._is_stopped:
+                raise concurrent.futures.CancelledError from None
+            raise
 
     def _work_along(self, worker: OwnWorker) -> None:
         while call := self._queue.await_own():
@@ -370,7 +406,7 @@ class Executor(concurrent.futures.Executor):
                 continue
             began_s, held = time.monotonic(), list[Event]()
             listen = held.append if call.is_taken_back else None  # only the first result prints
-            run = partial(worker.run, call, self._endings.make_path, listen)
+            run = partial(self._run_here, worker, call, listen)
             self._endings.end(call, run, output=held)
             self._queue.note_run(call.program, time.monotonic() - began_s)
         worker.close()
@@ -389,15 +425,16 @@ def _zip(iterables: Sequence[Iterable[Any]], seen: Seen) -> Iterator[tuple[Any, 
                 del seen[key]
 
 
-def _take_or_cancel(coming: Iterable[Future[T]]) -> deque[Future[T]]:
+def _take_or_cancel(
+    coming: Iterable[Future[T]], abandon: Callable[[Iterable[Future[T]]], None]
+) -> deque[Future[T]]:
     """Submit calls. If one cannot be submitted, nobody gets the others' results."""
     futures: deque[Future[T]] = deque()
     try:
         for future in coming:
             futures.append(future)
     except BaseException:  # Ctrl-C, too
-        for future in futures:
-            future.cancel()
+        abandon(futures)
         raise
     return futures
 

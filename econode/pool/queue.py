@@ -30,7 +30,7 @@ class Queue:
         self.changed = threading.Condition()
         self.is_closed = False
         self.puts = 0
-        self._workers, self._idle = workers, 0
+        self.workers, self._idle = workers, 0
         self._first_s: dict[Program, float] = {}
         self._run_s: dict[Program, float] = {}
         self._waiting: dict[Program, deque[Call]] = {}
@@ -43,6 +43,10 @@ class Queue:
     def is_drained(self) -> bool:
         """Whether all calls that will ever come have ended, or run on the own machine."""
         return self.is_closed and not (self._waiting or self._out)
+
+    @property
+    def has_out(self) -> bool:
+        return bool(self._out)
 
     def put(self, call: Call, *, is_first: bool = False) -> None:
         """Have a call wait, unless it needs no further run. `is_first`: for the network."""
@@ -72,7 +76,7 @@ class Queue:
             is_new = time.monotonic() < self._first_s[program] + alone_s
             # The first runs include imports and copies, so they say little.
             run_s = 0.0 if is_new else self._run_s.get(program, inf)
-            if count * run_s < self._workers * alone_s:
+            if count * run_s < self.workers * alone_s:
                 return 0
             return max(0, count - self._idle)
 
@@ -165,10 +169,23 @@ class Queue:
         with self.changed:
             return list(self._out)
 
+    def list_waiting(self) -> list[Call]:
+        with self.changed:
+            return [call for each in self._waiting.values() for call in each]
+
+    def drop_ended(self, program: Program) -> None:
+        """Remove cancelled calls from the front, so that a job can end while nobody takes any."""
+        with self.changed:
+            while (calls := self._waiting.get(program)) and calls[0].future.done():
+                calls.popleft().begin()
+                if not calls:
+                    del self._waiting[program]
+                    self.changed.notify_all()
+
     def take_all(self) -> list[Call]:
         """Empty the queue, and begin none of its calls."""
         with self.changed:
-            calls = [call for each in self._waiting.values() for call in each]
+            calls = self.list_waiting()
             self._waiting.clear()
             self.changed.notify_all()
             return calls

@@ -8,7 +8,7 @@ from typing import Any, Literal
 from econode import environments
 from econode.errors import Error
 from econode.machine_size import count_cores, read_memory_bytes
-from econode.pool.market import Market
+from econode.pool.market import NO_SELLER, Market
 from econode.work import Terms
 
 _UNITS = {"k": 1, "m": 2, "g": 3, "t": 4}
@@ -38,19 +38,22 @@ async def count_workers(
     market: Market, needs: Mapping[str, Any] | None, local: int | None
 ) -> tuple[int, int, Error | None]:
     """The numbers of sellers and of own processes, and why there is no seller. Raises that Error
-    if this machine cannot do the work either."""
+    if this machine cannot do the work either, unless the sellers are only off."""
     sellers, absence = 0, None
     try:
         sellers = (await market.open()).sellers
     except Error as error:
-        is_of_market = error.type == "cannot-run" or getattr(error, "status", 0) in (404, 409)
+        is_of_market = error.type in ("cannot-run", NO_SELLER) or getattr(error, "status", 0) in (
+            404,
+            409,
+        )
         if not is_of_market or (needs or {}).get("gpus"):
             raise
         absence = error
     own = count_own_workers(needs) if local is None else local
-    if absence is not None and not own:
+    if absence is not None and not own and absence.type != NO_SELLER:
         raise absence
-    return sellers, own, absence
+    return sellers, own, absence if own else None
 
 
 def read_packages(packages: Sequence[str] | str | os.PathLike[str]) -> list[str]:

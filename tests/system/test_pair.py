@@ -2,8 +2,11 @@
 
 import os
 import signal
+import subprocess
+import sys
 import threading
 import time
+from concurrent.futures import CancelledError
 from contextlib import closing
 from pathlib import Path
 
@@ -13,6 +16,7 @@ import econode
 from devnet.bench.jobs.lab import Lab
 from econode.caller import Caller
 from tests.native.seller import needs_landlock
+from tests.system.page_steps import make_address
 from tests.waiting import wait_until
 
 pytestmark = needs_landlock
@@ -134,12 +138,68 @@ def test_a_call_that_crashes_the_sandbox_runs_at_home(lab, open_pool, recwarn):
     assert "failed on the network" in str(recwarn[0].message)
 
 
+def test_long_calls_go_out_before_the_first_has_ended(node, open_pool, monkeypatch):
+    def count_open():
+        return sum(
+            each["ended_ms"] is None
+            for each in node.ask("GET", "/v1/tasks", params={"limit": 500})["tasks"]
+        )
+
+    monkeypatch.setattr("econode.pool.network.TRIAL_SECONDS", 3_600)
+    with pytest.raises(KeyboardInterrupt), open_pool(local=2) as pool:  # noqa: PT012
+        futures = [pool.submit(time.sleep, 3_600) for _ in range(4)]
+        wait_until(lambda: count_open() == 2, "two tasks", 30)
+        raise KeyboardInterrupt
+    assert {type(each.exception(0)) for each in futures} == {CancelledError}
+
+
+def test_a_map_whose_arguments_fail_cancels_the_calls_that_are_out(node, open_pool):
+    def arguments():
+        yield 30
+        wait_state(node, "working")
+        raise OSError("unreadable")
+
+    with open_pool(checks="none") as pool, pytest.raises(OSError, match="unreadable"):
+        pool.map(time.sleep, arguments())
+    assert pool.checks == {}
+
+
+def test_the_bar_shows_a_file_on_its_way(open_pool, capsys):
+    Path("data").write_bytes(os.urandom(5_000_000))
+    with pytest.raises(KeyboardInterrupt), open_pool(progress=True) as pool:  # noqa: PT012
+        pool.submit(lambda _: time.sleep(3_600), pool.share("data"))
+        wait_until(lambda: " MB sent" in capsys.readouterr().err, "the bytes", 30)
+        raise KeyboardInterrupt
+
+
 def test_a_map_that_is_left_waits_for_no_call_that_is_out(node, open_pool):
     with open_pool(checks="none") as pool:
         for _ in pool.map(time.sleep, [0, 3_600]):
             wait_state(node, "working")
             break
     assert pool.checks == {"none": 1}
+
+
+@pytest.mark.parametrize(
+    ("handler", "code"), [("signal.SIG_DFL", -signal.SIGTERM), ("lambda *_: sys.exit(7)", 7)]
+)
+def test_sigterm_leaves_no_task_and_no_folder(lab, node, tmp_path, handler, code):
+    program = (
+        f"import econode, signal, sys, time; signal.signal(signal.SIGTERM, {handler})\n"
+        "with econode.Executor(local=0) as pool: pool.submit(time.sleep, 3_600)"
+    )
+    env = {**os.environ, "ECONODE_HOME": str(lab.folder / "buyer"), "TMPDIR": str(tmp_path)}
+    with subprocess.Popen([sys.executable, "-c", program], env=env) as process:
+        try:
+            wait_state(node, "working")
+        finally:
+            process.terminate()
+    assert (process.returncode, list(tmp_path.glob("econode-pool-*"))) == (code, [])
+    wait_until(
+        lambda: not node.ask("GET", "/v1/tasks", params={"state": "working"})["tasks"],
+        "the cancellation",
+        30,
+    )
 
 
 def test_ctrl_c_costs_what_spent_says(node, open_pool):
@@ -151,7 +211,7 @@ def test_ctrl_c_costs_what_spent_says(node, open_pool):
 
 
 @pytest.mark.filterwarnings("ignore:.*this machine alone")
-def test_a_job_ends_while_the_founder_is_frozen(lab, node, open_pool):
+def test_a_job_ends_while_the_founder_is_frozen(lab, node, open_pool, monkeypatch):
     try:
         with open_pool(local=1) as pool:
             found = pool.map(make_work(lab, lambda _: threading.Event().wait()), range(3))
@@ -159,6 +219,10 @@ def test_a_job_ends_while_the_founder_is_frozen(lab, node, open_pool):
             lab.nodes["seller"].send(signal.SIGSTOP)
             Path("go").touch()
         assert (list(found), pool.checks) == ([0, 1, 2], {"own": 3})
+        with monkeypatch.context() as patch:
+            patch.setattr("econode.pool.executor._SETTLING_SECONDS", 0)
+            with pytest.warns(UserWarning, match="still hold"):
+                assert pool.spent < 10
     finally:
         lab.nodes["seller"].send(signal.SIGCONT)
 
@@ -180,6 +244,19 @@ def test_a_lost_response_opens_and_pays_one_task(node, open_pool, monkeypatch, l
     assert Caller.send is send
 
 
+def test_a_call_whose_paid_result_cannot_be_fetched_runs_again(open_pool, monkeypatch):
+    async def refuse_once(self, method, path, *given, **named):
+        if path.endswith("/result"):
+            monkeypatch.setattr(Caller, "send", send)
+            raise econode.Refused(503, "result-unavailable", "none delivered it", "", "")
+        return await send(self, method, path, *given, **named)
+
+    send = Caller.send
+    monkeypatch.setattr(Caller, "send", refuse_once)
+    with pytest.warns(UserWarning, match="although they were paid"), open_pool() as pool:
+        assert pool.submit(abs, -3).result(30) == 3
+
+
 def test_paid_results_survive_a_restart_of_the_buyers_node(lab, node, monkeypatch, recwarn):
     monkeypatch.setattr("econode.caller.PATIENCE_S", 0.5)
     with econode.Executor(node=lab.connect("buyer"), local=0, checks="none") as pool:
@@ -192,6 +269,51 @@ def test_paid_results_survive_a_restart_of_the_buyers_node(lab, node, monkeypatc
     assert pool.spent < 20
 
 
+def test_ask_refuses_the_second_offer_too(node):
+    with pytest.raises(econode.Refused, match="only their buyer can check"):
+        node.ask("POST", "/v1/ask/plan", body={"capability": "native-accepted", "input_bytes": 1})
+
+
 def test_the_second_offer_has_no_gpus_either(node):
     with pytest.raises(econode.Refused, match="has no GPUs"):
         node.submit("native-accepted", b"", needs={"gpus": 1})
+
+
+def test_calls_wait_for_a_seller_that_was_killed(lab, recwarn):
+    def count_failed():
+        return len(node.ask("GET", "/v1/tasks", params={"state": "failed"})["tasks"])
+
+    options = {"node": lab.connect("seller"), "local": 0, "checks": "none"}
+    with lab.connect("seller") as node, econode.Executor(**options) as pool:
+        failed, future = count_failed(), pool.submit(time.sleep, 2)
+        wait_state(node, "working")
+        lab.nodes["buyer"].kill()
+        wait_until(lambda: count_failed() > failed, "the task's failure", 90)
+        with econode.Executor(**options) as later:
+            other = later.submit(abs, -1)
+            wait_until(lambda: len(recwarn) == 2, "the warnings", 30)
+            with econode.Executor(**options) as left, pytest.raises(TimeoutError):
+                next(left.map(abs, range(3), timeout=0))
+            lab.start("buyer")
+            assert (future.result(90), other.result(90)) == (None, 1)
+    assert [str(each.message)[:23] for each in recwarn] == ["calls wait for a seller"] * 3
+
+
+def test_a_job_goes_on_while_the_second_seller_is_dead(lab, node, recwarn):
+    def run():
+        (future := pool.submit(abs, -1)).result(60)
+        return future.checks
+
+    line = lab.type("seller", "invite")["line"]
+    lab.type("third", "join", line, "--share", "--no-start", "--listen", make_address())
+    lab.start("third", "up")
+    wait_until(lambda: len(node.plan("native")["asks"]) == 2, "the second seller", 60)
+    with econode.Executor(node=lab.connect("buyer"), local=0) as pool:
+        assert run() == "spot_within_tolerance"
+        future = pool.submit(time.sleep, 3)
+        wait_state(node, "working")
+        lab.nodes["third"].kill()
+        assert (future.result(45), future.checks) == (None, "spot_by_buyer")
+        lab.start("third", "up")
+        wait_until(lambda: run() == "spot_within_tolerance", "its checks", 60)
+    assert "only one seller is left" in str(recwarn[0].message)

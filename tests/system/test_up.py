@@ -82,6 +82,7 @@ def test_two_owners_share_after_one_command_each(owners, tmp_path):
     with on_terminal(partner, b"y\n", "join", line, "--listen", make_address()) as read:
         for each in (founder, partner):
             wait_offers(each, "native", "native-accepted")
+        assert "econode.Executor" in read()
         assert "everybody who has credits" in read()
         assert "operation_ordered" not in read()
         assert "warning" not in read()
@@ -115,6 +116,25 @@ def test_two_owners_share_after_one_command_each(owners, tmp_path):
 
     do(partner, "member", "join", "--bond", "10000")
     wait_until(lambda: "a committee of 2 " in founder.econode("doctor").out, "today's members")
+
+
+def test_up_accepts_a_lone_member_only_in_a_network_that_it_founded(owners):
+    founder = owners[0]
+    do(founder, "init", "--listen", make_address())
+    do(founder, "genesis", "new", "unfinished")
+    assert "--allow-single" in founder.econode("up").err
+
+
+def test_up_prints_no_invitation_that_was_made_for_somebody_else(owners):
+    founder = owners[0]
+    founder.run("up", "--listen", make_address())
+    find_line(founder.read_log)
+    do(founder, "invite", "remove", founder.client.invitations.list().invitations[0].id)
+    line = do(founder, "invite")["line"]
+    founder.stop()
+    founder.run("up")
+    wait_until(lambda: re.search(f"to invite somebody|{line}", founder.read_log()), "the greeting")
+    assert line not in founder.read_log()
 
 
 @pytest.mark.full
